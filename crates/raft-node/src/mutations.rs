@@ -43,8 +43,8 @@ seed! { in report_health:
 
 // core/reads/lease.rs
 seed! { in new: let promised_until = now + mutant!(M112, owed, Duration::ZERO); }
-seed! { in may_read_by_clock: mutant!(M93, self.promises.transferred_in == raft.term, false) }
-seed! { in may_read_by_clock:
+seed! { in lease_end: mutant!(M93, self.promises.transferred_in == raft.term, false) }
+seed! { in lease_end:
     mutant!(M91, self.tuning.clock_read_time(), self.tuning.election_time() * 3)
 }
 seed! { in promised_against: mutant!(M92, now < self.promises.promised_until, false) }

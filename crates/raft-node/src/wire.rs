@@ -3,6 +3,7 @@
 //! Field numbers are fixed in `docs/wire_format.md`. Bytes from a peer are decoded in this module
 //! only.
 
+mod commands;
 mod contact_request;
 mod scan;
 
@@ -14,6 +15,7 @@ use quorate_types::{
 };
 use raft::eraftpb;
 
+pub(crate) use self::commands::{decode_commands, visit_commands};
 pub(crate) use self::contact_request::{ContactMessage, MoveClaim, Seniority};
 use self::scan::FieldScanner;
 use crate::core::DiskRoom;
@@ -399,12 +401,6 @@ impl WireCommand {
         }
     }
 
-    fn into_command(self) -> Option<LoggedCommand> {
-        let origin = MemberId::from_u64(self.origin)?;
-        let id = CommandId { origin, incarnation: self.incarnation, sequence: self.sequence };
-        Some(LoggedCommand { id, floor: self.floor, payload: self.payload })
-    }
-
     /// Returns the id of the command if it came from `origin`.
     pub(crate) fn id_from(&self, origin: MemberId) -> CommandId {
         CommandId { origin, incarnation: self.incarnation, sequence: self.sequence }
@@ -414,31 +410,6 @@ impl WireCommand {
     pub(crate) fn size(&self) -> usize {
         self.payload.len() + COMMAND_OVERHEAD
     }
-}
-
-/// Decodes the commands of a log entry; the error says what is wrong with the bytes.
-///
-/// Entries are checked before they enter the log, so an error means that the entry is damaged.
-pub(crate) fn decode_commands(data: &Bytes) -> Result<Vec<LoggedCommand>, String> {
-    let mut commands = Vec::new();
-    visit_commands(data, |command| commands.push(command))?;
-    Ok(commands)
-}
-
-/// Decodes the commands of a log entry one by one and stops at the first invalid one.
-pub(crate) fn visit_commands(
-    data: &Bytes,
-    mut visit: impl FnMut(LoggedCommand),
-) -> Result<(), String> {
-    for field in FieldScanner::of(data) {
-        let (number, content) = field?;
-        if number == COMMANDS_FIELD {
-            let command =
-                WireCommand::decode(data.slice_ref(content)).map_err(|e| e.to_string())?;
-            visit(command.into_command().ok_or_else(|| "command with the member id 0".to_owned())?);
-        }
-    }
-    Ok(())
 }
 
 /// Rejects a message with so many parts that they would take far more memory than the message.
@@ -486,9 +457,6 @@ pub(crate) fn from_log_entry(entry: &LogEntry) -> eraftpb::Entry {
 
 /// The greatest valid term or log index, so that incrementing one never overflows.
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;
-
-/// The field number of the commands in a [`CommandBatch`].
-const COMMANDS_FIELD: usize = 1;
 
 /// The most entries or commands in one message. In a message of many parts, which has at most a
 /// megabyte, each part takes at least twenty bytes on the wire and less than a hundred in memory.

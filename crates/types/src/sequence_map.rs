@@ -53,7 +53,7 @@ impl<V> SequenceMap<V> {
         if self.slots.len() > slots_max {
             self.slots.retain(|(_, value)| value.is_some());
         }
-        if self.slots.capacity() > 4 * slots_max {
+        if self.slots.capacity() > KEPT_SLOTS_MAX.max(4 * slots_max) {
             self.slots.shrink_to(slots_max);
         }
         Some(value)
@@ -85,6 +85,9 @@ impl<V> SequenceMap<V> {
     }
 
     fn position(&self, key: u64) -> Option<usize> {
+        if self.slots.front()?.0 == key {
+            return Some(0);
+        }
         // The newest keys seldom have gaps.
         let behind = self.slots.back()?.0.checked_sub(key)?;
         let expected = (self.slots.len() as u64 - 1).saturating_sub(behind) as usize;
@@ -95,6 +98,8 @@ impl<V> SequenceMap<V> {
     }
 }
 
+/// The memory of so many slots is kept for the next batch of requests.
+const KEPT_SLOTS_MAX: usize = 1_024;
 /// So many empty slots are not worth a move of the others.
 const SPARE_SLOTS: usize = 64;
 

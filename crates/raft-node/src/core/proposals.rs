@@ -1,17 +1,19 @@
 //! Commands of this member's callers, from arrival to response.
 
+mod deadlines;
 pub(super) mod early_responses;
 pub(super) mod forwarded;
 #[cfg(feature = "mutants")]
 mod mutations;
 pub(super) mod pace;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{CommandId, Instant, LoggedCommand, MemberId, SequenceMap};
 
+use self::deadlines::Deadlines;
 use super::config::Tuning;
 use super::outputs::ProposeError;
 use crate::wire::{CommandBatch, WireCommand};
@@ -32,14 +34,14 @@ pub(super) struct Proposals<T> {
     /// of its own, so that neither takes the room of the other.
     urgent_load: ProposalLoad,
     load: ProposalLoad,
-    /// The sequences of urgent commands to be proposed or forwarded.
-    urgent_queue: BTreeSet<u64>,
-    /// The sequences of other commands to be proposed or forwarded.
-    queue: BTreeSet<u64>,
+    /// The sequences of urgent commands to be proposed or forwarded, in ascending order.
+    urgent_queue: VecDeque<u64>,
+    /// The sequences of other commands to be proposed or forwarded, in ascending order.
+    queue: VecDeque<u64>,
     /// Payload bytes that were taken from `queue` and are not known to be in the leader's log.
     sent_size: u64,
     /// The deadlines of `pending`, so that expiry need not scan every command.
-    deadlines: BTreeMap<(Instant, u64), ()>,
+    deadlines: Deadlines,
 }
 
 /// Commands that wait for a response.
@@ -83,10 +85,10 @@ impl<T> Proposals<T> {
             pending: SequenceMap::default(),
             urgent_load: ProposalLoad::default(),
             load: ProposalLoad::default(),
-            urgent_queue: BTreeSet::new(),
-            queue: BTreeSet::new(),
+            urgent_queue: VecDeque::new(),
+            queue: VecDeque::new(),
             sent_size: 0,
-            deadlines: BTreeMap::new(),
+            deadlines: Deadlines::default(),
         }
     }
 
@@ -113,8 +115,8 @@ impl<T> Proposals<T> {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         *load = ProposalLoad { count: load.count + 1, size };
-        queue.insert(sequence);
-        self.deadlines.insert((deadline, sequence), ());
+        queue.push_back(sequence);
+        self.deadlines.add(deadline, sequence);
         let sent = None;
         let sent_count = 0;
         let logged = false;
@@ -131,7 +133,12 @@ impl<T> Proposals<T> {
             true => (&mut self.urgent_load, &mut self.urgent_queue),
             false => (&mut self.load, &mut self.queue),
         };
-        queue.remove(&sequence);
+        if removed.sent.is_none()
+            && let Ok(position) = queue.binary_search(&sequence)
+        {
+            queue.remove(position);
+        }
+        self.deadlines.remove(removed.deadline, sequence);
         load.count -= 1;
         load.size -= removed.payload.len() as u64;
         self.sent_size -= removed.sent_size();
@@ -168,7 +175,9 @@ impl<T> Proposals<T> {
     ) -> Vec<WireCommand> {
         let is_chosen =
             |sequence: &u64| self.pending.get(*sequence).is_some_and(|it| choose(&it.payload));
-        let chosen: Vec<_> = self.urgent_queue.extract_if(.., is_chosen).collect();
+        let (chosen, rest): (VecDeque<_>, _) =
+            self.urgent_queue.iter().copied().partition(is_chosen);
+        self.urgent_queue = rest;
         chosen.into_iter().map(|sequence| self.send(sequence, now)).collect()
     }
 
@@ -181,7 +190,7 @@ impl<T> Proposals<T> {
 
     /// Takes the first waiting command that is not urgent, under the same conditions.
     pub(super) fn take_next(&mut self, now: Instant) -> Option<WireCommand> {
-        let sequence = self.queue.pop_first()?;
+        let sequence = self.queue.pop_front()?;
         Some(self.send(sequence, now))
     }
 
@@ -232,8 +241,10 @@ impl<T> Proposals<T> {
         }
         for (sequence, is_urgent) in again {
             let queue = if is_urgent { &mut self.urgent_queue } else { &mut self.queue };
-            queue.insert(sequence);
+            queue.push_back(sequence);
         }
+        self.urgent_queue.make_contiguous().sort();
+        self.queue.make_contiguous().sort();
     }
 
     /// Notes that the current leader has a command of this member in its log.
@@ -250,6 +261,11 @@ impl<T> Proposals<T> {
     /// Whether a command that is not urgent is waiting.
     pub(super) fn has_queued(&self) -> bool {
         !self.queue.is_empty()
+    }
+
+    /// Returns the number of waiting commands that are not urgent.
+    pub(super) fn queued_count(&self) -> usize {
+        self.queue.len()
     }
 
     /// Whether a command was sent and has no response yet.
@@ -272,7 +288,6 @@ impl<T> Proposals<T> {
         }
         let pending = self.remove(id.sequence);
         let pending = pending?;
-        self.deadlines.remove(&(pending.deadline, id.sequence));
         Some(pending.ticket)
     }
 
@@ -280,18 +295,12 @@ impl<T> Proposals<T> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M55, M56))]
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(T, ProposeError)> {
         let mut expired = Vec::new();
-        while let Some(entry) = self.deadlines.first_entry() {
-            let (deadline, sequence) = *entry.key();
-            if deadline > now {
-                break;
-            }
-            entry.remove();
-            if let Some(pending) = self.remove(sequence) {
-                let ever_sent = pending.sent_count > 0;
-                let error =
-                    if ever_sent { ProposeError::OutcomeUnknown } else { ProposeError::TimedOut };
-                expired.push((pending.ticket, error));
-            }
+        while let Some((_, sequence)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            let pending = self.remove(sequence).expect("what has a deadline is pending");
+            let ever_sent = pending.sent_count > 0;
+            let error =
+                if ever_sent { ProposeError::OutcomeUnknown } else { ProposeError::TimedOut };
+            expired.push((pending.ticket, error));
         }
         expired
     }
@@ -306,7 +315,7 @@ impl<T> Proposals<T> {
 
     /// Returns when the next command expires.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first_key_value().map(|((deadline, _), ())| *deadline)
+        self.deadlines.first().map(|(deadline, _)| deadline)
     }
 
     /// Returns the number of commands without a response.
@@ -402,7 +411,7 @@ mod tests {
             [("sent", ProposeError::OutcomeUnknown), ("queued", ProposeError::TimedOut)]
         );
         assert_eq!(proposals.pending_count(), 0);
-        assert!(proposals.queue.is_empty() && proposals.deadlines.is_empty());
+        assert!(proposals.queue.is_empty() && proposals.deadlines.first().is_none());
     }
 
     #[test]

@@ -107,6 +107,11 @@ impl<T> ReadQueue<T> {
         self.rounds.is_empty() && !(self.waiting.is_empty() && self.remote.is_empty())
     }
 
+    /// Whether a round or a request is in flight.
+    pub(super) fn is_asking(&self) -> bool {
+        !self.rounds.is_empty() || !self.requests.is_empty()
+    }
+
     /// Starts a round with all waiting reads and returns its context, which was never used before.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M17a))]
     pub(super) fn start_round(&mut self, now: Instant) -> u64 {

@@ -4,8 +4,8 @@ use prost::Message as _;
 use quorate_types::{CommandId, Instant, LogIndex, MemberId};
 use raft::eraftpb::{Entry, Message, MessageType};
 
-use super::Core;
 use super::proposals::{IsUrgent, split};
+use super::{Core, ProposeError};
 use crate::wire::{CommandBatch, PeerBody, WireCommand};
 
 impl<T, R> Core<T, R> {
@@ -22,12 +22,7 @@ impl<T, R> Core<T, R> {
             return self.forward_eligible(now);
         }
         if self.leads() {
-            // While two appends wait for the disk, further commands are collected for the next one.
-            // But not for long: on a slow disk they would miss a whole sync.
-            let is_recent = |since| now < since + self.tuning.tick();
-            let is_busy = self.appends.in_flight() >= APPENDS_IN_FLIGHT_MAX
-                && self.appends.newest().is_some_and(is_recent);
-            if !is_busy && self.raw.raft.lead_transferee.is_none() {
+            if !self.is_log_busy(now) && self.raw.raft.lead_transferee.is_none() {
                 self.propose(now);
             }
             return;
@@ -49,6 +44,26 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    /// While two appends wait for the disk, further commands are collected for the next one. But
+    /// not for long: on a slow disk they would miss a whole sync.
+    fn is_log_busy(&self, now: Instant) -> bool {
+        let is_recent = |since| now < since + self.tuning.tick();
+        self.appends.in_flight() >= APPENDS_IN_FLIGHT_MAX
+            && self.appends.newest().is_some_and(is_recent)
+    }
+
+    /// Returns whether a command that arrives now loses no time if it is handled together with the
+    /// next other input, which is the end of an append at the latest.
+    pub(crate) fn collects_commands(&self, now: Instant) -> bool {
+        let awaits_own_log = self.decides_alone() && self.appends.in_flight() > 0;
+        self.leads() && (awaits_own_log || self.is_log_busy(now))
+    }
+
+    /// Returns the same for a read, which cannot join a round or request that has begun.
+    pub(crate) fn collects_reads(&self, by_clock: bool, now: Instant) -> bool {
+        self.reads.is_asking() && !(by_clock && self.may_read_by_clock(now))
+    }
+
     /// Proposes all urgent commands, and as many others as the limit on unapplied bytes allows.
     fn propose(&mut self, now: Instant) {
         // The registration precedes all writes, or is lost together with them.
@@ -57,6 +72,7 @@ impl<T, R> Core<T, R> {
         commands.extend(self.forwarded.take_urgent());
         let unapplied = self.raw.store().unapplied_size();
         let mut room = self.pace.room(unapplied, &self.tuning);
+        commands.reserve(self.proposals.queued_count().min(RESERVED_COUNT_MAX));
         while room > 0
             && let Some(command) = self.next_in_turn(now)
         {
@@ -116,6 +132,21 @@ impl<T, R> Core<T, R> {
         self.decides_alone() && self.leads() && is_current && raft.commit_to_current_term()
     }
 
+    /// Returns until when the same holds for a lease read. A transfer of the leadership ends that,
+    /// so the result of a poll must be published before its outputs are carried out.
+    #[doc(hidden)]
+    pub fn serves_lease_reads_until(&self) -> Option<Instant> {
+        let is_current = self.applied.index.get() == self.raw.raft.raft_log.committed;
+        self.lease_end().filter(|_| is_current && !self.repairs.is_damaged())
+    }
+
+    /// Takes back the emptied list of [`Outputs::answers`](super::Outputs), for its memory.
+    pub(crate) fn reuse_responses(&mut self, list: Vec<(T, Result<R, ProposeError>)>) {
+        if self.outputs.answers.is_empty() && list.capacity() <= RESERVED_COUNT_MAX {
+            self.outputs.answers = list;
+        }
+    }
+
     /// Starts a round for the waiting reads, or sends a request to the leader.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M23, M25, M41d, M152, M19a, M17b))]
     pub(super) fn pump_reads(&mut self, now: Instant) {
@@ -148,3 +179,5 @@ const APPENDS_IN_FLIGHT_MAX: usize = 2;
 /// Limits the payload bytes forwarded to the leader and not known to be in its log: about what a
 /// fast network carries in one round trip. An urgent command waits behind no more than this.
 const FORWARDED_SIZE_MAX: u64 = 8 << 20;
+/// Lists get memory for at most so many commands in advance.
+const RESERVED_COUNT_MAX: usize = 1_024;

@@ -16,6 +16,11 @@ pub(super) trait ActorWork<J> {
     /// Does what is due, and processes all `jobs` in order. Returns when something is due next, or
     /// `None` at the end.
     fn work(&mut self, jobs: &mut VecDeque<J>) -> Result<Option<Deadline>, StopCause>;
+
+    /// Returns whether a job can wait for the next other job, or until something is due.
+    fn can_defer(&self, _job: &J) -> bool {
+        false
+    }
 }
 
 /// A worker and its queue of jobs.
@@ -28,6 +33,10 @@ pub(super) struct Actor<W: ?Sized, J> {
 
 struct State<W: ?Sized, J> {
     jobs: VecDeque<J>,
+    /// How many of them can wait, and need no thread.
+    deferred: usize,
+    /// Memory for the jobs that arrive during the next step.
+    spare: VecDeque<J>,
     /// The worker while it is idle. `None` while a thread runs it, before the actor's thread
     /// begins, and after that has ended.
     idle: Option<Box<W>>,
@@ -42,12 +51,20 @@ struct State<W: ?Sized, J> {
     has_ended: bool,
 }
 
+impl<W: ?Sized, J> State<W, J> {
+    fn has_work(&self) -> bool {
+        self.jobs.len() > self.deferred
+    }
+}
+
 impl<W: ?Sized, J> Actor<W, J> {
     /// Creates an actor that does nothing before [`Self::run`]. If it fails, the cause is set in
     /// `signal`.
     pub(super) fn new(thread: &'static str, signal: StopSignal) -> Self {
         let state = State {
             jobs: VecDeque::new(),
+            deferred: 0,
+            spare: VecDeque::new(),
             idle: None,
             is_attended: false,
             due: Deadline::NEVER,
@@ -117,7 +134,7 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
         state = self.step(state);
         while !state.has_ended || state.idle.is_none() {
             let is_free = state.idle.is_some();
-            if is_free && (!state.jobs.is_empty() || state.due.is_over()) {
+            if is_free && (state.has_work() || state.due.is_over()) {
                 state = self.step(state);
             } else {
                 // The thread that runs the worker now checks for new jobs before it returns it.
@@ -129,12 +146,24 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
         state.idle.take().expect("just seen")
     }
 
+    /// As [`Self::send`], but wakes no thread for a job that can wait.
+    pub(super) fn send_or_defer(&self, job: J) {
+        let Some(mut state) = self.add(job) else { return };
+        let job = state.jobs.back().expect("just added");
+        if state.idle.as_ref().is_some_and(|work| work.can_defer(job)) {
+            state.deferred += 1;
+        } else if !state.is_attended {
+            drop(state);
+            self.changed.notify_one();
+        }
+    }
+
     /// Processes a job on the calling thread if the worker is idle and no other job is waiting.
     /// Otherwise as [`Self::send`].
     pub(super) fn hand_over(&self, job: J) {
         let Some(state) = self.add(job) else { return };
-        // The actor's thread was notified of any earlier jobs.
-        if state.idle.is_none() || state.jobs.len() > 1 {
+        // The actor's thread was notified of any earlier jobs that cannot wait.
+        if state.idle.is_none() || state.jobs.len() > state.deferred + 1 {
             return;
         }
         self.visit(state);
@@ -156,13 +185,13 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
         // Application code called from here must not wait for the member.
         let _on_duty = Duty::Consensus.take_up();
         for _ in 0..STEPS_MAX {
-            if state.has_ended || state.jobs.is_empty() || state.has_long_job {
+            if state.has_ended || !state.has_work() || state.has_long_job {
                 break;
             }
             state = self.step(state);
         }
         let is_needed =
-            state.has_ended || !state.jobs.is_empty() || state.due.is_before(state.sleeps_until);
+            state.has_ended || state.has_work() || state.due.is_before(state.sleeps_until);
         drop(state);
         if is_needed {
             self.changed.notify_one();
@@ -173,7 +202,9 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
         let mut work = state.idle.take().expect("no other thread runs the worker");
         state.is_attended = true;
         state.has_long_job = false;
-        let mut jobs = std::mem::take(&mut state.jobs);
+        state.deferred = 0;
+        let spare = std::mem::take(&mut state.spare);
+        let mut jobs = std::mem::replace(&mut state.jobs, spare);
         drop(state);
         let mut due = None;
         self.signal.guard(self.thread, || {
@@ -184,14 +215,15 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
         // this actor again.
         jobs.clear();
         let mut state = self.state.lock();
+        state.deferred = state.jobs.iter().take_while(|job| work.can_defer(job)).count();
         state.idle = Some(work);
         state.is_attended = false;
         match due {
             Some(due) => state.due = due,
             None => state.has_ended = true,
         }
-        if state.jobs.capacity() == 0 && jobs.capacity() <= SPARE_MAX {
-            state.jobs = jobs;
+        if jobs.capacity() <= SPARE_MAX {
+            state.spare = jobs;
         }
         state
     }

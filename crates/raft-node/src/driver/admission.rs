@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use quorate_types::{ByteSize, MemberId};
 
+use super::wake_queue::WakeQueue;
+
 /// Callers that wait for a response, wherever in the member their requests are.
 pub(super) struct CallerLimit {
     count: AtomicUsize,
@@ -16,15 +18,23 @@ pub(super) struct CallerLimit {
     size: AtomicU64,
     count_max: usize,
     size_max: u64,
+    wakers: Arc<WakeQueue>,
 }
 
 impl CallerLimit {
     /// Creates a limit of `count_max` callers with `size_max` bytes of payload together. A single
     /// request may be larger.
-    pub(super) fn new(count_max: usize, size_max: u64) -> Arc<Self> {
+    pub(super) fn new(count_max: usize, size_max: u64, wakers: Arc<WakeQueue>) -> Arc<Self> {
         let count = AtomicUsize::default();
         let size = AtomicU64::default();
-        Arc::new(Self { count, expecting: AtomicUsize::default(), size, count_max, size_max })
+        Arc::new(Self {
+            count,
+            expecting: AtomicUsize::default(),
+            size,
+            count_max,
+            size_max,
+            wakers,
+        })
     }
 
     /// Returns the number of waiting callers and the size of their payloads.
@@ -58,6 +68,13 @@ impl CallerLimit {
 
 /// Counts one caller that expects a response.
 pub(super) struct CallerGuard(Arc<CallerLimit>);
+
+impl CallerGuard {
+    /// Returns the wakers of the other callers that have a response.
+    pub(super) fn wakers(&self) -> &WakeQueue {
+        &self.0.wakers
+    }
+}
 
 impl Drop for CallerGuard {
     fn drop(&mut self) {
@@ -118,7 +135,7 @@ mod tests {
 
     #[test]
     fn callers_are_limited_by_number_and_size() {
-        let callers = CallerLimit::new(3, 100);
+        let callers = CallerLimit::new(3, 100, Arc::default());
         let large = callers.enter(1_000).expect("one may have more than the bound");
         assert!(callers.enter(1).is_none());
         drop(large);
@@ -132,7 +149,7 @@ mod tests {
 
     #[test]
     fn callers_with_responses_not_taken_count() {
-        let callers = CallerLimit::new(3, 100);
+        let callers = CallerLimit::new(3, 100, Arc::default());
         let first = callers.expect_response();
         assert!(callers.are_few());
         let second = callers.expect_response();

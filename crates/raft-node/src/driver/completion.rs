@@ -172,6 +172,8 @@ impl<T> Future for Completion<T> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.shared.state.lock();
         if let Some(result) = state.take() {
+            drop(state);
+            self.expectation.iter().for_each(|caller| caller.wakers().help(context.waker()));
             return Poll::Ready(result);
         }
         let former = match &mut *state {

@@ -66,17 +66,33 @@ impl<R: Send + 'static> ActorWork<CoreEvent<R>> for ConsensusLoop<R> {
     fn work(&mut self, events: &mut VecDeque<CoreEvent<R>>) -> Result<Option<Deadline>, StopCause> {
         let _relayed = self.monitor.relay.take_over();
         loop {
+            // All events have arrived before this time.
+            let now = self.monitor.clock.now();
             for event in events.drain(..events.len().min(EVENTS_BATCH_MAX)) {
                 if matches!(event, CoreEvent::Stop) {
                     return Ok(None);
                 }
-                self.take(event)?;
+                self.take(event, now)?;
             }
             let due = self.poll()?;
             if due.is_none() || events.is_empty() {
                 return Ok(due);
             }
         }
+    }
+
+    fn can_defer(&self, event: &CoreEvent<R>) -> bool {
+        let (is_collected, deadline) = match event {
+            CoreEvent::Input(Input::Propose { ticket, deadline, .. }) => {
+                (self.core.collects_commands(ticket.begun_at()), deadline)
+            }
+            CoreEvent::Input(Input::Read { ticket, deadline, by_clock }) => {
+                (self.core.collects_reads(*by_clock, ticket.begun_at()), deadline)
+            }
+            CoreEvent::Requests(all) => return all.iter().all(|it| self.can_defer(it)),
+            _ => return false,
+        };
+        is_collected && self.due.is_some_and(|due| due <= *deadline)
     }
 }
 
@@ -118,6 +134,8 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         let has_cluster_changed = cluster_version(&published) != cluster_before;
         drop(published);
         self.monitor.serves_reads_at_once.store(self.core.serves_reads_at_once(), Ordering::SeqCst);
+        let lease_end = self.core.serves_lease_reads_until().unwrap_or(Instant::ZERO);
+        self.monitor.lease_end.store(lease_end.as_nanos(), Ordering::SeqCst);
         if self.carry_out(outputs).is_err() {
             return Ok(None);
         }
@@ -140,20 +158,22 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         Ok(Some(due))
     }
 
-    fn take(&mut self, event: CoreEvent<R>) -> Result<(), StopCause> {
+    fn take(&mut self, event: CoreEvent<R>, now: Instant) -> Result<(), StopCause> {
         let input = match event {
             CoreEvent::Message { from, message } => {
                 self.backlog.leave(from, message.len());
                 Input::Message { from, message }
             }
             CoreEvent::Contact { request, completer } => {
-                completer.complete(self.core.on_contact_at(request, self.monitor.clock.now()));
+                completer.complete(self.core.on_contact_at(request, now));
                 return Ok(());
             }
             CoreEvent::Input(input) => input,
-            CoreEvent::Requests(all) => return all.into_iter().try_for_each(|it| self.take(it)),
+            CoreEvent::Requests(all) => {
+                return all.into_iter().try_for_each(|it| self.take(it, now));
+            }
             CoreEvent::RequestHealthReport => {
-                self.core.request_health_report(self.monitor.clock.now());
+                self.core.request_health_report(now);
                 return Ok(());
             }
             CoreEvent::Resources(state, memory) => {
@@ -179,7 +199,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
                 return Ok(());
             }
             CoreEvent::StateDamaged { is_usable } => {
-                self.core.repair_state(self.monitor.clock.now());
+                self.core.repair_state(now);
                 if is_usable {
                     self.core.allow_stranding();
                 }
@@ -190,28 +210,34 @@ impl<R: Send + 'static> ConsensusLoop<R> {
                 return Ok(());
             }
             CoreEvent::SnapshotFailed => {
-                self.core.back_off_from_snapshots(self.monitor.clock.now());
+                self.core.back_off_from_snapshots(now);
                 return Ok(());
             }
             CoreEvent::EarlyResponses(responses) => {
-                self.core.respond_early(responses, self.monitor.clock.now());
+                self.core.respond_early(responses, now);
                 return Ok(());
             }
             CoreEvent::Stop => return Ok(()),
         };
-        self.core.handle(input, self.monitor.clock.now()).map_err(StopCause::Core)
+        self.core.handle(input, now).map_err(StopCause::Core)
     }
 
-    fn respond(&self, results: Vec<(Ticket<R>, Result<R, ProposeError>)>, reads: Vec<Ticket<R>>) {
+    fn respond(
+        &self,
+        results: &mut Vec<(Ticket<R>, Result<R, ProposeError>)>,
+        reads: Vec<Ticket<R>>,
+    ) {
         let monitor = &self.monitor;
         let now = monitor.clock.now();
-        let responded = results.into_iter().map(|(to, result)| to.respond(result, monitor, now));
+        let mut wakers = Vec::with_capacity(results.len() + reads.len());
+        let responded = results.drain(..).map(|(to, result)| to.respond(result, monitor, now));
         let permitted = reads.into_iter().map(|ticket| ticket.permit(monitor, now));
         // A caller that is woken finds all of its responses.
-        monitor.relay.wake_all(responded.chain(permitted).flatten().collect());
+        wakers.extend(responded.chain(permitted).flatten());
+        monitor.relay.wake_all(wakers);
     }
 
-    fn carry_out(&mut self, outputs: Outputs<Ticket<R>, R>) -> Result<(), ThreadGone> {
+    fn carry_out(&mut self, mut outputs: Outputs<Ticket<R>, R>) -> Result<(), ThreadGone> {
         if let Some(peers) = outputs.peers {
             self.transport.set_peers(&peers);
         }
@@ -264,8 +290,9 @@ impl<R: Send + 'static> ConsensusLoop<R> {
             jobs.to_log.send(LogJob::Purge(through)).map_err(|_| ThreadGone)?;
         }
         if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
-            self.respond(outputs.answers, outputs.readable);
+            self.respond(&mut outputs.answers, outputs.readable);
         }
+        self.core.reuse_responses(outputs.answers);
         // Observers come last, so that a slow one does not delay other work.
         outputs.role_changes.iter().for_each(|change| self.monitor.role_changed(change));
         for (index, membership) in &outputs.memberships {

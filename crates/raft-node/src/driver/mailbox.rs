@@ -87,6 +87,10 @@ impl<R> Ticket<R> {
         Self { permit, reply: Responder::Read(completer), begun }
     }
 
+    pub(super) fn begun_at(&self) -> Instant {
+        self.begun.at
+    }
+
     /// Sends the result of a command, or the error of a read. Returns the waker to call.
     pub(super) fn respond(
         self,

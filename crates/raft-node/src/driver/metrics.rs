@@ -53,6 +53,8 @@ pub(super) struct LiveMetrics {
     pub(super) applies: CachePadded<Histogram>,
     pub(super) commands: CachePadded<Histogram>,
     pub(super) reads: Histogram,
+    /// The lease reads that callers have confirmed themselves.
+    pub(super) lease_reads: AtomicU64,
     successes: [(OnceLock<&'static str>, AtomicU64); KINDS_MAX],
     pub(super) requests_failed: AtomicU64,
     pub(super) leader_changes: AtomicU64,

@@ -46,6 +46,7 @@ mod tests;
 mod threads;
 mod timers;
 mod traffic;
+mod wake_queue;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -134,7 +135,7 @@ impl<R: Send + 'static> Driver<R> {
     /// Requests a linearizable read. When the completion succeeds, this member's applied state
     /// contains everything that was reported to any caller before this call.
     pub fn read(&self, timeout: Duration) -> Completion<Result<(), ProposeError>> {
-        self.ask_to_read(timeout, false)
+        self.ask_to_read(timeout, false).unwrap_or_else(|| Completion::ready(Ok(())))
     }
 
     /// As [`Self::read`], but a leader with a valid leader lease responds without asking the other
@@ -142,7 +143,7 @@ impl<R: Send + 'static> Driver<R> {
     /// leader. This is correct as long as all members have the same election timeout, and no clock
     /// stops or runs twice as fast as another's.
     pub fn read_by_clock(&self, timeout: Duration) -> Completion<Result<(), ProposeError>> {
-        self.ask_to_read(timeout, true)
+        self.ask_to_read(timeout, true).unwrap_or_else(|| Completion::ready(Ok(())))
     }
 
     /// Sets whether the thread of a single caller runs the consensus step of its request. With
@@ -158,25 +159,27 @@ impl<R: Send + 'static> Driver<R> {
         Pacer::new(&self.monitor)
     }
 
-    fn ask_to_read(
+    /// Requests a read, unless it may be served at once. Not for applications.
+    #[doc(hidden)]
+    pub fn ask_to_read(
         &self,
         timeout: Duration,
         by_clock: bool,
-    ) -> Completion<Result<(), ProposeError>> {
+    ) -> Option<Completion<Result<(), ProposeError>>> {
+        let lease_end = self.monitor.lease_end.load(Ordering::SeqCst);
         let begun = CallStart { what: "read", at: self.clock.now(), span: Default::default() };
-        let is_current = self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
+        let has_lease = by_clock && begun.at.as_nanos() < lease_end;
+        let is_current = has_lease || self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
         if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {
+            if has_lease {
+                self.monitor.metrics.lease_reads.fetch_add(1, Ordering::Relaxed);
+            }
             self.monitor.read_permitted(&begun, begun.at);
-            return Completion::ready(Ok(()));
+            return None;
         }
         let deadline = begun.at + timeout;
-        let permit = self.callers.enter(0);
-        self.submit(
-            begun,
-            permit,
-            |ticket| CoreEvent::Input(Input::Read { ticket, deadline, by_clock }),
-            Ticket::read,
-        )
+        let event = |ticket| CoreEvent::Input(Input::Read { ticket, deadline, by_clock });
+        Some(self.submit(begun, self.callers.enter(0), event, Ticket::read))
     }
 
     fn submit<A>(
@@ -211,14 +214,16 @@ impl<R: Send + 'static> Driver<R> {
         if is_worthwhile && self.on_callers.unwrap_or_else(is_alone) {
             self.mailbox.hand_over(event);
         } else {
-            self.mailbox.send(event);
+            self.mailbox.consensus().send_or_defer(event);
         }
     }
 
     /// Returns the status of consensus. It includes everything that was reported to any caller.
     /// While consensus is delayed, the status is that before the delay. Never blocks.
     pub fn probe(&self) -> Probe {
-        self.published.lock().clone()
+        let mut probe = self.published.lock().clone();
+        probe.counters.reads_by_clock += self.monitor.metrics.lease_reads.load(Ordering::Relaxed);
+        probe
     }
 
     /// Returns how long the member has known no leader, counted from its start if it never knew

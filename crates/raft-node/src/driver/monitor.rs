@@ -26,6 +26,8 @@ pub(super) struct Monitor {
     pub(super) relay: Arc<WakeRelay>,
     /// See [`Core::serves_reads_at_once`](crate::core::Core::serves_reads_at_once).
     pub(super) serves_reads_at_once: Arc<AtomicBool>,
+    /// Until when the same holds for lease reads, in nanoseconds.
+    pub(super) lease_end: Arc<AtomicU64>,
     /// Signals that wait for a change of the member's role or leader.
     pub(super) role_waiters: Arc<SignalList>,
     /// Signals that wait for a change of the leader, the membership or the health report.
@@ -87,6 +89,7 @@ impl Monitor {
             relay: WakeRelay::new(decides_alone.clone()),
             decides_alone,
             serves_reads_at_once: Arc::default(),
+            lease_end: Arc::default(),
             logger,
             role_waiters: Arc::default(),
             cluster_waiters: Arc::default(),

@@ -10,7 +10,7 @@ use std::task::Waker;
 
 use super::sync::channel::{self, Receiver, Sender};
 use super::sync::{Mutex, thread_local};
-use super::threads::contain;
+use super::wake_queue::{WakeQueue, call};
 
 thread_local! {
     /// The relay of the member that this thread works for.
@@ -22,6 +22,7 @@ pub(super) struct WakeRelay {
     /// `None` while the thread does not run.
     sender: Mutex<Option<Sender<Vec<Waker>>>>,
     decides_alone: Arc<AtomicBool>,
+    pub(super) calling: Arc<WakeQueue>,
 }
 
 /// Restores the former relay of a thread when dropped.
@@ -32,7 +33,7 @@ pub(super) struct OpenRelay(Arc<WakeRelay>);
 
 impl WakeRelay {
     pub(super) fn new(decides_alone: Arc<AtomicBool>) -> Arc<Self> {
-        Arc::new(Self { sender: Mutex::default(), decides_alone })
+        Arc::new(Self { sender: Mutex::default(), decides_alone, calling: Arc::default() })
     }
 
     /// Returns the wakers for [`run`], which arrive until the first result is dropped.
@@ -49,7 +50,7 @@ impl WakeRelay {
 
     /// Wakes tasks with at most one switch of threads.
     pub(super) fn wake_all(&self, wakers: Vec<Waker>) {
-        self.queue(wakers).into_iter().for_each(call);
+        self.calling.call_all(self.queue(wakers));
     }
 
     /// Queues wakers, or returns them if they must be called directly.
@@ -95,13 +96,9 @@ pub(super) fn replace(relay: Option<Arc<WakeRelay>>) -> Option<Arc<WakeRelay>> {
     RELAY.with(|own| own.replace(relay))
 }
 
-fn call(waker: Waker) {
-    let _panicked = contain(|| waker.wake());
-}
-
 /// Calls wakers until the relay is closed.
-pub(super) fn run(wakers: &Receiver<Vec<Waker>>) {
+pub(super) fn run(wakers: &Receiver<Vec<Waker>>, calling: &WakeQueue) {
     while let Ok(batch) = wakers.recv() {
-        batch.into_iter().for_each(call);
+        calling.call_all(batch);
     }
 }

@@ -113,8 +113,9 @@ impl<R: Send + 'static> Driver<R> {
         let tuning = &config.tuning;
         let size_max = tuning.commands_pending_size_max.bytes();
         let count_max = tuning.commands_pending_max;
-        let callers = || CallerLimit::new(count_max, size_max);
         let monitor = Monitor::new(clock, config.member, config.slow_request);
+        let wakers = monitor.relay.calling.clone();
+        let callers = || CallerLimit::new(count_max, size_max, wakers.clone());
         let signal = StopSignal::default();
         let mailbox = Mailbox::new(signal.clone());
         let snapshots = SnapshotExchange::new(
@@ -241,8 +242,9 @@ impl<R: Send + 'static> Driver<R> {
 
     fn spawn_relay(&self) -> Result<OpenRelay, StartError> {
         let (open, wakers) = self.monitor.relay.open();
+        let calling = self.monitor.relay.calling.clone();
         self.spawn("quorate-wake", move || {
-            relay::run(&wakers);
+            relay::run(&wakers, &calling);
             Ok(())
         })?;
         Ok(open)

@@ -163,3 +163,16 @@ fn a_restarted_member_keeps_the_guarantee_of_its_earlier_incarnation() {
         assert!([follower, away].iter().any(|member| cluster.role(*member) == Role::Leader));
     }
 }
+
+#[test]
+fn callers_see_the_lease_until_it_ends_or_a_transfer_begins() {
+    let (mut cluster, leader) = confirmed();
+    cluster.run_for(LEASE - STEP);
+    assert!((0..3).filter(|member| cluster.has_published_lease(*member)).eq([leader]));
+    cluster.run_for(STEP);
+    assert!(!cluster.has_published_lease(leader));
+
+    let (mut cluster, leader) = confirmed();
+    cluster.transfer(leader, (leader + 1) % 3);
+    assert!(!cluster.has_published_lease(leader), "no message has left yet");
+}

@@ -365,6 +365,10 @@ impl Cluster {
         self.members[member].core.probe()
     }
 
+    pub(crate) fn has_published_lease(&self, member: usize) -> bool {
+        self.members[member].core.serves_lease_reads_until().is_some_and(|end| self.now < end)
+    }
+
     pub(crate) fn role(&self, member: usize) -> Role {
         self.probe(member).role
     }

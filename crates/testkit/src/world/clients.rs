@@ -67,6 +67,12 @@ impl World<'_> {
             self.end_call(ticket, CallEnd::Failed);
             return Ok(ticket);
         }
+        let by_clock = call.is_content_with_clock() && self.plan.clocks_keep_rates();
+        let now = member.local_time(self.now);
+        let is_confirmed = member.running.as_ref().is_some_and(|it| {
+            let has_lease = it.core.serves_lease_reads_until().is_some_and(|end| now < end);
+            it.core.serves_reads_at_once() || by_clock && has_lease
+        });
         match call {
             Call::Write(_) if !self.admits(slot, ticket)? => {}
             Call::Write(payload) => {
@@ -76,14 +82,11 @@ impl World<'_> {
             call if is_served_locally(&call) || self.reads_without_asking(slot) => {
                 self.serve(slot, ticket)?;
             }
-            _ if self.running(slot).is_some_and(|it| it.core.serves_reads_at_once()) => {
+            _ if is_confirmed => {
                 self.read_floors.called(ticket, self.consensus.commit());
                 self.permit_read(slot, ticket)?;
             }
-            call => {
-                let by_clock = call.is_content_with_clock() && self.plan.clocks_keep_rates();
-                self.notify(slot, Input::Read { ticket, deadline, by_clock });
-            }
+            _ => self.notify(slot, Input::Read { ticket, deadline, by_clock }),
         }
         Ok(ticket)
     }

@@ -161,7 +161,7 @@ impl<T, R> Core<T, R> {
         let is_urgent = |entry: &Entry| {
             let mut are_urgent = entry.get_entry_type() == EntryType::EntryNormal;
             let visited = visit_commands(&entry.data, |command| {
-                are_urgent &= (self.proposals.is_urgent)(&command.payload);
+                are_urgent &= (self.proposals.is_urgent)(command.payload);
             });
             visited.is_ok() && are_urgent
         };

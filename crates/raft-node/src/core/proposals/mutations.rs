@@ -8,8 +8,8 @@ impl<T> Proposals<T> {
         let mut renamed = Vec::new();
         for (sequence, is_urgent) in sequences {
             let Some(pending) = self.pending.remove(sequence) else { continue };
-            self.deadlines.remove(&(pending.deadline, sequence));
-            self.deadlines.insert((pending.deadline, self.next_sequence), ());
+            self.deadlines.remove(pending.deadline, sequence);
+            self.deadlines.add(pending.deadline, self.next_sequence);
             self.pending.push(self.next_sequence, pending);
             renamed.push((self.next_sequence, is_urgent));
             self.next_sequence += 1;

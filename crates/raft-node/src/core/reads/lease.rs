@@ -25,6 +25,9 @@
 //! after that. If the leader pauses in between, the index is still correct for the moment of the
 //! check, and that moment lies between the call and the response.
 //!
+//! **Callers** check the lease themselves while the leader has applied all that is committed. They
+//! read its published end first, and the clock after that.
+//!
 //! Stale reads are possible if a clock stops while others run, if clock rates differ too much, or
 //! if members have different election timeouts.
 
@@ -66,15 +69,20 @@ impl LeaderLease {
 impl<T, R> Core<T, R> {
     /// Whether this leader's lease is valid, so that it may serve reads without asking its
     /// followers.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M93, M91))]
     pub(in crate::core) fn may_read_by_clock(&self, now: Instant) -> bool {
+        self.lease_end().is_some_and(|end| now < end)
+    }
+
+    /// Returns when this leader's lease ends, if it has had one.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M93, M91))]
+    pub(in crate::core) fn lease_end(&self) -> Option<Instant> {
         let raft = &self.raw.raft;
         let transferred = self.promises.transferred_in == raft.term;
         if !self.leads() || !raft.commit_to_current_term() || transferred {
-            return false;
+            return None;
         }
         let length = self.tuning.clock_read_time();
-        self.reads.last_confirmed().is_some_and(|sent| now < sent + length)
+        self.reads.last_confirmed().map(|sent| sent + length)
     }
 
     /// Renews the guarantee when this member, now a follower, acknowledges its leader.

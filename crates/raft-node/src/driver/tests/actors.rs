@@ -50,6 +50,10 @@ impl ActorWork<Job> for Notes {
         }
         Ok(Some(if self.is_reminded { Deadline::after(Duration::ZERO) } else { Deadline::NEVER }))
     }
+
+    fn can_defer(&self, job: &Job) -> bool {
+        matches!(job, Job::Note(PATIENT, _))
+    }
 }
 
 struct TestActor {
@@ -154,5 +158,26 @@ fn an_attending_thread_leaves_long_jobs_to_the_actor() {
         actor.hand_over(Job::Note(0, 0));
         actor.hand_over(Job::End);
         assert_eq!(thread.join().expect("no panic"), [(0, 0)]);
+    });
+}
+
+/// The sender whose notes can wait.
+const PATIENT: usize = 9;
+
+#[test]
+fn deferred_jobs_run_with_the_next_other_job_and_do_not_hold_it_up() {
+    check(|| {
+        let TestActor { actor, thread, reminded, .. } = run();
+        let other = actor.clone();
+        let patient = thread::spawn(move || {
+            (0..3).for_each(|number| other.send_or_defer(Job::Note(PATIENT, number)));
+        });
+        for bring in [Actor::hand_over, Actor::send_or_defer, Actor::send] {
+            bring(&actor, Job::Remind);
+            reminded.recv().expect("the job runs");
+        }
+        patient.join().expect("no panic");
+        actor.hand_over(Job::End);
+        assert_eq!(thread.join().expect("no panic"), [0, 1, 2].map(|number| (PATIENT, number)));
     });
 }
