@@ -286,7 +286,7 @@ impl Client {
             true => self.once_supported(command),
             false => self.backend.submit(command, self.timeout),
         };
-        pending.then(|response| Ok(response.into_command().expect(IN_KIND)))
+        pending.pick(|response| response.into_command().expect(IN_KIND))
     }
 
     /// Returns whether the cluster has restores and deliveries, but some members lack those of

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod backend;
+mod gathering;
 mod link;
 mod replies;
 mod requests;

@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_kv_api::protocol::Response;
+
 use crate::client::error::Error;
 
 /// A request in flight. Await it on any runtime, or block on it with [`Self::wait`] or
@@ -50,6 +52,8 @@ impl<T> std::fmt::Debug for Pending<T> {
 enum PendingState<T> {
     Ready(Result<T, Error>),
     Waiting(Box<dyn Wait<T>>),
+    /// The result is a part of a response.
+    Picking(Box<dyn Wait<Response>>, fn(Response) -> T),
 }
 
 impl<T> Pending<T> {
@@ -92,6 +96,7 @@ impl<T> Pending<T> {
         match self.0.expect(TAKEN) {
             PendingState::Ready(result) => result,
             PendingState::Waiting(wait) => wait.wait(),
+            PendingState::Picking(wait, pick) => wait.wait().map(pick),
         }
     }
 
@@ -121,6 +126,7 @@ impl<T> Pending<T> {
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         let result = match self.0.as_mut().expect(TAKEN) {
             PendingState::Waiting(wait) => wait.wait_timeout(timeout),
+            PendingState::Picking(wait, pick) => wait.wait_timeout(timeout).map(|it| it.map(pick)),
             PendingState::Ready(_) => self.take_ready(),
         };
         if result.is_some() {
@@ -147,12 +153,23 @@ impl<T> Pending<T> {
         }
         let polled = match self.0.as_mut().expect(TAKEN) {
             PendingState::Waiting(wait) => wait.poll(context),
+            PendingState::Picking(wait, pick) => wait.poll(context).map_ok(pick),
             PendingState::Ready(_) => Poll::Pending,
         };
         if polled.is_ready() {
             self.0 = None;
         }
         polled
+    }
+}
+
+impl Pending<Response> {
+    /// Takes the result out of the response. Unlike [`Self::then`], it needs no allocation.
+    pub(crate) fn pick<T: 'static>(self, pick: fn(Response) -> T) -> Pending<T> {
+        match self.0 {
+            Some(PendingState::Waiting(wait)) => Pending(Some(PendingState::Picking(wait, pick))),
+            other => Self(other).then(move |response| Ok(pick(response))),
+        }
     }
 }
 
@@ -164,6 +181,10 @@ impl<A: 'static> Pending<A> {
     ) -> Pending<T> {
         match self.0.expect(TAKEN) {
             PendingState::Ready(response) => Pending::ready(response.and_then(finish)),
+            PendingState::Picking(wait, pick) => {
+                let finish = Some(move |response| finish(pick(response)));
+                Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish }))
+            }
             PendingState::Waiting(wait) => {
                 Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish: Some(finish) }))
             }

@@ -59,10 +59,11 @@ impl RemoteBackend {
         let dispatcher = self.handle.dispatcher();
         let (promise, pending) = dispatcher.runtime.promise();
         let start = dispatcher.runtime.now() + delay;
+        let may_wait = body.is_limited();
         let request = Request::new(body, self.caller.clone(), start + timeout, promise);
         let (id, must_notify) = dispatcher.with_session(|session, _| {
             let id = session.requests.add(request, Some(start).filter(|_| !delay.is_zero()));
-            (id, !std::mem::replace(&mut session.is_notified, true))
+            (id, session.gathering.add(may_wait))
         });
         if must_notify {
             dispatcher.notify.wake_by_ref();

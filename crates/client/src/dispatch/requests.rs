@@ -87,7 +87,7 @@ impl Body {
     }
 
     /// Returns whether the request counts for the limits. Watches have their own.
-    fn is_limited(&self) -> bool {
+    pub(super) fn is_limited(&self) -> bool {
         !self.is_long_poll() && !matches!(self, Self::Renewal(_) | Self::Reservation(_))
     }
 }
@@ -227,6 +227,9 @@ impl RequestTable {
             self.unsent_writes.remove(&id);
             self.size -= write.payload.len();
         }
+        if self.ended.is_empty() {
+            self.ended.reserve(self.count.min(ENDED_COUNT_USUAL));
+        }
         self.ended.push((request.promise, result));
     }
 
@@ -292,6 +295,11 @@ impl RequestTable {
 
     pub(super) fn next_look(&self) -> Instant {
         self.next_look
+    }
+
+    /// Returns the number of open requests without renewals and watches.
+    pub(super) fn limited_count(&self) -> usize {
+        self.count
     }
 
     /// Passes waiting requests to their links. Writes keep their order, and stay here while the
@@ -360,3 +368,5 @@ const QUEUED_SIZE_MAX: usize = 256 * 1024;
 
 /// Each look examines all requests.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// About so many replies to a busy client arrive together.
+const ENDED_COUNT_USUAL: usize = 64;

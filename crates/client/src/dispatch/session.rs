@@ -10,6 +10,7 @@ use quorate_kv_api::{Limits, RangeRequest};
 use quorate_types::Instant;
 
 use super::addresses::AddressBook;
+use super::gathering::Gathering;
 use super::replies::ends_link;
 use super::requests::{Body, Request, RequestTable};
 use super::router::Router;
@@ -29,8 +30,7 @@ pub(super) struct Session {
     pub(super) connecting: Vec<(Instant, ResponsePromise)>,
     /// The number of handles; `None` before the first one.
     pub(super) handles: Option<u32>,
-    /// Whether the driver was woken since it last advanced.
-    pub(super) is_notified: bool,
+    pub(super) gathering: Gathering,
     pub(super) limits: Option<Limits>,
     pub(super) user: Option<String>,
     pub(super) cluster_version: u32,
@@ -57,7 +57,7 @@ impl Session {
             requests: RequestTable::new(),
             connecting: Vec::new(),
             handles: None,
-            is_notified: false,
+            gathering: Gathering::default(),
             limits: None,
             user: None,
             cluster_version: RECEIPTS_VERSION,
@@ -75,7 +75,7 @@ impl Session {
         now: Instant,
         actions: &mut Vec<LinkAction>,
     ) -> Option<Instant> {
-        self.is_notified = false;
+        let gathered = self.gathering.restart(self.requests.limited_count(), now);
         let is_unused = self.handles == Some(0) && self.requests.open.is_empty();
         if is_unused || self.requests.failure.is_some() {
             self.router.close_all(actions);
@@ -95,7 +95,7 @@ impl Session {
         }
         self.requests.look(now, || refusal().map_or(Error::TimedOut, refused));
         self.requests.send(&mut self.router, now);
-        let next = self.end_connecting(now).min(self.requests.next_look());
+        let next = self.end_connecting(now).min(self.requests.next_look()).min(gathered);
         Some(self.router.flush(now, actions).min(next))
     }
 
