@@ -290,8 +290,8 @@ impl MemberBackend {
     /// Requests the confirmation of a read; `None` if it needs none.
     fn ask(&self, freshness: Freshness, timeout: Duration) -> Option<ReadBarrier> {
         match freshness {
-            Freshness::Quorum => Some(self.member.driver.read(timeout)),
-            Freshness::Clock => Some(self.member.driver.read_by_clock(timeout)),
+            Freshness::Quorum => self.member.driver.ask_to_read(timeout, false),
+            Freshness::Clock => self.member.driver.ask_to_read(timeout, true),
             Freshness::Local => None,
         }
     }

@@ -30,7 +30,8 @@ pub(super) struct InFlight {
     client_id: u128,
     /// The constraints of the last restricted request, and the backend that has them.
     narrowed: Option<(Caller, Arc<dyn Backend>)>,
-    open: BTreeMap<u64, OpenRequest>,
+    /// Boxed, because the map moves its values with each removal.
+    open: BTreeMap<u64, Box<OpenRequest>>,
     woken: Arc<WokenRequests>,
     /// Queries that wait until the client has taken earlier replies.
     postponed: VecDeque<u64>,
@@ -143,15 +144,21 @@ impl InFlight {
             }
         };
         match started {
-            Ok(request) => {
+            Ok(mut request) => {
                 self.remove(id);
+                let may_go_on = request.may_go_on(queue);
+                if may_go_on && let Poll::Ready(reply) = request.poll(id, &self.host) {
+                    queue.push(Lane::BySize, &reply);
+                    return Ok(());
+                }
                 self.counts[request.class as usize] += 1;
                 self.size += request.size;
                 if request.class != RequestClass::LongPoll {
                     self.host.requests.fetch_add(1, Ordering::SeqCst);
                 }
-                self.open.insert(id, request);
-                self.poll_one(id, queue);
+                request.is_postponed = !may_go_on;
+                self.postponed.extend(request.is_postponed.then_some(id));
+                self.open.insert(id, Box::new(request));
             }
             Err(error) => queue.push(Lane::Quick, &MemberMessage::Reply(id, Err(error))),
         }
@@ -172,9 +179,7 @@ impl InFlight {
 
     fn poll_one(&mut self, id: u64, queue: &mut FrameQueue) {
         let Some(request) = self.open.get_mut(&id) else { return };
-        // A query takes memory only when it is polled. The response to a write exists anyway.
-        if queue.backlog() >= QUERY_BACKLOG_MAX && !matches!(request.stage, RequestStage::Write(_))
-        {
+        if !request.may_go_on(queue) {
             if !std::mem::replace(&mut request.is_postponed, true) {
                 self.postponed.push_back(id);
             }
@@ -305,6 +310,11 @@ impl Drop for InFlight {
 }
 
 impl OpenRequest {
+    /// A query takes memory only when it is polled. The response to a write exists anyway.
+    fn may_go_on(&self, queue: &FrameQueue) -> bool {
+        queue.backlog() < QUERY_BACKLOG_MAX || matches!(self.stage, RequestStage::Write(_))
+    }
+
     fn poll(&mut self, id: u64, host: &ClientHost) -> Poll<MemberMessage> {
         let context = &mut Context::from_waker(&self.waker);
         let mut poll = |pending: &mut Pending<Response>| {

@@ -1,0 +1,89 @@
+//! Limits for the allocations of a put and of a get. With `--no-capture` it prints the counts.
+//!
+//! They are those of the whole process, so this program has only one test.
+
+#![cfg(feature = "durable")]
+
+use std::alloc::System;
+use std::pin::pin;
+use std::sync::{Arc, Barrier};
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use quorate::settings::Engine;
+use quorate::{Config, Node};
+use quorate_types::SplitMix64;
+use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+/// The most allocations and bytes of a put, and of a get. They include the caller's key and value.
+const LIMITS: &[(Engine, [(f64, f64); 2])] = &[
+    (Engine::Checkpoint, [(6.5, 2_300.0), (4.1, 420.0)]),
+    #[cfg(feature = "rocksdb")]
+    (Engine::RocksDb, [(5.0, 2_100.0), (4.1, 420.0)]),
+];
+const KEYS: u64 = 10_000;
+const BATCH: usize = 256;
+const ROUNDS: usize = 301;
+
+#[test]
+fn puts_and_gets_stay_within_their_allocations() {
+    let keys: Vec<String> = (0..KEYS).map(|number| format!("key/{number:016}")).collect();
+    let mut random = SplitMix64::new(1);
+    let mut key = || keys[random.below(KEYS) as usize].clone();
+    for (engine, limits) in LIMITS {
+        let folder = tempfile::tempdir().unwrap();
+        let config = Config::new(folder.path().join("data")).engine(*engine);
+        let node = Node::open(config.request_timeout(Duration::from_secs(600))).unwrap();
+        let mut puts = Vec::with_capacity(BATCH);
+        let put = median_of(|| {
+            as_one_batch(&node, || puts.extend((0..BATCH).map(|_| node.put(key(), vec![7; 256]))));
+            puts.drain(..).for_each(|put| drop(put.wait().unwrap()));
+        });
+        let get = median_of(|| (0..BATCH).for_each(|_| drop(node.get(key()).wait().unwrap())));
+        println!("{engine:?}: allocations and bytes of a put {put:.1?}, of a get {get:.1?}");
+        for (found, limit) in [put, get].iter().zip(limits) {
+            assert!(found.0 <= limit.0 && found.1 <= limit.1, "{engine:?}: {found:?} > {limit:?}");
+        }
+    }
+}
+
+/// Returns the allocations and bytes of a request in the median round. Background work, which
+/// depends on time, affects only some rounds.
+fn median_of(mut round: impl FnMut()) -> (f64, f64) {
+    let count = |_| {
+        let region = Region::new(ALLOCATOR);
+        round();
+        let change = region.change();
+        (change.allocations + change.reallocations, change.bytes_allocated)
+    };
+    let (counts, sizes) = (0..ROUNDS).map(count).unzip();
+    let median = |mut all: Vec<usize>| *all.select_nth_unstable(ROUNDS / 2).1 as f64 / BATCH as f64;
+    (median(counts), median(sizes))
+}
+
+/// Holds consensus in a waker while `send` runs, so that batches do not depend on the machine.
+fn as_one_batch(node: &Node, send: impl FnOnce()) {
+    let gate = Arc::new(Gate(Barrier::new(2)));
+    let waker = Waker::from(gate.clone());
+    loop {
+        let mut first = pin!(node.put("first", ""));
+        if first.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            gate.0.wait();
+            send();
+            gate.0.wait();
+            return;
+        }
+    }
+}
+
+struct Gate(Barrier);
+
+impl Wake for Gate {
+    fn wake(self: Arc<Self>) {
+        self.0.wait();
+        self.0.wait();
+    }
+}
