@@ -18,8 +18,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
+use crate::floor::Floor;
+
 /// A caller that makes one request after the other.
 pub(crate) enum Caller {
+    Floor(Floor),
     Member(Client),
     Server(Grpc<Channel>),
 }
@@ -38,6 +41,7 @@ pub(crate) enum Read {
 impl Caller {
     pub(crate) async fn put(&mut self, key: String, value: Bytes) -> Outcome {
         match self {
+            Self::Floor(floor) => floor.put(key, value).await?,
             Self::Member(client) => client.put(key, value).await.map(drop)?,
             Self::Server(server) => {
                 let request = PutRequest::new(key, value);
@@ -52,6 +56,7 @@ impl Caller {
     pub(crate) async fn read(&mut self, mut request: RangeRequest, from: Read) -> Outcome<i64> {
         request.serializable = from == Read::Member;
         let found = match self {
+            Self::Floor(_) => return Err(ONLY_PUTS.into()),
             Self::Member(client) => {
                 let range = Range::from(request);
                 let range = if from == Read::Leader { range.lease_read() } else { range };
@@ -66,6 +71,7 @@ impl Caller {
 
     pub(crate) async fn transact(&mut self, request: TxnRequest) -> Outcome<bool> {
         let response = match self {
+            Self::Floor(_) => return Err(ONLY_PUTS.into()),
             Self::Member(client) => client.txn_with(request).await?,
             Self::Server(server) => {
                 call::<_, TxnResponse>(server, "/etcdserverpb.KV/Txn", request).await?
@@ -78,6 +84,7 @@ impl Caller {
     pub(crate) async fn grant(&mut self) -> Outcome<i64> {
         let request = LeaseGrantRequest { ttl: LEASE_SECONDS, ..LeaseGrantRequest::default() };
         let granted = match self {
+            Self::Floor(_) => return Err(ONLY_PUTS.into()),
             Self::Member(client) => client.lease_grant_with(request).await?,
             Self::Server(server) => {
                 let path = "/etcdserverpb.Lease/LeaseGrant";
@@ -105,6 +112,7 @@ impl Renewer {
     pub(crate) async fn new(mut caller: Caller) -> Outcome<Self> {
         let lease = caller.grant().await?;
         let mut server = match caller {
+            Caller::Floor(_) => return Err(ONLY_PUTS.into()),
             Caller::Member(client) => return Ok(Self::Member(client, lease)),
             Caller::Server(server) => server,
         };
@@ -141,6 +149,7 @@ pub(crate) enum Contender {
 impl Contender {
     pub(crate) async fn new(caller: Caller) -> Outcome<Self> {
         match caller {
+            Caller::Floor(_) => Err(ONLY_PUTS.into()),
             Caller::Member(client) => {
                 let session = Session::open(&client, LEASE_SECONDS).await?;
                 Ok(Self::Member(Mutex::new(&session, LOCK)))
@@ -171,3 +180,4 @@ impl Contender {
 const LEASE_SECONDS: i64 = 600;
 
 const LOCK: &str = "lock";
+pub(crate) const ONLY_PUTS: &str = "the floor has only puts";

@@ -101,6 +101,9 @@ pub(crate) fn run(options: &Options) -> Outcome {
 
 /// Returns whether a subject supports a case.
 fn is_for(case: &Case, subject: &Subject) -> bool {
+    if subject.kind == Kind::Floor {
+        return matches!(case.asks, Asks::For(Work::Put(_)) | Asks::AtHalfRate);
+    }
     if subject.kind == Kind::SharedEtcd {
         return [PUT, GET].contains(&case.name);
     }

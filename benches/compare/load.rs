@@ -14,8 +14,9 @@ use quorate_types::SplitMix64;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
+use crate::budget::ThreadWork;
 use crate::caller::{Caller, Contender, Read, Renewer};
-use crate::subject::Subject;
+use crate::subject::{Kind, Subject};
 
 /// The requests of callers.
 #[derive(Clone, Copy, PartialEq)]
@@ -44,6 +45,8 @@ pub(crate) struct LoadResult {
     pub(crate) cpu: Option<Duration>,
     /// Processor time of each request in its caller, if the members are other processes.
     pub(crate) client_cpu: Option<Duration>,
+    /// The cost of each request by thread, if the members are in this process.
+    pub(crate) budget: Option<String>,
 }
 
 /// Number of callers, and duration of the load.
@@ -67,11 +70,12 @@ pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<LoadResu
     })?;
     let start = Instant::now() + WARM_UP;
     let end = start + load.time;
-    let (taken, cpu, client_cpu) = thread::scope(|scope| {
+    let (taken, cpu, client_cpu, work) = thread::scope(|scope| {
         let cpu = scope.spawn(|| cpu_time_between(|| subject.cpu_time(), start, end));
         let client_cpu = scope.spawn(|| cpu_time_between(|| cpu_time(None), start, end));
+        let work = scope.spawn(|| read_at(ThreadWork::read, start, end));
         let taken = runtime.block_on(call(workers, load, start));
-        (taken, cpu.join(), client_cpu.join())
+        (taken, cpu.join(), client_cpu.join(), work.join())
     });
     let taken = taken?;
     let cpu = cpu.map_err(|_| "the clock panicked")?;
@@ -79,7 +83,9 @@ pub(crate) fn run(subject: &Subject, work: Work, load: Load) -> Outcome<LoadResu
     let acknowledged = u32::try_from(taken.len())?.max(1);
     let rate = f64::from(acknowledged) / load.time.as_secs_f64();
     let [cpu, client_cpu] = [cpu, client_cpu].map(|cpu| cpu.map(|cpu| cpu / acknowledged));
-    Ok(LoadResult { rate, taken, cpu, client_cpu })
+    let work = work.map_err(|_| "the clock panicked")?.filter(|_| subject.is_linked());
+    let budget = work.map(|(before, after)| after.budget_since(&before, acknowledged));
+    Ok(LoadResult { rate, taken, cpu, client_cpu, budget })
 }
 
 /// Returns a runtime for callers. A single caller is woken on the thread that waits for it; if it
@@ -101,13 +107,15 @@ fn cpu_time_between(
     start: Instant,
     end: Instant,
 ) -> Option<Duration> {
+    read_at(read, start, end).map(|(before, after)| after.saturating_sub(before))
+}
+
+fn read_at<T>(read: impl Fn() -> Option<T>, start: Instant, end: Instant) -> Option<(T, T)> {
     let at = |time: Instant| {
         thread::sleep(time.saturating_duration_since(Instant::now()));
         read()
     };
-    let before = at(start)?;
-    let after = at(end)?;
-    Some(after.saturating_sub(before))
+    Some((at(start)?, at(end)?))
 }
 
 async fn call(mut workers: Vec<Worker>, load: Load, start: Instant) -> Outcome<Latencies> {
@@ -232,7 +240,7 @@ pub(crate) fn fill(subject: &Subject) -> Outcome {
         while let Some(filled) = filling.join_next().await {
             filled??;
         }
-        for index in 0..subject.members as usize {
+        for index in (0..subject.members as usize).filter(|_| subject.kind != Kind::Floor) {
             subject.caller(index).await?.read(RangeRequest::key(key(0)), Read::Majority).await?;
         }
         Ok(())

@@ -13,8 +13,10 @@
 //!
 //! `docs/performance.md` explains the output.
 
+mod budget;
 mod caller;
 mod cases;
+mod floor;
 mod hosts;
 mod idle;
 mod instructions;

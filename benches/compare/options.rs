@@ -74,7 +74,8 @@ usage: cargo run --release -p quorate-benches -- [what] [option ...]
   --peers PROGRAM    also measure puts and gets of hiqlite and d-engine, with benches/peers
   --data DIR         create data folders here, default the present folder; must be on a disk
   --engine NAME      scale: only this engine, checkpoint or rocksdb
-  --json FILE        also write the results to FILE, one JSON object per line
+  --json FILE        also write the results to FILE, one JSON object per line, with the
+                     processor time and the switches of each thread
 ";
 
 impl Options {

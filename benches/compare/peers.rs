@@ -37,5 +37,5 @@ pub(crate) fn run(
         }
     }
     let rate = taken.len() as f64 / load.time.as_secs_f64();
-    Ok(LoadResult { rate, taken, cpu: None, client_cpu: None })
+    Ok(LoadResult { rate, taken, cpu: None, client_cpu: None, budget: None })
 }

@@ -83,7 +83,7 @@ impl Report {
             self.write(json!({
                 "members": members, "request": name, "callers": callers, "of": subject,
                 "a_second": measured.rate, "p50_us": p50, "p99_us": p99, "cpu_us": cpu,
-                "client_cpu_us": client_cpu, "beside_etcd": ratio,
+                "client_cpu_us": client_cpu, "beside_etcd": ratio, "budget": measured.budget,
             }))?;
         }
         Ok(())

@@ -14,6 +14,7 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 
 use crate::caller::Caller;
+use crate::floor::Floor;
 use crate::hosts::Hosts;
 
 /// Kind of a cluster.
@@ -21,6 +22,10 @@ use crate::hosts::Hosts;
 pub(crate) enum Kind {
     /// Members in this process, which callers use without a network.
     Linked(Network),
+    /// The same on the checkpoint engine.
+    Checkpoint,
+    /// See [`Floor`].
+    Floor,
     /// Processes of Quorate. All callers share one remote client.
     Remote { is_encrypted: bool },
     /// Processes of Quorate that serve etcd's protocol.
@@ -41,6 +46,7 @@ pub(crate) struct Subject {
 }
 
 enum Backends {
+    Floor(Floor),
     Members { clients: Vec<Client>, _members: Members },
     Hosts(Client, Hosts),
     Servers(Servers),
@@ -60,6 +66,8 @@ impl Kind {
             Self::Linked(Network::Tls) => "linked, TLS",
             Self::Remote { is_encrypted: false } => "remote",
             Self::Remote { is_encrypted: true } => "remote, TLS",
+            Self::Checkpoint => "checkpoint",
+            Self::Floor => "floor",
             Self::Gateway => "gateway",
             Self::Etcd => "etcd",
             Self::SharedEtcd => "etcd, shared",
@@ -70,7 +78,9 @@ impl Kind {
     pub(crate) fn of(members: u32) -> &'static [Self] {
         match members {
             1 => &[
+                Self::Floor,
                 Self::Linked(Network::Hub),
+                Self::Checkpoint,
                 Self::Remote { is_encrypted: false },
                 Self::Remote { is_encrypted: true },
                 Self::Gateway,
@@ -101,8 +111,13 @@ impl Subject {
     ) -> Outcome<Option<Self>> {
         let subject = |serves| Some(Self { kind, members, serves, shared: Mutex::default() });
         let program = match kind {
-            Kind::Linked(network) => {
-                let shape = Shape { engine: EngineKind::Rocksdb, members };
+            Kind::Floor => return Ok(subject(Backends::Floor(Floor::start(data)?))),
+            Kind::Linked(_) | Kind::Checkpoint => {
+                let (engine, network) = match kind {
+                    Kind::Linked(network) => (EngineKind::Rocksdb, network),
+                    _ => (EngineKind::Checkpoint, Network::Hub),
+                };
+                let shape = Shape { engine, members };
                 let members_here = Members::open_over(shape, network, data)?;
                 // The leader comes first: a single caller uses it.
                 let mut clients = members_here.clients(At::Leader);
@@ -124,7 +139,7 @@ impl Subject {
 
     /// Returns whether callers need no network.
     pub(crate) fn is_linked(&self) -> bool {
-        matches!(self.serves, Backends::Members { .. })
+        matches!(self.serves, Backends::Members { .. } | Backends::Floor(_))
     }
 
     /// Returns whether callers use a [`Client`], and not etcd's protocol.
@@ -138,6 +153,7 @@ impl Subject {
             Backends::Members { clients, .. } => {
                 Ok(Caller::Member(clients[index % clients.len()].clone()))
             }
+            Backends::Floor(floor) => Ok(Caller::Floor(floor.clone())),
             Backends::Hosts(client, _) => Ok(Caller::Member(client.clone())),
             Backends::Servers(servers) if self.kind == Kind::SharedEtcd => {
                 self.shared_connection(servers.urls(), index).await.map(Caller::Server)
@@ -167,7 +183,7 @@ impl Subject {
     /// the callers.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
         match &self.serves {
-            Backends::Members { .. } => cpu_time(None),
+            Backends::Members { .. } | Backends::Floor(_) => cpu_time(None),
             Backends::Hosts(_, hosts) => hosts.processes().map(|id| cpu_time(Some(id))).sum(),
             Backends::Servers(servers) => servers.processes().map(|id| cpu_time(Some(id))).sum(),
         }

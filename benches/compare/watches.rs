@@ -12,7 +12,7 @@ use quorate_benches::latency::latencies;
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
 
-use crate::caller::Caller;
+use crate::caller::{Caller, ONLY_PUTS};
 use crate::load::{KEYS, LoadResult, VALUE_SIZE, WARM_UP, runtime};
 use crate::subject::Subject;
 
@@ -57,7 +57,7 @@ pub(crate) fn run(
             return Err("a watch has ended".into());
         }
         let rate = f64::from(events) / time.as_secs_f64();
-        Ok(LoadResult { rate, taken: latencies(), cpu, client_cpu: None })
+        Ok(LoadResult { rate, taken: latencies(), cpu, client_cpu: None, budget: None })
     })
 }
 
@@ -82,6 +82,7 @@ async fn begin(
                     Ok(())
                 });
             }
+            Caller::Floor(_) => return Err(ONLY_PUTS.into()),
             Caller::Server(mut server) => {
                 let mut responses = watch(&mut server, watchers / streams).await?;
                 watching.spawn(async move {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate::hub::Hub;
 use quorate::monitoring::Status;
+use quorate::settings::Engine;
 use quorate::{Client, Cluster, Config, MemoryData, Node, Security};
 use tempfile::TempDir;
 
@@ -18,10 +19,12 @@ pub enum EngineKind {
     Memory,
     /// State on RocksDB, log on raft-engine.
     Rocksdb,
+    /// State in memory with checkpoints, log on raft-engine.
+    Checkpoint,
 }
 
 impl EngineKind {
-    /// Returns all engines that are compiled in.
+    /// Returns the engines that the command line can select.
     pub fn available() -> &'static [Self] {
         if cfg!(feature = "rocksdb") { &[Self::Memory, Self::Rocksdb] } else { &[Self::Memory] }
     }
@@ -41,6 +44,7 @@ impl EngineKind {
         match self {
             Self::Memory => "memory",
             Self::Rocksdb => "rocksdb",
+            Self::Checkpoint => "checkpoint",
         }
     }
 }
@@ -130,6 +134,9 @@ impl Members {
         for name in names {
             let config = match shape.engine {
                 EngineKind::Memory => Config::in_memory(&MemoryData::new()),
+                EngineKind::Checkpoint => {
+                    Config::new(folder.path().join(name)).engine(Engine::Checkpoint)
+                }
                 EngineKind::Rocksdb => Config::new(folder.path().join(name)),
             };
             let config = config.named(*name).cluster(cluster.clone());
