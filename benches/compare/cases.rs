@@ -71,7 +71,9 @@ pub(crate) fn run(options: &Options) -> Outcome {
     let mut report = Report::new(options.json.as_deref())?;
     report.references("before", &References::measure(folder.path())?)?;
     for members in options.members.iter().copied() {
-        let is_wanted = |kind: &&Kind| options.who.split('|').any(|who| kind.name().contains(who));
+        let is_wanted = |kind: &&Kind| {
+            options.who.split('|').any(|who| format!("{}$", kind.name()).contains(who))
+        };
         let kinds = Kind::of(members).iter().filter(is_wanted);
         // All subjects run at the same time and are measured in turns, so that other load of the
         // machine affects them equally.
@@ -89,6 +91,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
                 let mut rows = Vec::new();
                 for subject in subjects.iter().filter(|subject| is_for(case, subject)) {
                     let measured = measure(case, *callers, subject, options, &mut rates)?;
+                    subject.stay_within_quota()?;
                     rows.push(Row { name: subject.kind.name(), measured });
                 }
                 rows.extend(measure_peers(case, members, *callers, options));
@@ -101,13 +104,13 @@ pub(crate) fn run(options: &Options) -> Outcome {
 
 /// Returns whether a subject supports a case.
 fn is_for(case: &Case, subject: &Subject) -> bool {
-    if subject.kind == Kind::Floor {
-        return matches!(case.asks, Asks::For(Work::Put(_)) | Asks::AtHalfRate);
+    let is_basic = [PUT, GET].contains(&case.name);
+    match subject.kind {
+        Kind::Floor => matches!(case.asks, Asks::For(Work::Put(_)) | Asks::AtHalfRate),
+        Kind::Checkpoint => is_basic || matches!(case.asks, Asks::For(Work::Range)),
+        Kind::SharedEtcd => is_basic,
+        _ => !matches!(case.asks, Asks::For(Work::Get(Read::Leader))) || subject.is_native(),
     }
-    if subject.kind == Kind::SharedEtcd {
-        return [PUT, GET].contains(&case.name);
-    }
-    !matches!(case.asks, Asks::For(Work::Get(Read::Leader))) || subject.is_native()
 }
 
 fn measure(

@@ -68,7 +68,8 @@ usage: cargo run --release -p quorate-benches -- [what] [option ...]
 
   --seconds N        measured seconds of each case, default 5
   --only TEXT        only cases with TEXT in their name
-  --who TEXT         only subjects with TEXT in their name, such as etcd or 'linked|etcd'
+  --who TEXT         only subjects with TEXT in their name, such as etcd or 'linked|etcd';
+                     $ stands for the end of a name
   --members N[,N]    only clusters of these sizes, default 1,3
   --callers N[,N]    only cases with these numbers of callers
   --peers PROGRAM    also measure puts and gets of hiqlite and d-engine, with benches/peers

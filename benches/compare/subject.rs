@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate::Client;
+use quorate::api::CompactionRequest;
 use quorate_benches::cluster::{At, EngineKind, Members, Network, Shape};
 use quorate_benches::error::Outcome;
 use quorate_benches::grpc::connect;
@@ -135,6 +136,16 @@ impl Subject {
         let Some(program) = program else { return Ok(None) };
         let servers = Servers::start(program, members as usize, data)?;
         Ok(subject(Backends::Servers(servers)))
+    }
+
+    /// Removes the history of the checkpoint engine, which would fill its quota in a few cases.
+    pub(crate) fn stay_within_quota(&self) -> Outcome {
+        if let (Kind::Checkpoint, Backends::Members { clients, .. }) = (self.kind, &self.serves) {
+            let client = clients[0].with_timeout(Duration::from_secs(600));
+            let revision = client.put("compacted", "").wait()?.header.revision;
+            client.compact_with(CompactionRequest { revision, physical: true }).wait()?;
+        }
+        Ok(())
     }
 
     /// Returns whether callers need no network.
