@@ -47,7 +47,8 @@ async fn carrier(env: Env) -> ServiceResult {
         Json(id)
     };
     let invoice = async move |Path((how, number)): Path<(String, u64)>| {
-        think(200).await;
+        // The long call can outlast the session of its caller.
+        think(if how == "set" { 4_000 } else { 200 }).await;
         env.shared(|Books { carriers_invoice: last, .. }: &mut Books| {
             assert!(how == "raise" || number >= *last, "the invoices go back to {number}");
             *last = number.max(*last);
