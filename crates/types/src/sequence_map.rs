@@ -53,7 +53,7 @@ impl<V> SequenceMap<V> {
         if self.slots.len() > slots_max {
             self.slots.retain(|(_, value)| value.is_some());
         }
-        if self.slots.capacity() > KEPT_SLOTS_MAX.max(4 * slots_max) {
+        if self.slots.capacity() > KEPT_SLOTS_MAX && self.count <= SPARE_SLOTS {
             self.slots.shrink_to(slots_max);
         }
         Some(value)
@@ -98,7 +98,7 @@ impl<V> SequenceMap<V> {
     }
 }
 
-/// The memory of so many slots is kept for the next batch of requests.
+/// The memory of so many slots is kept for the next batch. More is freed when a burst is over.
 const KEPT_SLOTS_MAX: usize = 1_024;
 /// So many empty slots are not worth a move of the others.
 const SPARE_SLOTS: usize = 64;
