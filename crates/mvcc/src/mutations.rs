@@ -162,7 +162,7 @@ seed! { in apply_run:
     mutant!(M02, { self.engine().write(&mutations::head_alone(&head))? });
     self.shared.lessor().notify(&leases, self.leases.count());
 }
-seed! { in apply_run: mutant!(M211, self.shared.wake_watches(), ()) }
+seed! { in publish_run: mutant!(M211, self.shared.wake_watches(), ()) }
 seed! { in install:
     mutant!(M206, { derived.cluster.auth = std::mem::take(&mut self.cluster.auth) });
     self.shared.reveal_with(&derived.cluster.auth.state);

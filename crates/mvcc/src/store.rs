@@ -29,7 +29,8 @@ use crate::read::shared::SharedState;
 use crate::snapshot::new_cluster::NewCluster;
 use crate::tables::meta::{self, COLLECTED_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, UNFINISHED_KEY};
 use crate::usage::accounts::count_imported;
-use crate::v2::{V2History, V2Shared, V2Writer};
+use crate::v2::{V2Changes, V2History, V2Shared, V2Writer};
+use crate::watch::EventSet;
 use crate::{
     GarbageCollector, LEASES, META, SESSIONS, SnapshotReader, StagedSnapshot, StoreError, TABLES,
 };
@@ -275,7 +276,7 @@ impl Store {
         })
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M02, M211))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M02))]
     fn apply_run(
         &mut self,
         entries: &[CommittedEntry],
@@ -293,6 +294,7 @@ impl Store {
             }
             advance(&mut head, entry.position);
             for (number, command) in entry.commands.iter().enumerate() {
+                // A single command has no lookups to overlap.
                 if number % PRELOADED_MAX == 1 {
                     changeset.expect(&entry.commands[number..]);
                 }
@@ -337,6 +339,18 @@ impl Store {
         if parted.is_some() || v2.as_ref().is_some_and(|v2| v2.is_parted) {
             self.shared.tables.reveal();
         }
+        self.publish_run(head, (parted, moments), v2);
+        Ok(())
+    }
+
+    /// Moves the head, and wakes the callers that wait for the changes of a run.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M211))]
+    fn publish_run(
+        &mut self,
+        head: Head,
+        (parted, moments): (Option<i64>, Option<Vec<EventSet>>),
+        v2: Option<V2Changes>,
+    ) {
         self.publish_incarnation();
         self.shared.publish(&head);
         match moments {
@@ -350,7 +364,6 @@ impl Store {
             self.shared.wake_watches();
         }
         self.head = head;
-        Ok(())
     }
 
     /// Writes the batch of a run. Its changes of users become visible together with its keys.

@@ -21,4 +21,4 @@ pub(crate) use board::V2Shared;
 pub use head::V2History;
 pub(crate) use head::{V2_KEY, V2Head};
 pub(crate) use timers::NodeTimer;
-pub(crate) use writer::V2Writer;
+pub(crate) use writer::{V2Changes, V2Writer};
