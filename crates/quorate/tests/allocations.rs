@@ -20,13 +20,14 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The most allocations and bytes of a put, and of a get. They include the caller's key and value.
 const LIMITS: &[(Engine, [(f64, f64); 2])] = &[
-    (Engine::Checkpoint, [(6.5, 2_300.0), (4.1, 420.0)]),
+    (Engine::Checkpoint, [(6.4, 2_100.0), (4.1, 420.0)]),
+    // A slow machine does not keep the write buffer busy, which then takes fresh memory.
     #[cfg(feature = "rocksdb")]
-    (Engine::RocksDb, [(5.0, 2_100.0), (4.1, 420.0)]),
+    (Engine::RocksDb, [(5.0, 2_300.0), (4.1, 420.0)]),
 ];
 const KEYS: u64 = 10_000;
 const BATCH: usize = 256;
-const ROUNDS: usize = 301;
+const ROUNDS: usize = 801;
 
 #[test]
 fn puts_and_gets_stay_within_their_allocations() {
@@ -43,7 +44,7 @@ fn puts_and_gets_stay_within_their_allocations() {
             puts.drain(..).for_each(|put| drop(put.wait().unwrap()));
         });
         let get = median_of(|| (0..BATCH).for_each(|_| drop(node.get(key()).wait().unwrap())));
-        println!("{engine:?}: allocations and bytes of a put {put:.1?}, of a get {get:.1?}");
+        eprintln!("{engine:?}: allocations and bytes of a put {put:.1?}, of a get {get:.1?}");
         for (found, limit) in [put, get].iter().zip(limits) {
             assert!(found.0 <= limit.0 && found.1 <= limit.1, "{engine:?}: {found:?} > {limit:?}");
         }

@@ -52,7 +52,7 @@ impl ActorWork<Job> for Notes {
     }
 
     fn can_defer(&self, job: &Job) -> bool {
-        matches!(job, Job::Note(PATIENT, _))
+        matches!(job, Job::Note(DEFERRING, _))
     }
 }
 
@@ -162,22 +162,22 @@ fn an_attending_thread_leaves_long_jobs_to_the_actor() {
 }
 
 /// The sender whose notes can wait.
-const PATIENT: usize = 9;
+const DEFERRING: usize = 9;
 
 #[test]
 fn deferred_jobs_run_with_the_next_other_job_and_do_not_hold_it_up() {
     check(|| {
         let TestActor { actor, thread, reminded, .. } = run();
         let other = actor.clone();
-        let patient = thread::spawn(move || {
-            (0..3).for_each(|number| other.send_or_defer(Job::Note(PATIENT, number)));
+        let deferring = thread::spawn(move || {
+            (0..3).for_each(|number| other.send_or_defer(Job::Note(DEFERRING, number)));
         });
         for bring in [Actor::hand_over, Actor::send_or_defer, Actor::send] {
             bring(&actor, Job::Remind);
             reminded.recv().expect("the job runs");
         }
-        patient.join().expect("no panic");
+        deferring.join().expect("no panic");
         actor.hand_over(Job::End);
-        assert_eq!(thread.join().expect("no panic"), [0, 1, 2].map(|number| (PATIENT, number)));
+        assert_eq!(thread.join().expect("no panic"), [0, 1, 2].map(|number| (DEFERRING, number)));
     });
 }
