@@ -43,7 +43,6 @@ const fn watch(name: &'static str, writers: &'static [usize], watchers: usize) -
 const CASES: &[Case] = &[
     case(PUT, &[1, 64, MANY, 1_024], Work::Put(VALUE_SIZE)),
     Case { name: "put at half of the rate", callers: &[64], asks: Asks::AtHalfRate },
-    case("put of 4 KiB", &[64], Work::Put(4 << 10)),
     case(GET, &[1, 64, MANY], Work::Get(Read::Majority)),
     case("get by the leader's clock", &[64], Work::Get(Read::Leader)),
     case("get from the member alone", &[64], Work::Get(Read::Member)),
@@ -56,6 +55,8 @@ const CASES: &[Case] = &[
     watch("events, 1 watcher", &[16], 1),
     watch("events, 100 watchers", &[1, 16], 100),
     watch("events, 10,000 watchers", &[16], 10_000),
+    // Later cases would read its long values.
+    case("put of 4 KiB", &[64], Work::Put(4 << 10)),
 ];
 
 const PUT: &str = "put";
@@ -71,10 +72,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
     let mut report = Report::new(options.json.as_deref())?;
     report.references("before", &References::measure(folder.path())?)?;
     for members in options.members.iter().copied() {
-        let is_wanted = |kind: &&Kind| {
-            options.who.split('|').any(|who| format!("{}$", kind.name()).contains(who))
-        };
-        let kinds = Kind::of(members).iter().filter(is_wanted);
+        let kinds = Kind::of(members).iter().filter(|kind| is_selected(kind.name(), &options.who));
         // All subjects run at the same time and are measured in turns, so that other load of the
         // machine affects them equally.
         let mut subjects = Vec::new();
@@ -84,7 +82,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
         subjects.iter().try_for_each(load::fill)?;
         report.head(members)?;
         let mut rates = HashMap::new();
-        for case in CASES.iter().filter(|case| case.name.contains(&options.only)) {
+        for case in CASES.iter().filter(|case| is_selected(case.name, &options.only)) {
             let is_wanted =
                 |it: &&usize| options.callers.is_empty() || options.callers.contains(it);
             for callers in case.callers.iter().filter(is_wanted) {
@@ -100,6 +98,11 @@ pub(crate) fn run(options: &Options) -> Outcome {
         }
     }
     report.references("after", &References::measure(folder.path())?)
+}
+
+/// Returns whether a name has one of the texts that `|` separates. `$` stands for its end.
+fn is_selected(name: &str, texts: &str) -> bool {
+    texts.split('|').any(|text| format!("{name}$").contains(text))
 }
 
 /// Returns whether a subject supports a case.

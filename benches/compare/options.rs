@@ -16,7 +16,7 @@ pub(crate) struct Options {
     pub(crate) mode: Mode,
     /// Measured time of each case.
     pub(crate) time: Duration,
-    /// Only cases with this text in their name.
+    /// Only cases with one of these texts, separated by `|`, in their name.
     pub(crate) only: String,
     /// Only subjects with one of these texts, separated by `|`, in their name.
     pub(crate) who: String,
@@ -67,7 +67,7 @@ usage: cargo run --release -p quorate-benches -- [what] [option ...]
   instructions       instructions of a put and of a get; needs valgrind
 
   --seconds N        measured seconds of each case, default 5
-  --only TEXT        only cases with TEXT in their name
+  --only TEXT        only cases with TEXT in their name, such as 'put$|range'
   --who TEXT         only subjects with TEXT in their name, such as etcd or 'linked|etcd';
                      $ stands for the end of a name
   --members N[,N]    only clusters of these sizes, default 1,3
