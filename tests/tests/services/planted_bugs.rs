@@ -47,12 +47,20 @@ async fn carrier(env: Env) -> ServiceResult {
         Json(id)
     };
     let invoice = async move |Path((how, number)): Path<(String, u64)>| {
-        // The long call can outlast the session of its caller.
-        think(if how == "set" { 4_000 } else { 200 }).await;
-        env.shared(|Books { carriers_invoice: last, .. }: &mut Books| {
-            assert!(how == "raise" || number >= *last, "the invoices go back to {number}");
-            *last = number.max(*last);
-        });
+        // The long call can outlast the session of its caller, and goes on if that hangs up.
+        let is_long = how == "set" && env.random(0..4) == 0;
+        let work = async move {
+            think(if is_long { 8_000 } else { 200 }).await;
+            env.shared(|Books { carriers_invoice: last, .. }: &mut Books| {
+                assert!(how == "raise" || number >= *last, "the invoices go back to {number}");
+                *last = number.max(*last);
+            });
+        };
+        if is_long {
+            drop(tokio::spawn(work).await)
+        } else {
+            work.await
+        }
         Json(number)
     };
     let app = Router::new().route("/tariff", post(tariff)).route("/parcels/{id}", post(ship));
