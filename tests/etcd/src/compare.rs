@@ -1,13 +1,13 @@
 //! Rules about which responses count as equal.
 //!
 //! Responses are compared field by field after `normalise`, which removes everything that two
-//! stores can never have in common; the reason is given at each place. Where Quorate follows newer
+//! stores can never have in common; the reason is given at each place. Where Quorate follows other
 //! rules than the etcd that it is compared with, a [`Rule`] defines which ones, and when it
 //! applies. Everything else is a difference.
 
 use quorate_kv_api::{
     KeyValue, KvError, OpRequest, OpResponse, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, ResponseOp, SortOrder, SortTarget, TxnRequest,
+    ResponseHeader, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 
 use crate::etcd::Version;
@@ -39,6 +39,15 @@ pub enum Rule {
     /// A transaction that deletes all keys from one on and then puts one of them with its present
     /// value or lease: rejected here; every etcd so far accepts it and crashes with a panic.
     CrashOfEtcd,
+    /// A transaction with an invalid range before an invalid put: the error is that of the range
+    /// here and since etcd 3.6, that of the put before.
+    RangeBeforePut,
+    /// A put in a transaction that lacks both its key and its lease: etcd 3.7 names the lease.
+    LeaseBeforeKey,
+    /// A hash up to the revision of a recent compaction: etcd 3.6 returns the one from before it.
+    RememberedHash,
+    /// A range without values: etcd 3.7 also omits the leases.
+    KeysWithoutLeases,
 }
 
 /// Context of a comparison.
@@ -98,9 +107,60 @@ impl Rule {
                 !version.keeps_tombstones()
                     && *theirs == without_tombstones_at(compact_revision, ours)
             }
+            (Self::RangeBeforePut, Operation::Txn(txn)) => {
+                version < Version(3, 6, 0)
+                    && has_range_before_put(txn)
+                    && [COMPACTED, FUTURE].iter().any(|it| *ours == refusal(it))
+                    && [KvError::KeyNotFound, NO_LEASE].iter().any(|it| *theirs == refusal(it))
+            }
+            (Self::LeaseBeforeKey, Operation::Txn(txn)) => {
+                let needs_both = |op: &OpRequest| match op {
+                    OpRequest::Put(put) => put.ignore_value && put.lease != 0,
+                    _ => false,
+                };
+                version >= Version(3, 7, 0)
+                    && flattened(txn).into_iter().any(needs_both)
+                    && *ours == refusal(&KvError::KeyNotFound)
+                    && *theirs == refusal(&NO_LEASE)
+            }
+            (Self::RememberedHash, Operation::HashKv(request)) => {
+                let OpResult::HashKv(theirs) = theirs else { return false };
+                version >= Version(3, 6, 0)
+                    && (theirs.compact_revision + 1..=compact_revision).contains(&request.revision)
+                    && (!ours.is_refused() || *ours == refusal(&COMPACTED))
+            }
+            (Self::KeysWithoutLeases, _) => {
+                let mut ours = ours.clone();
+                visit_ranges(operation, &mut ours, omit_leases);
+                version >= Version(3, 7, 0) && ours == *theirs
+            }
             // Handled by `may_crash_etcd`, because there is no response to compare.
             _ => false,
         }
+    }
+}
+
+/// Returns the operations of all branches in their order, with those of nested transactions.
+fn flattened(txn: &TxnRequest) -> Vec<&OpRequest> {
+    let mut all = Vec::new();
+    for op in txn.success.iter().chain(&txn.failure) {
+        match &op.request {
+            Some(OpRequest::Txn(nested)) => all.extend(flattened(nested)),
+            other => all.extend(other),
+        }
+    }
+    all
+}
+
+fn has_range_before_put(txn: &TxnRequest) -> bool {
+    let mut ops = flattened(txn).into_iter();
+    ops.any(|op| matches!(op, OpRequest::Range(range) if range.revision != 0))
+        && ops.any(|op| matches!(op, OpRequest::Put(_)))
+}
+
+fn omit_leases(request: &RangeRequest, response: &mut RangeResponse) {
+    if request.keys_only {
+        response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
     }
 }
 
@@ -126,21 +186,12 @@ pub fn refusal(cause: &KvError) -> OpResult {
 /// Removes everything that two stores can never have in common.
 fn normalise(operation: &Operation, reply: &OpResult) -> OpResult {
     let mut reply = reply.clone();
+    visit_ranges(operation, &mut reply, order_ties);
     match &mut reply {
         OpResult::Put(response) => without_identity(&mut response.header),
         OpResult::DeleteRange(response) => without_identity(&mut response.header),
-        OpResult::Range(response) => {
-            without_identity(&mut response.header);
-            if let Operation::Range(request) = operation {
-                order_ties(request, response);
-            }
-        }
-        OpResult::Txn(response) => {
-            without_identity(&mut response.header);
-            if let Operation::Txn(request) = operation {
-                order_ties_of_branch(request, response.succeeded, &mut response.responses);
-            }
-        }
+        OpResult::Range(response) => without_identity(&mut response.header),
+        OpResult::Txn(response) => without_identity(&mut response.header),
         OpResult::HashKv(response) => {
             // The client returns a hash without a header, and etcd before 3.6 does not return the
             // revision that the hash covers.
@@ -210,15 +261,28 @@ fn order_ties(request: &RangeRequest, response: &mut RangeResponse) {
     }
 }
 
-fn order_ties_of_branch(request: &TxnRequest, succeeded: bool, responses: &mut [ResponseOp]) {
-    let ops = if succeeded { &request.success } else { &request.failure };
-    for (op, response) in ops.iter().zip(responses) {
+type RangeVisitor = fn(&RangeRequest, &mut RangeResponse);
+
+/// Calls `visit` for each range that an operation has read.
+fn visit_ranges(operation: &Operation, reply: &mut OpResult, visit: RangeVisitor) {
+    match (operation, reply) {
+        (Operation::Range(request), OpResult::Range(response)) => visit(request, response),
+        (Operation::Txn(request), OpResult::Txn(response)) => {
+            visit_branch(request, response, visit)
+        }
+        _ => {}
+    }
+}
+
+fn visit_branch(request: &TxnRequest, response: &mut TxnResponse, visit: RangeVisitor) {
+    let ops = if response.succeeded { &request.success } else { &request.failure };
+    for (op, response) in ops.iter().zip(&mut response.responses) {
         match (&op.request, &mut response.response) {
             (Some(OpRequest::Range(request)), Some(OpResponse::Range(response))) => {
-                order_ties(request, response);
+                visit(request, response);
             }
             (Some(OpRequest::Txn(request)), Some(OpResponse::Txn(response))) => {
-                order_ties_of_branch(request, response.succeeded, &mut response.responses);
+                visit_branch(request, response, visit);
             }
             _ => {}
         }
@@ -238,11 +302,20 @@ fn op_has_unknown_order(op: &RequestOp) -> bool {
     matches!(&op.request, Some(OpRequest::Range(range)) if !SortOrder::is_valid(range.sort_order))
 }
 
-const RULES: [Rule; 3] =
-    [Rule::UnknownSortOrder, Rule::HashAtCompactRevision, Rule::TombstoneAtCompactRevision];
+const RULES: [Rule; 7] = [
+    Rule::UnknownSortOrder,
+    Rule::HashAtCompactRevision,
+    Rule::TombstoneAtCompactRevision,
+    Rule::RangeBeforePut,
+    Rule::LeaseBeforeKey,
+    Rule::RememberedHash,
+    Rule::KeysWithoutLeases,
+];
 
 /// The gRPC message does not contain the revisions.
 const COMPACTED: KvError = KvError::Compacted { requested: 0, compact_revision: 0 };
+const FUTURE: KvError = KvError::FutureRevision { requested: 0, current: 0 };
+const NO_LEASE: KvError = KvError::LeaseNotFound { lease: 0 };
 
 /// Largest time between the calls to both sides on a busy machine. Generated times to live are much
 /// longer.

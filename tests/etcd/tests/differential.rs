@@ -4,10 +4,16 @@ use std::env;
 use std::io::{Write, stderr};
 use std::time::Instant;
 
+use quorate_etcd_tests::compare::{self, Context, Verdict, refusal};
 use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, Version, binaries};
 use quorate_etcd_tests::generate::{ALL, IN_JSON, Shares};
+use quorate_etcd_tests::operation::{OpResult, Operation};
 use quorate_etcd_tests::run::{Protocol, Settings, Subject, run};
 use quorate_etcd_tests::{users, v2};
+use quorate_kv_api::{
+    HashKvRequest, HashKvResponse, KeyValue, KvError, PutRequest, RangeRequest, RangeResponse,
+    TxnRequest,
+};
 
 /// Default of `QUORATE_DIFFERENTIAL_OPERATIONS`, for each etcd.
 const OPERATIONS: u64 = 5_000;
@@ -63,14 +69,52 @@ fn the_v2_api_responds_like_that_of_etcd() {
     }
 }
 
-/// A check of the comparison itself: both servers are known to be etcd.
+/// A check of the comparison itself: both servers are known to be etcd. From 3.6 on, the newer one
+/// cannot stand in for Quorate, because some rules permit a difference only on the side of etcd.
 #[test]
 fn an_etcd_responds_like_an_older_one() {
     let settings = settings(OPERATIONS_BETWEEN_VERSIONS);
-    for pair in peers(2).windows(2) {
+    for pair in peers(2).windows(2).filter(|pair| pair[1].version < Version(3, 6, 0)) {
         let [older, newer] = pair else { unreachable!("a window of two has two") };
         compare(&format!("etcd {}", newer.version), Subject::Etcd(newer), older, ALL, settings);
     }
+}
+
+/// Most machines have no etcd 3.6 or 3.7, so these responses are written down.
+#[test]
+fn differences_are_permitted_only_for_the_versions_that_have_them() {
+    let check = |operation: Operation, ours: OpResult, theirs: OpResult, minors: &[u32]| {
+        for minor in 4..=7 {
+            let context = Context { version: Version(3, minor, 1), compact_revision: 5 };
+            let verdict = compare::compare(context, &operation, &ours, &theirs);
+            assert_eq!(verdict != Verdict::Different, minors.contains(&minor), "{operation:?}");
+        }
+    };
+    let txn = |success| Operation::Txn(TxnRequest { success, ..TxnRequest::default() });
+    let range = || RangeRequest { revision: 9, ..RangeRequest::key("a") }.into();
+    let put = |ignore_value| PutRequest { lease: 7, ignore_value, ..PutRequest::default() }.into();
+    let future = || refusal(&KvError::FutureRevision { requested: 9, current: 6 });
+    let no_lease = || refusal(&KvError::LeaseNotFound { lease: 7 });
+    check(txn(vec![range(), put(false)]), future(), no_lease(), &[4, 5]);
+    check(txn(vec![put(false), range()]), future(), no_lease(), &[]);
+    check(txn(vec![put(true)]), refusal(&KvError::KeyNotFound), no_lease(), &[7]);
+    check(txn(vec![put(false)]), refusal(&KvError::KeyNotFound), no_lease(), &[]);
+
+    let hash = |hash, compact_revision| {
+        OpResult::HashKv(HashKvResponse { hash, compact_revision, ..HashKvResponse::default() })
+    };
+    let at = |revision| Operation::HashKv(HashKvRequest { revision });
+    check(at(5), hash(1, 5), hash(2, 3), &[6, 7]);
+    check(at(5), hash(1, 5), hash(2, 5), &[]);
+    check(at(6), hash(1, 5), hash(2, 3), &[]);
+
+    let read = |keys_only| Operation::Range(RangeRequest { keys_only, ..RangeRequest::key("a") });
+    let found = |lease| {
+        let kvs = vec![KeyValue { lease, ..KeyValue::default() }];
+        OpResult::Range(RangeResponse { kvs, ..RangeResponse::default() })
+    };
+    check(read(true), found(7), found(0), &[7]);
+    check(read(false), found(7), found(0), &[]);
 }
 
 fn compare(name: &str, subject: Subject<'_>, peer: &Binary, shares: Shares, settings: Settings) {

@@ -171,9 +171,8 @@ fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Refuses a transaction that could not be executed completely: first because of its puts, then
-/// because of its ranges. Both are checked for the selected branches against the state before the
-/// transaction.
+/// Refuses a transaction that could not be executed completely, with the error of its first invalid
+/// operation. The selected branches are checked against the state before the transaction.
 pub(crate) fn check(
     source: &dyn Source,
     head: &Head,
@@ -181,9 +180,7 @@ pub(crate) fn check(
     path: &mut Path,
 ) -> Result<(), RequestError> {
     path.rewind();
-    check_puts(source, txn, path, &mut DeletedFrom::default())?;
-    path.rewind();
-    check_ranges(head, txn, path)?;
+    check_branch(source, head, txn, path, &mut DeletedFrom::default())?;
     path.rewind();
     Ok(())
 }
@@ -207,8 +204,9 @@ impl DeletedFrom {
     }
 }
 
-fn check_puts(
+fn check_branch(
     source: &dyn Source,
+    head: &Head,
     txn: &TxnRequest,
     path: &mut Path,
     deleted: &mut DeletedFrom,
@@ -217,8 +215,9 @@ fn check_puts(
         match &op.request {
             Some(OpRequest::Put(request)) => check_put(source, request, deleted)?,
             Some(OpRequest::DeleteRange(request)) => deleted.add(request),
-            Some(OpRequest::Txn(nested)) => check_puts(source, nested, path, deleted)?,
-            Some(OpRequest::Range(_)) | None => {}
+            Some(OpRequest::Txn(nested)) => check_branch(source, head, nested, path, deleted)?,
+            Some(OpRequest::Range(request)) => check_range(head, request)?,
+            None => {}
         }
     }
     Ok(())
@@ -243,17 +242,6 @@ pub(crate) fn check_lease(source: &dyn Source, lease: i64) -> Result<(), Request
     } else {
         Err(KvError::LeaseNotFound { lease }.into())
     }
-}
-
-fn check_ranges(head: &Head, txn: &TxnRequest, path: &mut Path) -> Result<(), RequestError> {
-    for op in path.enter(txn).1 {
-        match &op.request {
-            Some(OpRequest::Range(request)) => check_range(head, request)?,
-            Some(OpRequest::Txn(nested)) => check_ranges(head, nested, path)?,
-            Some(OpRequest::Put(_) | OpRequest::DeleteRange(_)) | None => {}
-        }
-    }
-    Ok(())
 }
 
 pub(crate) fn check_range(head: &Head, request: &RangeRequest) -> Result<(), KvError> {

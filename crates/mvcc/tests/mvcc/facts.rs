@@ -272,7 +272,12 @@ fn one_invalid_operation_refuses_the_transaction() {
         (at(-2).into(), KvError::Compacted { requested: -2, compact_revision: -1 }),
         (success(vec![from_a.into(), keep_a.into()]).into(), KvError::KeyNotFound),
     ];
+    let without_lease = PutRequest { lease: 7, ..PutRequest::new("0", "") };
     for (op, expected) in table {
+        // The first invalid operation decides the error.
+        for later in [without_lease.clone().into(), at(9).into()] {
+            assert_eq!(txn(&mut single, success(vec![op.clone(), later])), Err(expected.clone()));
+        }
         let request = success(vec![PutRequest::new("b", "1").into(), op]);
         assert_eq!(txn(&mut single, request), Err(expected));
         assert_eq!((single.value("b"), single.store.reader().revision()), (None, 2));

@@ -416,8 +416,7 @@ impl Work<'_> {
     }
 
     fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
-        self.check_puts(txn, &mut Vec::new())?;
-        self.check_ranges(txn)?;
+        self.check_branch(txn, &mut Vec::new())?;
         let mut response = self.run(txn)?;
         response.header = self.header();
         Ok(response)
@@ -470,7 +469,7 @@ impl Work<'_> {
         })
     }
 
-    fn check_puts(&mut self, txn: &TxnRequest, deleted: &mut Vec<Bytes>) -> Result<(), KvError> {
+    fn check_branch(&mut self, txn: &TxnRequest, deleted: &mut Vec<Bytes>) -> Result<(), KvError> {
         for op in self.branch(txn) {
             match &op.request {
                 Some(OpRequest::Put(put)) => {
@@ -484,16 +483,6 @@ impl Work<'_> {
                 Some(OpRequest::DeleteRange(delete)) if delete.range_end == "\0" => {
                     deleted.push(delete.key.clone());
                 }
-                Some(OpRequest::Txn(nested)) => self.check_puts(nested, deleted)?,
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn check_ranges(&self, txn: &TxnRequest) -> Result<(), KvError> {
-        for op in self.branch(txn) {
-            match &op.request {
                 Some(OpRequest::Range(range)) => {
                     let requested = range.revision;
                     let current = self.model.revision();
@@ -505,7 +494,7 @@ impl Work<'_> {
                         return Err(KvError::Compacted { requested, compact_revision });
                     }
                 }
-                Some(OpRequest::Txn(nested)) => self.check_ranges(nested)?,
+                Some(OpRequest::Txn(nested)) => self.check_branch(nested, deleted)?,
                 _ => {}
             }
         }

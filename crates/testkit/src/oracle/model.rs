@@ -359,8 +359,7 @@ impl Model {
     }
 
     fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
-        self.check_puts(txn, &mut Vec::new())?;
-        self.check_ranges(txn, self.revision, self.compact_revision())?;
+        self.check_operations(txn, &mut Vec::new())?;
         self.check_txn_limits(txn)?;
         let mut response = self.branch(txn);
         response.header = header(self.present());
@@ -401,9 +400,9 @@ impl Model {
         if keeps && !exists { Err(KvError::KeyNotFound) } else { Ok(()) }
     }
 
-    /// Checks the puts on the branches taken. `from` has the starts of earlier deletions without an
+    /// Checks the branches taken, in order. `from` has the starts of earlier deletions without an
     /// end, the only ones that the validation of requests permits before a put of their keys.
-    fn check_puts(&self, txn: &TxnRequest, from: &mut Vec<Bytes>) -> Result<(), KvError> {
+    fn check_operations(&self, txn: &TxnRequest, from: &mut Vec<Bytes>) -> Result<(), KvError> {
         for op in self.taken(txn, self.revision).1 {
             match &op.request {
                 Some(OpRequest::Put(put)) => {
@@ -414,8 +413,11 @@ impl Model {
                 Some(OpRequest::DeleteRange(delete)) if delete.range_end[..] == [0] => {
                     from.push(delete.key.clone());
                 }
-                Some(OpRequest::Txn(nested)) => self.check_puts(nested, from)?,
-                Some(OpRequest::DeleteRange(_) | OpRequest::Range(_)) | None => {}
+                Some(OpRequest::Txn(nested)) => self.check_operations(nested, from)?,
+                Some(OpRequest::Range(range)) => {
+                    check_revision(range.revision, self.revision, self.compact_revision())?;
+                }
+                Some(OpRequest::DeleteRange(_)) | None => {}
             }
         }
         Ok(())

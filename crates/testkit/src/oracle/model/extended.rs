@@ -99,8 +99,7 @@ impl Model {
         };
         if response.yielded.is_none() {
             response.txn = self.computed_branch(request, txn)?;
-            self.check_puts(txn, &mut Vec::new())?;
-            self.check_ranges(txn, self.revision, self.compact_revision())?;
+            self.check_operations(txn, &mut Vec::new())?;
         }
         response.txn.header = header(self.present());
         Ok(response)
