@@ -147,6 +147,6 @@ impl Lessor {
         let mut leases = self.timing.lock().expiries(now);
         // Sorted after releasing the lock, which the writer needs.
         leases.sort_unstable();
-        leases.into_iter().map(|(_, id)| id).collect()
+        leases.into_iter().map(|(_, _, id)| id).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
-use quorate_types::{Instant, Term};
+use quorate_types::{Instant, LogIndex, Term};
 
 use crate::lease::record::Lease;
 
@@ -216,13 +216,14 @@ impl ExpirySchedule {
         Some(self.remaining(id, &timed.lease, now))
     }
 
-    /// Returns the expiry time of each lease.
-    pub(crate) fn expiries(&self, now: Instant) -> Vec<(Instant, i64)> {
+    /// Returns the expiry time, the index of the last renewal and the id of each lease. The index
+    /// orders the leases that got their time from the same tick.
+    pub(crate) fn expiries(&self, now: Instant) -> Vec<(Instant, LogIndex, i64)> {
         let expiry = |timed: &TimedLease| match timed.stamp {
             Some(stamp) => stamp.expiry,
             None => now + timed.lease.time_to_live(),
         };
-        self.leases.iter().map(|(id, timed)| (expiry(timed), *id)).collect()
+        self.leases.iter().map(|(id, timed)| (expiry(timed), timed.lease.renewed_at, *id)).collect()
     }
 
     /// Sets the stamp of all leases without one.

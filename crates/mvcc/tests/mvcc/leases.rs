@@ -493,3 +493,13 @@ fn earlier_formats_are_upgraded() {
     grant(&mut to, 7, 10);
     assert_eq!(TABLES.len(), 10);
 }
+
+#[test]
+fn leases_with_equal_times_are_listed_oldest_first() {
+    let mut single = TestStore::new();
+    for id in [3, 1, 2] {
+        grant(&mut single, id, 10);
+    }
+    let leases = single.store.reader().leases(Instant::ZERO).leases;
+    assert_eq!(leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [3, 1, 2]);
+}

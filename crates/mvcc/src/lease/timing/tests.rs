@@ -58,7 +58,7 @@ fn remaining(timing: &ExpirySchedule, id: i64, now: Instant) -> Duration {
 fn by_expiry(timing: &ExpirySchedule, now: Instant) -> Vec<i64> {
     let mut leases = timing.expiries(now);
     leases.sort_unstable();
-    leases.into_iter().map(|(_, id)| id).collect()
+    leases.into_iter().map(|(_, _, id)| id).collect()
 }
 
 #[test]
