@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::{Member, MemberChangeKind};
+use quorate_kv_api::{KvError, Member, MemberChangeKind};
 use quorate_types::status::HealthReport;
 use quorate_types::{Instant, MemberId};
 
@@ -62,7 +62,7 @@ impl<'a> Liveness<'a> {
     ///
     /// # Errors
     ///
-    /// [`Error::UnsafeChange`], [`Error::NotCaughtUp`].
+    /// [`Error::UnsafeChange`], [`Error::NotCaughtUp`], [`KvError::NoVoterLeft`].
     pub fn check(&self, members: &[Member], changes: &[MemberChangeKind]) -> Result<(), Error> {
         let mut voters: Vec<u64> =
             members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
@@ -82,6 +82,9 @@ impl<'a> Liveness<'a> {
                 }
                 MemberChangeKind::Add(_) | MemberChangeKind::Move(_) => {}
             }
+        }
+        if voters.is_empty() && !before.is_empty() {
+            return Err(KvError::NoVoterLeft.into());
         }
         let missing: Vec<MemberId> = voters
             .iter()

@@ -282,7 +282,7 @@ impl Client {
             if known.members.is_empty() {
                 return Err(KvError::MembersNotKept.into());
             }
-            client.check_change(&known.members, &changes, (asked, deadline)).await?;
+            client.check_change(known.members, &changes, (asked, deadline)).await?;
             let changes = changes.into_iter().map(Into::into).collect();
             let request = MembersChangeRequest { after: known.changed, changes };
             let response: MembersResponse = client.write(request).await?;
@@ -295,7 +295,7 @@ impl Client {
     /// were alive a moment ago: a quorum of the new voters must have responded since `asked`.
     async fn check_change(
         &self,
-        members: &[Member],
+        mut members: Vec<Member>,
         changes: &[MemberChangeKind],
         (asked, deadline): (Instant, Instant),
     ) -> Result<(), Error> {
@@ -304,15 +304,22 @@ impl Client {
             let now = self.now();
             let health = consensus.survey.as_deref().map(|report| Liveness::of(report, now));
             if let Some(health) = health.filter(Liveness::is_fresh) {
-                match health.check(members, changes) {
+                match health.check(&members, changes) {
                     // A learner that has nearly caught up is ready in a moment.
-                    Err(Error::NotCaughtUp { behind: Some(_), .. }) if now < deadline => {}
-                    // A new leader may not have heard from all members yet.
-                    Err(Error::UnsafeChange { .. }) if now < asked + HEARD_WITHIN => {}
+                    Err(Error::NotCaughtUp { member, behind: Some(_) }) if now < deadline => {
+                        // It may have published its data folder in the meantime.
+                        if members.iter().any(|it| it.id == member.get() && it.data_id == 0) {
+                            members = self.members_to_change().await?.members;
+                        }
+                    }
+                    // A new leader may not have heard from all members yet, and the report may be
+                    // older than the start of a learner.
+                    Err(Error::UnsafeChange { .. } | Error::NotCaughtUp { .. })
+                        if now < asked + HEARD_WITHIN => {}
                     Err(refused) => return Err(refused),
                     Ok(()) => {
                         let since = (now - asked).saturating_sub(DELIVERED_WITHIN);
-                        let heard = health.heard_within(since).check(members, changes);
+                        let heard = health.heard_within(since).check(&members, changes);
                         if heard.is_ok() || now >= deadline {
                             return heard;
                         }
