@@ -102,7 +102,7 @@ impl CallLimits {
         request: Request<Body>,
         reply: impl FnOnce(Request<Body>) -> Reply,
     ) -> Response<CallBody> {
-        let mut call = self.metrics.start(request.uri().path());
+        let mut call = self.metrics.start(request.uri().path(), request.headers());
         let wants_leader = request.headers().get("hasleader").is_some_and(|value| value == "true");
         let response = if !is_call(&request) {
             (StatusCode::NOT_FOUND, "404 page not found\n").into_response().map(Body::new)

@@ -1,9 +1,9 @@
 //! Metrics of the calls of clients, with the names that etcd has for them.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use http::HeaderMap;
@@ -11,12 +11,16 @@ use quorate::monitoring::{Histogram, Page};
 use tonic::Code;
 
 use crate::proto::DESCRIPTIONS;
+use crate::version::is_version;
 
 /// The counters of a gateway.
 #[derive(Debug, Default)]
 pub(crate) struct GatewayMetrics {
     /// By path. Unknown methods are not counted, so clients cannot add series.
     methods: HashMap<String, Arc<MethodMetrics>>,
+    /// The first API versions that clients have named, with their calls.
+    versions: [(OnceLock<String>, CallCounts); VERSIONS_MAX],
+    unknown_version: CallCounts,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) health_successes: AtomicU64,
@@ -29,7 +33,13 @@ struct MethodMetrics {
     started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
     durations: Histogram,
+    is_stream: bool,
+    /// The durations of failed and of successful calls; only for `Range`.
+    by_success: Option<[Histogram; 2]>,
 }
+
+/// The numbers of unary calls and of streams.
+type CallCounts = [AtomicU64; 2];
 
 /// A call in flight, which is counted as handled when it is dropped.
 pub(crate) struct CountedCall {
@@ -53,20 +63,38 @@ impl GatewayMetrics {
                 let name = method.name();
                 let labels =
                     format!("grpc_method={name:?},grpc_service={service:?},grpc_type={kind:?}");
-                let method = Arc::new(MethodMetrics { labels, ..MethodMetrics::default() });
-                metrics.methods.insert(format!("/{service}/{name}"), method);
+                let method = MethodMetrics {
+                    labels,
+                    is_stream: kind != "unary",
+                    by_success: (name == "Range").then(Default::default),
+                    ..MethodMetrics::default()
+                };
+                metrics.methods.insert(format!("/{service}/{name}"), Arc::new(method));
             }
         }
         metrics
     }
 
     /// Counts the start of a call.
-    pub(crate) fn start(&self, path: &str) -> CountedCall {
+    pub(crate) fn start(&self, path: &str, headers: &HeaderMap) -> CountedCall {
         let method = self.methods.get(path).cloned();
         if let Some(method) = &method {
             method.started.fetch_add(1, Relaxed);
+            let counts = self.counts_of_version(headers).unwrap_or(&self.unknown_version);
+            counts[usize::from(method.is_stream)].fetch_add(1, Relaxed);
         }
         CountedCall { method, started: Instant::now(), code: Code::Cancelled }
+    }
+
+    /// Returns the counters for the API version of a call, if it is valid and there is room for it.
+    fn counts_of_version(&self, headers: &HeaderMap) -> Option<&CallCounts> {
+        let version = headers.get("client-api-version")?.to_str().ok()?;
+        if version.len() > VERSION_SIZE_MAX || !is_version(version) {
+            return None;
+        }
+        let mut slots = self.versions.iter();
+        let (_, counts) = slots.find(|(name, _)| name.get_or_init(|| version.into()) == version)?;
+        Some(counts)
     }
 
     pub(crate) fn render(&self, page: &mut Page) {
@@ -97,6 +125,19 @@ impl GatewayMetrics {
         for method in methods.iter().filter(|method| method.started.load(Relaxed) > 0) {
             page.buckets(DURATIONS, &method.labels, &method.durations.read());
         }
+        page.head(RANGES, "histogram", "duration of the calls of Range");
+        for [failed, succeeded] in methods.iter().filter_map(|method| method.by_success.as_ref()) {
+            page.buckets(RANGES, r#"success="false""#, &failed.read());
+            page.buckets(RANGES, r#"success="true""#, &succeeded.read());
+        }
+        page.head(REQUESTS, "counter", "calls by the API version of their client");
+        let named = self.versions.iter().filter_map(|(name, it)| Some((name.get()?.as_str(), it)));
+        for (version, counts) in named.chain([("unknown", &self.unknown_version)]) {
+            for (kind, count) in ["unary", "stream"].iter().zip(counts) {
+                let labels = format!("client_api_version={version:?},type={kind:?}");
+                page.sample(REQUESTS, &labels, count.load(Relaxed));
+            }
+        }
     }
 }
 
@@ -113,7 +154,11 @@ impl Drop for CountedCall {
     fn drop(&mut self) {
         if let Some(method) = &self.method {
             method.handled[self.code as usize].fetch_add(1, Relaxed);
-            method.durations.add(self.started.elapsed());
+            let duration = self.started.elapsed();
+            method.durations.add(duration);
+            if let Some(by_success) = &method.by_success {
+                by_success[usize::from(self.code == Code::Ok)].add(duration);
+            }
         }
     }
 }
@@ -121,6 +166,13 @@ impl Drop for CountedCall {
 const STARTED: &str = "grpc_server_started_total";
 const HANDLED: &str = "grpc_server_handled_total";
 const DURATIONS: &str = "grpc_server_handling_seconds";
+const RANGES: &str = "etcd_server_range_duration_seconds";
+const REQUESTS: &str = "etcd_server_client_requests_total";
+
+/// Clients choose their version, and must not add series without end.
+const VERSIONS_MAX: usize = 16;
+/// Longer than any real version, and short enough for a label.
+const VERSION_SIZE_MAX: usize = 16;
 
 /// The status codes by number, as Go spells them.
 const CODES: [&str; 17] = [
