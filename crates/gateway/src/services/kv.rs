@@ -1,11 +1,11 @@
 //! The service `KV`.
 
 use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use quorate::Pending;
 use quorate::api::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -31,6 +31,12 @@ impl Kv for MemberAccess {
         request: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let (client, request) = self.admit(request).await?;
+        if is_read_whole(&request) {
+            let RangeResponse { header, kvs, more, count } =
+                client.range(request).await.map_err(refusal::status)?;
+            let range_response = PartialRange { header: Some(header), kvs, more, count };
+            return Ok(Response::new(stream::iter([Ok(RangePart { range_response })]).boxed()));
+        }
         let mut first_header = None;
         let parts = client.range_parts(request).stream().map(move |part| {
             let RangeResponse { header, kvs, more, count } = part.map_err(refusal::status)?;
@@ -74,6 +80,22 @@ impl Kv for MemberAccess {
         let (client, request) = self.admit(request).await?;
         response(client.compact_with(request)).await
     }
+}
+
+/// Returns whether a stream gets the result of a plain range. etcd accepts a sort target without an
+/// order, which needs all keys at once. It also names an invalid field before an unsupported one.
+fn is_read_whole(request: &RangeRequest) -> bool {
+    let order = SortOrder::try_from(request.sort_order);
+    let target = SortTarget::try_from(request.sort_target);
+    let (Ok(order), Ok(target)) = (order, target) else { return true };
+    let filters = [
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    ];
+    request.key.is_empty()
+        || (order == SortOrder::None && target != SortTarget::Key && filters == [0; 4])
 }
 
 /// Waits for a response and converts errors for etcd's clients.

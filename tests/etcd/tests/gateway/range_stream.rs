@@ -61,7 +61,14 @@ fn all_parts_together_equal_the_response_in_one_piece() {
         assert_eq!(parts(&served, request).expect_err("it is refused").code(), code);
     };
     let by_value = RangeRequest { sort_target: SortTarget::Value.into(), ..rows.clone() };
-    refused(by_value, Code::Unimplemented);
+    served.node.put("row/150", "a").wait().expect("it is served");
+    check(&served, by_value.clone(), false);
+    check(&served, RangeRequest { limit: 200, ..by_value.clone() }, false);
+    refused(RangeRequest { min_mod_revision: 3, ..by_value.clone() }, Code::Unimplemented);
+    refused(RangeRequest { sort_order: 9, ..by_value.clone() }, Code::InvalidArgument);
+    refused(RangeRequest { sort_target: 9, ..rows.clone() }, Code::InvalidArgument);
+    refused(RangeRequest { min_mod_revision: 3, ..Default::default() }, Code::InvalidArgument);
+    refused(RangeRequest { sort_order: SortOrder::Ascend.into(), ..by_value }, Code::Unimplemented);
     let backwards = RangeRequest { sort_order: SortOrder::Descend.into(), ..rows.clone() };
     refused(backwards, Code::Unimplemented);
     refused(RangeRequest { min_mod_revision: 3, ..rows.clone() }, Code::Unimplemented);
