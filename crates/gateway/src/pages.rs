@@ -18,6 +18,7 @@ use quorate::members::Member;
 use quorate::monitoring::{Page, Problem};
 use quorate::{Operator, Range};
 use quorate_kv_api::Api;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::login::Authenticator;
@@ -54,29 +55,39 @@ pub(crate) fn watched(
 
 /// Returns a page of the port for members.
 pub(crate) fn for_peers(path: &str, members: &[Member]) -> Option<String> {
-    let describe = |member: &Member| {
-        let mut fields = json!({ "id": member.id, "name": member.name });
-        fields["peerURLs"] = json!(member.peer_urls);
-        fields["clientURLs"] = json!(member.client_urls);
-        if member.is_learner {
-            fields["isLearner"] = json!(true);
-        }
-        fields
-    };
     match path {
         "/version" => Some(versions()),
-        "/members" => Some(members.iter().map(describe).collect::<serde_json::Value>().to_string()),
+        "/members" => {
+            let members: Vec<_> = members.iter().map(PeerJson::of).collect();
+            serde_json::to_string(&members).ok()
+        }
         _ => None,
     }
 }
 
+/// An entry of the page `/members`, with its fields in etcd's order.
+#[derive(Serialize)]
+struct PeerJson<'a> {
+    id: u64,
+    #[serde(rename = "peerURLs")]
+    peer_urls: &'a [String],
+    #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
+    is_learner: bool,
+    name: &'a str,
+    #[serde(rename = "clientURLs")]
+    client_urls: &'a [String],
+}
+
+impl<'a> PeerJson<'a> {
+    fn of(member: &'a Member) -> Self {
+        let Member { id, peer_urls, is_learner, name, client_urls, .. } = member;
+        Self { id: *id, peer_urls, is_learner: *is_learner, name, client_urls }
+    }
+}
+
 fn versions() -> String {
-    let versions = json!({
-        "etcdserver": version::SERVER,
-        "etcdcluster": version::CLUSTER,
-        "storage": version::CLUSTER,
-    });
-    versions.to_string()
+    use version::{CLUSTER, SERVER};
+    format!(r#"{{"etcdserver":"{SERVER}","etcdcluster":"{CLUSTER}","storage":"{CLUSTER}"}}"#)
 }
 
 async fn version() -> Response {

@@ -55,13 +55,14 @@ impl Json {
         request: &impl Message,
     ) -> Outcome<Response> {
         let form = Form::of(method);
-        let (status, _, body) = self.exchange.call(post(path, form.write(request))?)?;
+        let (status, _, text) = self.exchange.call(post(path, form.write(request))?)?;
         let body: Value =
-            serde_json::from_str(&body).map_err(|error| format!("{body}: {error}"))?;
-        match body.get("error") {
-            Some(_) => Err(form::refused(status, &body)),
-            None => form.read(&body),
+            serde_json::from_str(&text).map_err(|error| format!("{text}: {error}"))?;
+        if !status.is_success() {
+            return Err(form::refused(status, &body));
         }
+        form.check_order(&text)?;
+        form.read(&body)
     }
 
     /// Makes a call with a stream of responses.

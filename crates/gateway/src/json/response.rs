@@ -9,7 +9,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::unfold;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::{Code, Status};
 
 use super::schema::JsonMethod;
@@ -45,7 +45,7 @@ impl JsonEncoder {
             Ok(Some(value)) if !self.0.is_streaming() => {
                 // Reads the status, without which the call would count as cancelled.
                 let _end = messages.next().await;
-                respond(StatusCode::OK, Body::from(value.to_string()))
+                respond(StatusCode::OK, Body::from(value))
             }
             Ok(Some(first)) => {
                 let lines = unfold((Some(line(&first)), self, messages), |state| async move {
@@ -64,7 +64,7 @@ impl JsonEncoder {
     /// Returns the response for a call that failed before its first message.
     pub(super) fn refuse(&self, status: &Status) -> Response {
         let error = self.error(status);
-        respond(http_status(status.code()), Body::from(error.to_string()))
+        respond(http_status(status.code()), Body::from(error))
     }
 
     /// Returns the next message as a line, which is one chunk of the body, because some clients
@@ -79,26 +79,22 @@ impl JsonEncoder {
         }
     }
 
-    fn value(&self, message: Option<Bytes>) -> Result<Option<Value>, Status> {
+    fn value(&self, message: Option<Bytes>) -> Result<Option<String>, Status> {
         message.map(|message| self.0.write(message).map_err(Status::internal)).transpose()
     }
 
     /// Returns an error with the fields of all etcd versions, because clients use different ones.
-    fn error(&self, status: &Status) -> Value {
+    fn error(&self, status: &Status) -> String {
         let code = i32::from(status.code());
-        let message = status.message();
+        let message = json!(status.message());
+        let common = format!(r#""code":{code},"message":{message}"#);
         if !self.0.is_streaming() {
-            return json!({ "error": message, "code": code, "message": message, "details": [] });
+            return format!(r#"{{"error":{message},{common},"details":[]}}"#);
         }
         let http = http_status(status.code());
-        json!({ "error": {
-            "grpc_code": code,
-            "http_code": http.as_u16(),
-            "message": message,
-            "http_status": http.canonical_reason().unwrap_or_default(),
-            "code": code,
-            "details": [],
-        }})
+        let codes = format!(r#""grpc_code":{code},"http_code":{}"#, http.as_u16());
+        let reason = json!(http.canonical_reason().unwrap_or_default());
+        format!(r#"{{"error":{{{codes},{common},"http_status":{reason},"details":[]}}}}"#)
     }
 }
 
@@ -140,8 +136,8 @@ impl MessageStream {
     }
 }
 
-fn line(value: &Value) -> Bytes {
-    format!("{}\n", json!({ "result": value })).into()
+fn line(value: &str) -> Bytes {
+    format!("{{\"result\":{value}}}\n").into()
 }
 
 fn respond(status: StatusCode, body: Body) -> Response {

@@ -53,13 +53,16 @@ impl JsonMethod {
         Ok(frame.freeze())
     }
 
-    /// Converts a response message into JSON with etcd's field names and formats.
-    pub(super) fn write(&self, message: Bytes) -> Result<serde_json::Value, String> {
+    /// Converts a response message into JSON with etcd's field names, order and formats.
+    pub(super) fn write(&self, message: Bytes) -> Result<String, String> {
         let message = DynamicMessage::decode(self.method.output(), message);
         let message = message.map_err(|error| error.to_string())?;
         let options = SerializeOptions::new().use_proto_field_name(true);
-        let written = message.serialize_with_options(serde_json::value::Serializer, &options);
-        written.map_err(|error| error.to_string())
+        let mut text = Vec::new();
+        let mut serializer = serde_json::Serializer::new(&mut text);
+        let written = message.serialize_with_options(&mut serializer, &options);
+        written.map_err(|error| error.to_string())?;
+        String::from_utf8(text).map_err(|error| error.to_string())
     }
 }
 

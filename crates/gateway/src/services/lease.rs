@@ -54,7 +54,14 @@ impl Lease for MemberAccess {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        response(client.lease_time_to_live(request.id, request.keys)).await
+        let found = client.lease_time_to_live(request.id, request.keys).await;
+        let mut found = found.map_err(refusal::status)?;
+        // A member counts from its next tick. etcd counts from the grant or renewal and rounds
+        // down, so its clients expect less than the granted time.
+        if found.ttl == found.granted_ttl && found.ttl > 0 {
+            found.ttl -= 1;
+        }
+        Ok(Response::new(found))
     }
 
     async fn lease_leases(

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate::hub::Hub;
+use quorate::members::NewMember;
 use quorate::{Cluster, Config, MemoryData, Node};
 use quorate_gateway::{Gateway, ServiceSet};
 
@@ -69,7 +70,7 @@ fn json_requests_are_converted_to_calls() {
     check(&served, "/v3/kv/range", r#"{"key":"Zm9v","revision":99}"#, (400, future));
     check(&served, "/v3/kv/range", "{", (400, r#""code":3"#));
     check(&served, "/v3/kv/range", "", (400, "key is not provided"));
-    check(&served, "/v3/lease/keepalive", r#"{"ID":7}"#, (200, r#"{"result":{"ID":"7","#));
+    check(&served, "/v3/lease/keepalive", r#"{"ID":7}"#, (200, r#"},"ID":"7"}}"#));
     check(&served, "/v3/lock/lock", r#"{"name":"YQ==","lease":9}"#, (500, "lease not found"));
     check(&served, "/v3/auth/user/get", "", (400, "user name not found"));
     let large = format!(r#"{{"key":"Zm9v","value":"{}"}}"#, "AAAA".repeat(800_000));
@@ -77,6 +78,74 @@ fn json_requests_are_converted_to_calls() {
     check(&served, "/v3/none", "", (404, "Not Found"));
     assert_eq!(ask(&served, "GET", "/v3/kv/range", "").0, 405);
     assert_eq!(ask(&served, "OPTIONS", "/v3/kv/range", "").0, 200);
+}
+
+#[test]
+fn json_fields_have_the_order_of_etcd() {
+    let served = TestServer::new();
+    let put = r#"{"key":"aw==","value":"dg=="}"#;
+    check(&served, "/v3/kv/put", put, (200, r#""revision":"2","raft_term":"#));
+    let found = concat!(
+        r#"},"kvs":[{"key":"aw==","create_revision":"2","mod_revision":"2","version":"1","#,
+        r#""value":"dg=="}],"count":"1"}"#
+    );
+    check(&served, "/v3/kv/range", put, (200, found));
+    check(&served, "/v3/kv/range", "", (400, r#"provided","code":3,"message":"etcdserver"#));
+    let (_, refused) = ask(&served, "POST", "/v3/watch", r#"{"create_request":"quoted"}"#);
+    assert!(refused.starts_with(r#"{"error":{"grpc_code":3,"http_code":400,"#), "{refused}");
+    serde_json::from_str::<serde_json::Value>(&refused).expect("the message is escaped");
+    assert!(ask(&served, "GET", "/version", "").1.starts_with(r#"{"etcdserver":"#));
+}
+
+#[test]
+fn a_new_lease_has_less_than_its_granted_time() {
+    let served = TestServer::new();
+    for id in 1..=3 {
+        let lease = format!(r#"{{"ID":{id},"TTL":900}}"#);
+        check(&served, "/v3/lease/grant", &lease, (200, r#""TTL":"900""#));
+        check(&served, "/v3/lease/timetolive", &lease, (200, r#""TTL":"8"#));
+    }
+    check(&served, "/v3/lease/timetolive", r#"{"ID":4}"#, (200, r#""TTL":"-1""#));
+}
+
+#[test]
+fn calls_are_counted_for_a_limited_number_of_client_versions() {
+    let served = TestServer::new();
+    let invalid = ["a\"b".to_owned(), format!("3.{:0100}", 1)];
+    for version in invalid.into_iter().chain((0..20).map(|minor| format!("3.{minor}"))) {
+        let headers = format!("Host: any\r\nGrpc-Metadata-Client-Api-Version: {version}\r\n");
+        begin(served.url(), "POST /v3/kv/range", &headers, r#"{"key":"aw=="}"#);
+    }
+    ask(&served, "POST", "/v3/kv/range", "");
+    ask(&served, "POST", "/v3/lease/keepalive", "{}");
+    let (_, page) = ask(&served, "GET", "/metrics", "");
+    for sample in [
+        r#"client_requests_total{client_api_version="3.15",type="unary"} 1"#,
+        r#"client_requests_total{client_api_version="unknown",type="unary"} 7"#,
+        r#"client_requests_total{client_api_version="unknown",type="stream"} 1"#,
+        r#"range_duration_seconds_count{success="true"} 22"#,
+        r#"range_duration_seconds_count{success="false"} 1"#,
+    ] {
+        assert!(page.contains(&format!("etcd_server_{sample}\n")), "{sample}: {page}");
+    }
+}
+
+#[test]
+fn the_only_voter_stays_and_a_ready_learner_is_promoted_at_the_first_attempt() {
+    let hub = Hub::new();
+    let config = |name| Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
+    let node = Node::open(config("a").cluster(Cluster::of_names("test", ["a"]))).unwrap();
+    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().expect("a free port");
+    let served = TestServer { node, gateway };
+    served.node.member_changes().find(|members| !members.is_empty()).expect("it runs");
+    let own = format!(r#"{{"ID":"{}"}}"#, served.node.member_id().get());
+    check(&served, "/v3/cluster/member/remove", &own, (500, "not enough started members"));
+    let added = served.node.add_member(NewMember::at("b").learner()).wait().unwrap();
+    let added = format!(r#"{{"ID":"{}"}}"#, added.id);
+    check(&served, "/v3/cluster/member/promote", &added, (400, "in sync with leader"));
+    let learner = Node::open(config("b").join("a")).unwrap();
+    learner.on_ready().wait().unwrap();
+    check(&served, "/v3/cluster/member/promote", &added, (200, "members"));
 }
 
 #[test]
@@ -158,7 +227,7 @@ fn watches_end_with_a_status_when_the_server_shuts_down() {
             assert_ne!(response.read_line(&mut line).expect("it is text"), 0, "no {wanted} comes");
         }
     };
-    next(r#""created":true"#);
+    next(r#""created":true}}"#);
     served.node.put("k", "v").wait().expect("it is served");
     next(r#""value":"dg==""#);
     served.gateway.close();

@@ -86,7 +86,7 @@ fn both_ports_have_the_pages_for_monitoring() {
     let member = &cluster.members[0];
     for (url, path, expected) in [
         (&member.peer_url, "/version", r#""etcdserver":"3.6"#),
-        (&member.peer_url, "/members", &format!(r#""peerURLs":["{}"]"#, member.peer_url)),
+        (&member.peer_url, "/members", &format!(r#""peerURLs":["{}"],"name""#, member.peer_url)),
         (&member.peer_url, "/other", "404 Not Found"),
         (&member.client_url, "/readyz/non_learner", "200 OK"),
         (&member.client_url, "/v3/kv/range", "404 Not Found"),

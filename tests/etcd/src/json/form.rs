@@ -27,6 +27,21 @@ impl Form {
         written(&request.expect("our messages are etcd's")).to_string()
     }
 
+    /// Checks that the fields of a response have the order of the schema.
+    pub(super) fn check_order(&self, text: &str) -> Result<(), String> {
+        let mut parser = serde_json::Deserializer::from_str(text);
+        let message = DynamicMessage::deserialize(self.0.output(), &mut parser);
+        let message = message.map_err(|error| format!("{text}: {error}"))?;
+        let options = SerializeOptions::new().use_proto_field_name(true);
+        let mut again = serde_json::Serializer::new(Vec::new());
+        message.serialize_with_options(&mut again, &options).expect("every message can be JSON");
+        // Some builds of etcd put a space after each comma.
+        if text.trim().replace(", ", ",").as_bytes() != again.into_inner() {
+            return Err(format!("{text} has not the order of the schema"));
+        }
+        Ok(())
+    }
+
     pub(super) fn read<Response: Message + Default>(&self, value: &Value) -> Outcome<Response> {
         let message = DynamicMessage::deserialize(self.0.output(), value.clone());
         let message = message.map_err(|error| format!("{value}: {error}"))?;
