@@ -1,5 +1,6 @@
 //! Creates the configuration of the member from the flags.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -104,6 +105,8 @@ impl Settings {
         let changed = change(self.config.clone());
         match changed.validate() {
             Ok(()) => self.config = changed,
+            // Another flag is invalid, which is reported when the member is opened.
+            Err(error) if self.config.validate().is_err_and(|earlier| earlier == error) => {}
             Err(error) => warn!(%error, "{flag} is ignored"),
         }
     }
@@ -202,17 +205,32 @@ fn auto_compaction(given: &FlagValues) -> Result<AutoCompaction, BadValue> {
 }
 
 fn with_limits(given: &FlagValues, config: Config) -> Result<Config, BadValue> {
+    let limit = |name, min, max| given.limit(name, max).map(|limit| at_least(name, limit, min));
     let limits = Limits {
-        request_bytes_max: given.limit("max-request-bytes", 32 << 20)?,
-        txn_ops_max: given.limit("max-txn-ops", 65_536)?,
+        request_bytes_max: limit("max-request-bytes", 1 << 10, 32 << 20)?,
+        txn_ops_max: limit("max-txn-ops", 8, 65_536)?,
         ..Limits::default()
     };
     let quota = match given.parse::<i64>("quota-backend-bytes")? {
         ..0 => None,
         0 => Some(DEFAULT_QUOTA),
-        quota => Some(ByteSize::new(quota.unsigned_abs())),
+        quota => {
+            Some(ByteSize::new(at_least("quota-backend-bytes", quota.unsigned_abs(), 1 << 20)))
+        }
     };
-    Ok(config.limits(limits).log_keep_entries(given.parse("snapshot-count")?).space_quota(quota))
+    let kept = match given.parse::<u64>("snapshot-count")? {
+        0 => 0,
+        _ => given.limit("snapshot-count", 10_000_000)?,
+    };
+    Ok(config.limits(limits).log_keep_entries(kept.into()).space_quota(quota))
+}
+
+/// Raises the value of a flag to `min`, because etcd starts with any value.
+fn at_least<T: Ord + Display>(name: &str, value: T, min: T) -> T {
+    if value < min {
+        warn!("--{name} is raised to {min}, the least that is supported");
+    }
+    value.max(min)
 }
 
 /// Refuses a folder with data of etcd. Its files would not be damaged, but the member would start

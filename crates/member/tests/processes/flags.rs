@@ -102,3 +102,39 @@ fn a_member_that_compacts_when_full_takes_more_than_its_quota() {
         }
     }
 }
+
+#[test]
+fn limits_outside_of_the_supported_range_are_adjusted_with_a_warning() {
+    let flags = [
+        "--quota-backend-bytes=16384",
+        "--max-request-bytes=100",
+        "--max-txn-ops=1",
+        "--snapshot-count=99999999999",
+    ];
+    let mut cluster = Cluster::new(1, "http", &flags);
+    cluster.start(0);
+    cluster.until_served(0);
+    let mut client = cluster.client(0);
+    assert!(put(&mut client, "key", "value"));
+    assert!(!put(&mut client, "key", &"x".repeat(1_024)));
+    let said = text(&cluster.log(0));
+    for warning in [
+        "--quota-backend-bytes is raised to 1048576,",
+        "--max-request-bytes is raised to 1024,",
+        "--max-txn-ops is raised to 8,",
+        "--snapshot-count is reduced to 10000000,",
+    ] {
+        assert!(said.contains(warning), "{said}");
+    }
+}
+
+#[test]
+fn an_invalid_flag_at_a_restart_is_not_blamed_on_the_addresses() {
+    let mut cluster = Cluster::new(1, "http", &["--scrub-interval=5ms"]);
+    fs::create_dir_all(cluster.data(0)).expect("the folder is new");
+    fs::write(cluster.data(0).join("IDENTITY"), "").expect("the folder is there");
+    cluster.start(0);
+    assert_eq!(cluster.wait(0), Some(2));
+    let said = text(&cluster.log(0));
+    assert!(said.contains("scrub_interval") && !said.contains("--initial-"), "{said}");
+}
