@@ -1,5 +1,5 @@
-//! The bad day: a script deletes a prefix of 100,000 keys. The history shows who did it and when. A
-//! restore brings the keys back in one revision while the service goes on, and a mirror that is fed
+//! The bad day: a script deletes a prefix of 100,000 keys. The history shows its user and time. An
+//! undo brings the keys back in one revision while the service goes on, and a mirror that is fed
 //! by a delivery misses nothing.
 //!
 //! ```sh
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::auth::{Access, Permission};
-use quorate::history::{At, ChangeKind};
+use quorate::history::ChangeKind;
 use quorate::hub::Hub;
 use quorate::recipes::Delivery;
 use quorate::{ByteSize, Client, Cluster, Config, Error, Event, MemoryData, Node, Range, put};
@@ -73,7 +73,7 @@ fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Finds the deletion, shows what a restore would do, and does it.
+/// Finds the deletion, shows what an undo would do, and does it.
 fn undo(client: &Client) -> Result<(), Failure> {
     let last_change = || client.history(PRODUCTS).newest_first().next().ok_or("no history");
     // The leader notes the time within about a second.
@@ -87,14 +87,12 @@ fn undo(client: &Client) -> Result<(), Failure> {
     let user = culprit.user.unwrap_or_default();
     println!("user {user:?} deleted them at revision {}, {ago:.1?} ago", culprit.revision);
 
-    let good = culprit.revision - 1;
-    let now = client.revision_at(At::Now).wait()?;
-    let differences =
-        client.diff(PRODUCTS, now, good).try_fold(0, |count, it| it.map(|_| count + 1))?;
-    println!("going back to revision {good} changes {differences} keys");
+    let undo = client.undo(PRODUCTS, culprit.revision);
+    let plan = undo.plan().wait()?;
+    println!("an undo puts back {} keys; changed again since: {:?}", plan.put, plan.conflicts);
 
     let begun = Instant::now();
-    let restored = client.restore_if_unchanged(PRODUCTS, good, now).wait()?;
+    let restored = undo.skip_conflicts().commit().wait()?;
     let took = begun.elapsed();
     println!("{} keys are back in revision {}, after {took:.1?}", restored.put, restored.revision);
     Ok(())

@@ -112,11 +112,11 @@ pub mod error {
 
 /// The history of keys.
 ///
-/// Start with [`Client::history`], [`Client::diff`] and [`Client::restore`].
+/// Start with [`Client::history`], [`Client::diff`], [`Client::undo`] and [`Client::restore`].
 pub mod history {
     pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
 
-    pub use crate::client::history::{At, History, Keys, Paged};
+    pub use crate::client::history::{At, History, Keys, Paged, Revisions, Undo, UndoPlan};
 }
 
 /// Limits and usage by prefix.

@@ -309,6 +309,14 @@ pub enum KvError {
         /// The key that keeps the result of that request.
         key: Vec<u8>,
     },
+    /// Other revisions have changed keys after the revisions that were to be undone.
+    #[error("{count} of the keys to undo changed again later, first \"{}\"", key.escape_ascii())]
+    UndoConflict {
+        /// The first such key, including the prefix of a namespace.
+        key: Vec<u8>,
+        /// The number of such keys.
+        count: u64,
+    },
 }
 
 impl KvError {
@@ -381,6 +389,7 @@ impl KvError {
             }
             Self::LimitExceeded { .. } => "etcdserver: mvcc: database space exceeded",
             Self::TooManyPrefixes { .. } => "too many prefixes with limits",
+            Self::UndoConflict { .. } => "keys to undo have changed again",
             Self::ChangedSince { .. } => "keys have changed since the given revision",
             Self::UnknownTime { .. } => "no revision is known for that time",
             Self::HistoryHeld { .. } => "a consumer still needs that revision",
@@ -428,6 +437,7 @@ impl KvError {
             | Self::MembersChanged
             | Self::TooManyPrefixes { .. }
             | Self::ChangedSince { .. }
+            | Self::UndoConflict { .. }
             | Self::HistoryHeld { .. }
             | Self::TooManyHolds { .. }
             | Self::NotANumber { .. }

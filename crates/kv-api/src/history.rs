@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
+use crate::undo::UndoOptions;
 use crate::validate::{check_key, check_name};
 use crate::{CommandRequest, KeySpan, KeyValue, KeyVisitor, KvError, Limits};
 
@@ -132,11 +133,15 @@ pub struct GuardedRestoreRequest {
     /// The bytes of all restores that this member had applied then. Later ones use up the room.
     #[prost(uint64, tag = "4")]
     pub restored_size: u64,
+    /// If set, only these revisions are undone, and `restore` only selects the keys.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub undo: Option<Box<UndoOptions>>,
 }
 
 impl CommandRequest for GuardedRestoreRequest {
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
-        self.restore.check(limits)
+        self.restore.check(limits)?;
+        self.undo.as_deref().map_or(Ok(()), UndoOptions::check)
     }
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
@@ -144,7 +149,7 @@ impl CommandRequest for GuardedRestoreRequest {
     }
 }
 
-/// The result of a restore.
+/// The result of a restore or an undo.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Restored {
@@ -154,7 +159,7 @@ pub struct Restored {
     pub put: i64,
     /// The number of keys that were deleted.
     pub deleted: i64,
-    /// The number of keys that were left as they are, because of a lease or as bookkeeping.
+    /// The number of keys that were left as they are: leased ones, bookkeeping, and conflicts.
     pub skipped: i64,
 }
 

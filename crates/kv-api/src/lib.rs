@@ -47,6 +47,8 @@ mod response;
 mod span;
 mod stored;
 mod txn;
+#[doc(hidden)]
+pub mod undo;
 mod v2;
 mod v2_error;
 mod validate;

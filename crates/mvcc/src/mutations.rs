@@ -70,7 +70,8 @@ seed! { in claim:
 }
 
 // apply/restore.rs
-seed! { in restores: mutant!(M250, !difference.is_skipped(), !difference.is_bookkeeping) }
+seed! { in restores: mutant!(M250, request.includes_leased, true) }
+seed! { in visit_keys: mutant!(M439, !conflicts, true) }
 seed! { in check_restore: mutant!(M252, space_of(&put), 0) }
 seed! { in check_restore: mutant!(M256, put.lease != 0, false) }
 

@@ -3,6 +3,7 @@
 mod changes;
 mod paged;
 mod selection;
+mod undo;
 mod version_5;
 
 use quorate_kv_api::protocol::{Response, ViewQuery};
@@ -14,6 +15,7 @@ pub use self::changes::History;
 use self::paged::Page;
 pub use self::paged::Paged;
 pub use self::selection::{At, Keys};
+pub use self::undo::{Revisions, Undo, UndoPlan};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;

@@ -59,6 +59,7 @@ wire_enum! {
         49 => NotANumber { key },
         50 => InvalidTtl { ttl_ms, limit_ms },
         51 => IdempotencyKeyReused { key },
+        52 => UndoConflict { key, count },
     }
     ReceiptFault { 0 => Withdrawn, 1 => Forgotten, 2 => NotKept }
     AuthError {

@@ -1,6 +1,7 @@
-//! Restores: keys get the values that they had at an earlier revision.
+//! Restores and undos: keys get the values that they had at an earlier revision.
 
 use quorate_kv_api::protocol::Command;
+use quorate_kv_api::undo::{ConflictRule, UndoOptions, UndoneKeys, is_restored};
 use quorate_kv_api::{
     Caller, CommandRequest as _, DiffQuery, Difference, GuardedRestoreRequest, KvError, PutRequest,
     Restored,
@@ -9,6 +10,8 @@ use quorate_kv_api::{
 use crate::apply::execute::Execution;
 use crate::history::check_readable;
 use crate::history::differences::{has_other_version, read_page};
+use crate::keys::record::decode_live;
+use crate::keys::source::Source as _;
 use crate::{Operation, RequestError};
 
 impl Execution<'_, '_> {
@@ -22,17 +25,14 @@ impl Execution<'_, '_> {
             true => self.cluster.alarms.check_intact()?,
             false => self.cluster.alarms.check_write()?,
         }
-        check_readable(self.head, request.restore.revision)?;
-        if let Some(revision) = request.restore.unchanged_since {
-            check_readable(self.head, revision)?;
-            if has_other_version(&*self.changeset, self.back_to(request, revision), PAGE_RECORDS)? {
-                return Err(KvError::ChangedSince { revision }.into());
-            }
-        }
-        self.check_restore(caller, request)?;
+        let undone = match &request.undo {
+            Some(undo) => Some(self.keys_to_undo(request, undo)?),
+            None => self.check_revisions(request).map(|()| None)?,
+        };
+        self.check_restore(caller, request, undone.as_ref())?;
         let mut restored = Restored::default();
-        self.visit_differences(request, |execution, difference| {
-            match execution.restores(request, &difference) {
+        self.visit_keys(request, undone.as_ref(), |execution, difference, is_restored| {
+            match is_restored {
                 true => execution.put_back(difference, &mut restored)?,
                 false => restored.skipped += 1,
             }
@@ -43,12 +43,57 @@ impl Execution<'_, '_> {
         Ok(restored)
     }
 
+    fn check_revisions(&self, request: &GuardedRestoreRequest) -> Result<(), RequestError> {
+        check_readable(self.head, request.restore.revision)?;
+        let Some(revision) = request.restore.unchanged_since else { return Ok(()) };
+        check_readable(self.head, revision)?;
+        match has_other_version(&*self.changeset, self.back_to(request, revision), PAGE_RECORDS)? {
+            true => Err(KvError::ChangedSince { revision }.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Finds the keys of an undo, and refuses conflicts unless the caller has a rule for them.
+    fn keys_to_undo(
+        &mut self,
+        request: &GuardedRestoreRequest,
+        undo: &UndoOptions,
+    ) -> Result<UndoneKeys, RequestError> {
+        for range in &undo.ranges {
+            check_readable(self.head, range.last)?;
+            check_readable(self.head, range.after)?;
+        }
+        let mut undone = UndoneKeys::new(true);
+        for range in &undo.ranges {
+            self.visit_differences(range.backwards(request.restore.span()), |execution, step| {
+                let mut current = None;
+                if let Some(record) = execution.changeset.live(&step.key)? {
+                    let header = decode_live(&step.key, &record)?;
+                    current = Some(header.key_value(step.key.clone(), &record));
+                }
+                undone.add(step, current);
+                Ok(())
+            })?;
+        }
+        if undo.conflicts() == ConflictRule::Refuse {
+            let all = undone.differences();
+            let mut conflicts =
+                all.filter(|(it, conflicts)| *conflicts && self.restores(request, it));
+            if let Some((first, _)) = conflicts.next() {
+                let count = 1 + conflicts.count() as u64;
+                return Err(KvError::UndoConflict { key: first.key.to_vec(), count }.into());
+            }
+        }
+        Ok(undone)
+    }
+
     /// Checks the puts of a restore before any of them is made: their space, and their leases.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M252, M256))]
     fn check_restore(
         &mut self,
         caller: &Caller,
         request: &GuardedRestoreRequest,
+        undone: Option<&UndoneKeys>,
     ) -> Result<(), RequestError> {
         let taken = self.cluster.timeline.restored_size().saturating_sub(request.restored_size);
         let room = request.room.map(|room| room.saturating_sub(taken));
@@ -57,8 +102,7 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let mut cost = 0;
-        self.visit_differences(request, |execution, difference| {
-            let is_restored = execution.restores(request, &difference);
+        self.visit_keys(request, undone, |execution, difference, is_restored| {
             let Some(old) = difference.after.filter(|_| is_restored) else { return Ok(()) };
             let put = PutRequest::new(old.key, old.value).lease(old.lease);
             cost += space_of(&put);
@@ -71,26 +115,46 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Returns whether a restore changes a key that differs. A key with a lease stands for its
-    /// owner: it must neither come back without the owner, nor vanish under it.
+    /// Returns whether a restore changes a key that differs.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M250))]
     fn restores(&self, request: &GuardedRestoreRequest, difference: &Difference) -> bool {
-        match (self.is_guarded(), request.includes_leased) {
-            _ if difference.has_lease_ended => false,
-            (false, _) => true,
-            (true, true) => !difference.is_bookkeeping,
-            (true, false) => !difference.is_skipped(),
+        match self.is_guarded() {
+            true => is_restored(difference, request.includes_leased),
+            false => !difference.has_lease_ended,
         }
+    }
+
+    /// Calls `visit` with each key that differs, and with whether it is changed.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M439))]
+    fn visit_keys(
+        &mut self,
+        request: &GuardedRestoreRequest,
+        undone: Option<&UndoneKeys>,
+        mut visit: impl FnMut(&mut Self, Difference, bool) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        let Some((undone, undo)) = undone.zip(request.undo.as_ref()) else {
+            let query = self.back_to(request, request.restore.revision);
+            return self.visit_differences(query, |execution, difference| {
+                let is_restored = execution.restores(request, &difference);
+                visit(execution, difference, is_restored)
+            });
+        };
+        let overwrites = undo.conflicts() == ConflictRule::Overwrite;
+        for (difference, conflicts) in undone.differences() {
+            let is_restored = self.restores(request, difference) && (overwrites || !conflicts);
+            visit(self, difference.clone(), is_restored)?;
+        }
+        Ok(())
     }
 
     /// Reads the differences page by page. The changes of this command are newer than both
     /// revisions, so they do not affect later pages.
     fn visit_differences(
         &mut self,
-        request: &GuardedRestoreRequest,
+        query: DiffQuery,
         mut visit: impl FnMut(&mut Self, Difference) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
-        let mut rest = Some(self.back_to(request, request.restore.revision));
+        let mut rest = Some(query);
         while let Some(query) = rest {
             let has_hold = |key: &[u8]| Ok(self.cluster.holds.all.contains_key(key));
             let page = read_page(&*self.changeset, &has_hold, &query, PAGE_RECORDS)?;

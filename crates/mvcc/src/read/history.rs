@@ -1,5 +1,6 @@
 //! Reads of time marks and holds.
 
+use bytes::Bytes;
 use quorate_kv_api::TimeMark;
 
 use crate::history::holds::{read_all, strictest};
@@ -49,6 +50,17 @@ impl Reader {
     ) -> Result<Option<TimeMark>, StoreError> {
         let (source, head) = self.consistent_view()?;
         last_mark_with(&*source.view, &head, holds)
+    }
+
+    /// Returns the key of each hold, and the prefix that its delivery follows if that is known.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn held_prefixes(&self) -> Result<Vec<(Bytes, Option<Bytes>)>, StoreError> {
+        let holds = read_all(&*self.consistent_view()?.0.view)?;
+        Ok(holds.into_iter().map(|(key, hold)| (key, hold.prefix().cloned())).collect())
     }
 
     /// Returns the highest revision that the holds of consumers allow to compact; `None` if there

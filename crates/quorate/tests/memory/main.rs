@@ -4,6 +4,7 @@ mod assignments;
 mod backups;
 mod barriers;
 mod cached;
+mod chosen_revisions;
 mod compat;
 mod computed;
 mod contention;

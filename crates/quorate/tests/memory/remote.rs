@@ -11,6 +11,8 @@ mod assignments;
 mod barriers;
 #[path = "cached.rs"]
 mod cached;
+#[path = "chosen_revisions.rs"]
+mod chosen_revisions;
 #[path = "computed.rs"]
 mod computed;
 #[path = "contention.rs"]

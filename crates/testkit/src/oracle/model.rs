@@ -23,6 +23,7 @@ mod native;
 mod permissions;
 mod queries;
 mod receipts;
+mod restored_keys;
 mod shape;
 mod standing;
 mod times;

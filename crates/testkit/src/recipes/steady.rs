@@ -164,7 +164,8 @@ impl TimedCaller<'_> {
         let before = self.call("a revision", 1, |db| db.revision_at(At::Now).wait())?;
         self.call("a put", 1, |db| db.put(key(), "").wait())?;
         self.call("a history", 1, |db| db.history(keys()).try_for_each(|it| it.map(drop)))?;
-        self.call("a restore", 2, |db| db.restore(keys(), before).wait())?;
+        let restored = self.call("a restore", 2, |db| db.restore(keys(), before).wait())?;
+        self.call("an undo", 2, |db| db.undo(keys(), restored.revision).commit().wait())?;
         let limits = PrefixLimits::default().keys(10);
         self.call("a limit", 1, |db| db.set_limits(key(), limits).wait())?;
         self.call("a usage", 1, |db| db.usage(key()).wait())?;

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
-use quorate::history::{At, Change, Keys};
+use quorate::history::{At, Change, Keys, Revisions};
 use quorate::limits::{LimitKind, PrefixLimits};
 use quorate::{ByteSize, Client, Error, Range, Watch, delete_prefix, put};
 use quorate_types::Instant;
@@ -16,8 +16,8 @@ use crate::ensure;
 use crate::sim::{Sim, millis, secs};
 
 /// Returns a simulation in which users and namespaces write keys, read histories and differences,
-/// and restore, while limits change and the leader compacts. The model decides each command and
-/// each page.
+/// restore and undo, while limits change and the leader compacts. The model decides each command
+/// and each page.
 pub fn undo() -> Sim {
     let sim = Sim::new("undo").nodes(1..=5).run_for(secs(10)).faults(faults());
     sim.keep_history(secs(3), ByteSize::gib(1)).setup(set_up).actors(6, |me| {
@@ -25,6 +25,7 @@ pub fn undo() -> Sim {
             let result = match me.number() {
                 0 => limit(me, ["", "a", "a/", "b/"]).map_err(Into::into),
                 1 => look_back(me),
+                2 if me.random(0..2) == 0 => undo_some(me, &handle(me), keys(me)),
                 2 => go_back(me),
                 3 if me.random(0..10) == 0 => load(me),
                 _ => write(me).map_err(Into::into),
@@ -132,6 +133,31 @@ pub(super) fn go_back(me: &Actor) -> Result<(), ActorError> {
     {
         let count = done.put + done.deleted + done.skipped;
         ensure!(count == plan.len() as i64, "{done:?} follows the plan {plan:?}");
+    }
+    Ok(())
+}
+
+/// Undoes some recent revisions. If no write comes in between, that must follow its plan.
+pub(super) fn undo_some(me: &Actor, db: &Client, keys: Keys) -> Result<(), ActorError> {
+    let now = me.db().revision_at(At::Now).wait()?;
+    let firsts = (0..me.random(1..6)).map(|_| now - me.random(0..30) as i64);
+    let revisions: Revisions = firsts.map(|it| it..=it + pick(me, [0, 0, 1, 5])).collect();
+    let undo = db.undo(keys, revisions);
+    let plan = allow_refusal(undo.plan().wait())?;
+    let (undo, overwrites) = match me.random(0..3) {
+        0 => (undo, false),
+        1 => (undo.skip_conflicts(), false),
+        _ => (undo.overwrite_conflicts(), true),
+    };
+    let Some((plan, done)) = plan.zip(allow_refusal(undo.commit().wait())?) else { return Ok(()) };
+    let changed = done.put + done.deleted;
+    if done.revision == plan.revision + changed.min(1) {
+        let conflicts = plan.conflicts.len() as i64;
+        let planned = plan.put + plan.deleted + conflicts + plan.skipped;
+        // A lease without keys ends without a revision, and its former keys are then skipped.
+        let skipped_min = plan.skipped + if overwrites { 0 } else { conflicts };
+        let follows = changed + done.skipped == planned && done.skipped >= skipped_min;
+        ensure!(follows, "{done:?} follows the plan {plan:?}");
     }
     Ok(())
 }

@@ -543,4 +543,6 @@ mutants! {
     M437,
     /// A replica takes a shard without checking that it is still free.
     M438,
+    /// An undo overwrites the keys in conflict that it should skip.
+    M439,
 }

@@ -30,6 +30,12 @@ impl Keys {
         Self { range_end: prefix_end(&key), key, includes_leased: false }
     }
 
+    /// Selects a range, as [`Range::between`](crate::Range::between) does. Not for applications.
+    #[doc(hidden)]
+    pub fn between(key: Bytes, range_end: Bytes) -> Self {
+        Self { key, range_end, includes_leased: false }
+    }
+
     /// Selects all keys.
     pub fn all() -> Self {
         Self { key: FIRST_KEY, range_end: prefix_end(b""), includes_leased: false }

@@ -81,7 +81,7 @@ impl Hold {
         position.zip(last_change).is_some_and(|(position, last)| position >= last)
     }
 
-    pub(super) fn prefix(&self) -> Option<&Bytes> {
+    pub(crate) fn prefix(&self) -> Option<&Bytes> {
         self.progress.prefix.as_ref()
     }
 

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
     Caller, GuardedRestoreRequest, HoldRequest, KeyValue, KvError, LimitKind, OpRequest,
-    PrefixLimits, PutRequest, RestoreRequest, Restored, SetLimitsRequest, TimeMark, TxnRequest,
+    PrefixLimits, PutRequest, Restored, SetLimitsRequest, TimeMark, TxnRequest,
 };
 
 use super::deliveries::ModelHold;
+use super::restored_keys::KeyVersions;
 use super::standing::ValueHistory;
 use super::{Model, Moment, header};
 
@@ -114,31 +115,12 @@ impl Model {
         request: &GuardedRestoreRequest,
     ) -> Result<Restored, KvError> {
         if self.is_guarded() { self.check_intact() } else { self.check_space() }?;
-        let RestoreRequest { key, range_end, revision, unchanged_since } = &request.restore;
-        let now = self.revision;
-        check_readable(*revision, now, self.compact_revision())?;
-        if let Some(revision) = *unchanged_since {
-            check_readable(revision, now, self.compact_revision())?;
-            if self
-                .versions
-                .span(key, range_end, revision)
-                .ne(self.versions.span(key, range_end, now))
-            {
-                return Err(KvError::ChangedSince { revision });
-            }
-        }
+        let (mut wanted, count) = match &request.undo {
+            Some(undo) => self.keys_to_undo(request, undo)?,
+            None => self.keys_to_restore(&request.restore)?,
+        };
         let mut restored = Restored::default();
-        let mut wanted = self.differences(key, range_end, now, *revision);
-        let count = wanted.len();
-        let moment = self.moments().last;
-        wanted.retain(|(_, _, old)| old.as_ref().is_none_or(|old| self.can_exist(old, moment)));
-        if self.is_guarded() {
-            wanted.retain(|(key, now, old)| {
-                let is_leased = [now, old].into_iter().flatten().any(|kv| kv.lease != 0);
-                (request.includes_leased || !is_leased)
-                    && !self.is_bookkeeping(key, [now, old], moment)
-            });
-        }
+        wanted.retain(|key| self.restores(request, key));
         let limit = request.room.map(|room| room + request.restored_size);
         let room = limit.map(|limit| limit.saturating_sub(self.native.restored_size));
         let room = if self.check_space().is_err() { Some(0) } else { room };
@@ -178,7 +160,7 @@ impl Model {
         end: &[u8],
         from: i64,
         to: i64,
-    ) -> Vec<(Bytes, Option<KeyValue>, Option<KeyValue>)> {
+    ) -> Vec<KeyVersions> {
         let both = self.versions.span(key, end, from).chain(self.versions.span(key, end, to));
         let keys: BTreeSet<&Bytes> = both.map(|kv| &kv.key).collect();
         let at = |key: &Bytes, revision| self.versions.get(key, revision).cloned();

@@ -1,4 +1,4 @@
-//! Histories, restores and compactions of the keys of all features.
+//! Histories, restores, undos and compactions of the keys of all features.
 
 use quorate::history::{At, Keys};
 use quorate::put;
@@ -19,10 +19,15 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn look_or_go_back(me: &Actor) -> Outcome {
-    match me.random(0..7) {
+    match me.random(0..9) {
         0 => undo::look_back(me),
         1 => undo::go_back(me),
         2 => restore_into_foreign_lease(me),
+        3 => undo::undo_some(me, &me.db(), undo::pick(me, ["a/", "b/", "n/a/"]).into()),
+        4 => {
+            let prefix = undo::pick(me, ["lock/", "election/"]);
+            undo::undo_some(me, &tenant::user(me.db()), prefix.into())
+        }
         _ => restore_recipes(me),
     }
 }

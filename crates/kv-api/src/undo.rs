@@ -1,0 +1,145 @@
+//! What an undo of chosen revisions does to each key. The state machine and the plan that a client
+//! makes beforehand share these rules.
+//!
+//! For the crates of this workspace; applications must not use this module.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::{DiffQuery, Difference, KeySpan, KeyValue, KvError, bookkeeping};
+
+/// The options that turn a restore into an undo.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UndoOptions {
+    /// The revisions to undo, ascending and without overlaps.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: Vec<RevisionRange>,
+    /// What happens to keys that other revisions have changed since.
+    #[prost(enumeration = "ConflictRule", tag = "2")]
+    pub conflicts: i32,
+}
+
+/// Consecutive revisions.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RevisionRange {
+    /// The revision before them.
+    #[prost(int64, tag = "1")]
+    pub after: i64,
+    /// The last one.
+    #[prost(int64, tag = "2")]
+    pub last: i64,
+}
+
+/// What happens to a key in conflict.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
+#[repr(i32)]
+pub enum ConflictRule {
+    /// The whole undo is refused.
+    Refuse = 0,
+    /// The key stays as it is.
+    Skip = 1,
+    /// The key loses its later changes.
+    Overwrite = 2,
+}
+
+impl UndoOptions {
+    pub(crate) fn check(&self) -> Result<(), KvError> {
+        let is_valid = self.ranges.iter().flat_map(|it| [it.after, it.last]).is_sorted()
+            && ConflictRule::is_valid(self.conflicts);
+        if is_valid { Ok(()) } else { Err(KvError::MalformedCommand) }
+    }
+}
+
+impl RevisionRange {
+    /// Returns the query for the differences that would undo these revisions alone.
+    pub fn backwards(self, span: KeySpan) -> DiffQuery {
+        DiffQuery { span, from: self.last, to: self.after }
+    }
+}
+
+/// The keys that the chosen revisions have changed.
+#[derive(Debug)]
+pub struct UndoneKeys {
+    keys: BTreeMap<Bytes, UndoneKey>,
+    keeps_values: bool,
+}
+
+#[derive(Debug)]
+struct UndoneKey {
+    /// From the current key to that before its first chosen change; `None` if they are equal.
+    difference: Option<Difference>,
+    /// The key after its last chosen change; `None` if that equals the current key.
+    outdated: Option<Box<Option<KeyValue>>>,
+    /// Whether another revision has changed it between two chosen ones.
+    is_interrupted: bool,
+}
+
+impl UndoneKeys {
+    /// Creates an empty set. Unless it `keeps_values`, its differences have empty values.
+    pub fn new(keeps_values: bool) -> Self {
+        Self { keys: BTreeMap::new(), keeps_values }
+    }
+
+    /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first.
+    pub fn add(&mut self, mut step: Difference, current: Option<KeyValue>) {
+        let left = step.before.take();
+        let outdated = (content(&left) != content(&current)).then(|| Box::new(left));
+        if let Some(known) = self.keys.get_mut(&step.key) {
+            let expected = known.outdated.as_deref().unwrap_or(&current);
+            known.is_interrupted |= content(expected) != content(&step.after);
+            known.outdated = outdated;
+            return;
+        }
+        let differs = content(&current) != content(&step.after);
+        // Copied, so that the key does not keep a page in memory.
+        step.key = Bytes::copy_from_slice(&step.key);
+        step.is_bookkeeping |= current.as_ref().is_some_and(|kv| bookkeeping::is_marked(&kv.value));
+        let stripped = |kv| KeyValue { key: step.key.clone(), value: Bytes::new(), ..kv };
+        step.before = current.map(stripped);
+        if !self.keeps_values {
+            step.after = step.after.map(stripped);
+        }
+        let key = step.key.clone();
+        let difference = differs.then_some(step);
+        self.keys.insert(key, UndoneKey { difference, outdated, is_interrupted: false });
+    }
+
+    /// Returns the differences in key order, each with whether its key is in conflict. The values
+    /// in [`Difference::before`] are empty.
+    pub fn differences(&self) -> impl Iterator<Item = (&Difference, bool)> {
+        self.keys.values().filter_map(|key| {
+            Some((key.difference.as_ref()?, key.is_interrupted || key.outdated.is_some()))
+        })
+    }
+}
+
+/// Returns whether a restore or an undo changes a key that differs. A key with a lease stands for
+/// its owner: it must neither come back without the owner, nor vanish under it.
+pub fn is_restored(difference: &Difference, includes_leased: bool) -> bool {
+    match includes_leased {
+        true => !difference.is_bookkeeping && !difference.has_lease_ended,
+        false => !difference.is_skipped(),
+    }
+}
+
+fn content(kv: &Option<KeyValue>) -> Option<(&Bytes, i64)> {
+    kv.as_ref().map(|kv| (&kv.value, kv.lease))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_that_overlap_and_unknown_rules_are_refused() {
+        let check = |ranges: &[(i64, i64)], conflicts| {
+            let ranges = ranges.iter().map(|&(after, last)| RevisionRange { after, last });
+            UndoOptions { ranges: ranges.collect(), conflicts }.check()
+        };
+        assert_eq!(check(&[(1, 3), (3, 4)], 2), Ok(()));
+        for refused in [check(&[(1, 3), (2, 4)], 0), check(&[(3, 1)], 0), check(&[], 3)] {
+            assert_eq!(refused, Err(KvError::MalformedCommand));
+        }
+    }
+}
