@@ -194,6 +194,10 @@ pub mod monitoring {
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
+    #[doc(hidden)]
+    pub use crate::member::monitoring::inquiry::{
+        InquiryResult, MemberProfile, ReplicaOutlook, RolePlan,
+    };
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
     pub use crate::member::monitoring::metrics::page::Page;

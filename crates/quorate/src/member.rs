@@ -52,6 +52,7 @@ use crate::error::Error;
 use crate::member::admission::PrefixAdmission;
 use crate::member::audit_log::AuditLog;
 use crate::member::foreign_tasks::ForeignTasks;
+use crate::member::monitoring::inquiry::InquiryState;
 use crate::member::monitoring::problems::Problem;
 use crate::member::open_store::OpenStore;
 use crate::member::repairs::RepairLog;
@@ -83,6 +84,7 @@ pub(crate) struct Member {
     pub(crate) given: Arc<GivenAddresses>,
     pub(crate) store: OpenStore,
     pub(crate) repairs: RepairLog,
+    pub(crate) inquiries: InquiryState,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::requests::MemberBackend;
 
-/// Returns the handler for join requests, probes and the reports of replicas to a member.
+/// Returns the handler for join requests, probes, inquiries and the reports of replicas.
 pub(crate) fn join_handler(member: &Arc<Member>, replica: Option<ReplicaLink>) -> JoinHandler {
     let cluster = member.cluster_id;
     let member = Arc::downgrade(member);
@@ -29,8 +29,11 @@ pub(crate) fn join_handler(member: &Arc<Member>, replica: Option<ReplicaLink>) -
         if let Some(response) = replica.as_ref().and_then(|it| (it.respond)(&request)) {
             return response;
         }
-        let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;
         let member = Weak::upgrade(&member).ok_or("the member has stopped")?;
+        if let Some(response) = member.respond_to_inquiry(&request) {
+            return Ok(response);
+        }
+        let request = JoinRequest::decode(request).map_err(|error| error.to_string())?;
         let client = MemberBackend::client(&member, TIMEOUT / 2);
         check_reachable(&member, &client)?;
         let (id, members) = take_in_soon(&client, &request).map_err(|error| reason(&error))?;

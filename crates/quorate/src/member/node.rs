@@ -30,6 +30,7 @@ use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
+use crate::member::monitoring::inquiry::InquiryState;
 use crate::member::monitoring::problems::Problem;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
@@ -110,6 +111,7 @@ impl Node {
         let zone = config.zone.clone();
         let mut node = Self::start(config)?;
         let host = node.operator.client_host(limits, zone);
+        node.member().inquiries.host.get_or_init(|| Arc::downgrade(&host));
         let tcp = node.member().tcp.as_deref();
         node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?.into());
         Ok(node)
@@ -132,20 +134,11 @@ impl Node {
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
-        let driver_config = DriverConfig {
-            slow_request: config.slow_request,
-            cluster: identity.cluster_id,
-            member: identity.member_id,
-            data: data_id,
-            version: COMMANDS_VERSION,
-            initial_membership: identity.membership(),
-            contacts: given.with_own(peers),
-            via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
-            seed: boot_id,
-            tuning: config.tuning_on(room.disk.as_deref()),
-        };
+        let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
+        driver_config.contacts = given.with_own(peers);
         let address = given.own(&config, &identity, &folder, &*transport);
         let starts = config.replica.as_ref().map_or(&[][..], |replica| &replica.starts);
+        let inquiries = InquiryState::new(&config, &transport);
         let driver = Driver::start_at(address, starts, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
@@ -166,6 +159,7 @@ impl Node {
             given,
             store: OpenStore::new(reader),
             repairs: RepairLog::of_opening(data.repairs),
+            inquiries,
             audit,
             tokens,
             recent_size: Mutex::default(),
@@ -421,6 +415,28 @@ pub(crate) fn open_transport(
         }
     };
     Ok((transport, None))
+}
+
+/// Returns the settings of consensus, without contacts.
+fn driver_config(
+    config: &Config,
+    identity: &Identity,
+    data: DataId,
+    boot_id: u64,
+    room: &DiskSpace,
+) -> DriverConfig {
+    DriverConfig {
+        slow_request: config.slow_request,
+        cluster: identity.cluster_id,
+        member: identity.member_id,
+        data,
+        version: COMMANDS_VERSION,
+        initial_membership: identity.membership(),
+        contacts: Vec::new(),
+        via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
+        seed: boot_id,
+        tuning: config.tuning_on(room.disk.as_deref()),
+    }
 }
 
 /// Returns what the member announces to its cluster about itself and the bootstrap members.

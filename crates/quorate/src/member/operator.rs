@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_kv_api::Member as MemberRecord;
 use quorate_mvcc::RemovedMember;
 use quorate_streams::Socket;
@@ -12,6 +13,7 @@ use quorate_types::{ClusterId, MemberId};
 
 use crate::client::Client;
 use crate::client::pending::Pending;
+use crate::error::Error;
 use crate::member::monitoring::change_stream::{self, ChangeStream, Leader};
 use crate::member::monitoring::metrics::Metrics;
 use crate::member::monitoring::problems::Problem;
@@ -117,6 +119,16 @@ impl Operator {
     #[doc(hidden)]
     pub fn is_of_replica(&self) -> bool {
         self.member.is_of_replica
+    }
+
+    /// Returns the position key of each delivery, and its prefix if that is known.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`], [`Error::Store`].
+    #[doc(hidden)]
+    pub fn held_prefixes(&self) -> Result<Vec<(Bytes, Option<Bytes>)>, Error> {
+        self.member.reader()?.held_prefixes().map_err(|it| self.member.read_error(it.into()))
     }
 
     /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`

@@ -1,6 +1,7 @@
 //! The roles of members: one function decides the next change from the members, their liveness and
 //! the wish. Replicas use all of it; a fixed cluster only promotes and replaces.
 
+mod plans;
 #[cfg(test)]
 mod tests;
 

@@ -242,6 +242,10 @@ impl Runner {
             host.routes.follow(output.route, host.node.as_ref());
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
+            if let Some(node) = &host.node {
+                let outlook = supervisor.outlook(&readiness, clock.now());
+                *node.member().inquiries.outlook.lock() = Some(outlook);
+            }
             shared.set_readiness(readiness);
             let leader = host.node.as_ref().filter(|node| node.member().driver.leadership().leads);
             if let Some((backups, leader)) = backups.as_mut().zip(leader) {

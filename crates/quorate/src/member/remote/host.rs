@@ -88,7 +88,7 @@ pub struct ClientHost {
     pub(super) options: HostOptions,
     /// The member has reached this revision.
     pub(super) revision: AtomicI64,
-    pub(super) connections: AtomicU32,
+    pub(crate) connections: AtomicU32,
     /// The requests in flight, without long polls.
     pub(super) requests: AtomicUsize,
     is_leaving: AtomicBool,

@@ -12,8 +12,10 @@ use super::{Step, Supervisor};
 use crate::address;
 use crate::client::liveness::Liveness;
 use crate::data::join::{JoinContact, JoinResponse, split};
+use crate::member::monitoring::inquiry::{ReplicaOutlook, RolePlan};
 use crate::member::roles::{Decision, RoleChange, Seat, Situation};
 use crate::replica::host::MemberView;
+use crate::replica::readiness::Readiness;
 use crate::replica::report::{KnownMember, Report, Verdict};
 
 /// What a leader has observed and decided in its term.
@@ -35,6 +37,7 @@ pub(super) struct Leadership {
     awaited: Option<(u64, Instant)>,
     /// The learner that is about to be removed.
     detaching: Option<u64>,
+    plans: Vec<RolePlan>,
 }
 
 impl Leadership {
@@ -50,6 +53,7 @@ impl Leadership {
             released: BTreeSet::new(),
             awaited: None,
             detaching: None,
+            plans: Vec::new(),
         }
     }
 }
@@ -89,6 +93,7 @@ impl Supervisor {
                 is_informed,
                 is_new: now < pressed_since.max(state.since) + REPORT_INTERVAL,
             };
+            state.plans = situation.plans();
             let is_free = is_settled(view) || is_stalled(view, &seats);
             if state.awaited.is_none() && is_free && self.diverged(now).is_none() {
                 self.decide(&situation, view, &mut state, step);
@@ -101,6 +106,24 @@ impl Supervisor {
         }
         self.leadership = Some(state);
         verdicts
+    }
+
+    /// Returns what an operator is shown of the replicas. Only the leader knows them all.
+    pub(crate) fn outlook(&self, readiness: &Readiness, now: Instant) -> ReplicaOutlook {
+        let mut outlook = ReplicaOutlook::default();
+        if let Readiness::Waiting(cause) = readiness {
+            outlook.waiting = Some(cause.to_string());
+        }
+        let Some(state) = &self.leadership else { return outlook };
+        outlook.plans = state.plans.clone();
+        let age = FRESH + PAUSE_PER_REPLICA * self.askers(MEMORY, now).count() as u32;
+        for report in self.askers(age, now).filter(|it| it.member == 0 && !it.is_leaving) {
+            outlook.client_count += 1;
+            if outlook.clients.len() < NAMED_CLIENTS_MAX {
+                outlook.clients.insert(report.name.clone(), report.zone.clone());
+            }
+        }
+        outlook
     }
 
     fn decide(
@@ -307,3 +330,6 @@ const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);
 
 /// The time within which a source states the count to which the platform is scaling down.
 const LISTING_WITHIN: Duration = Duration::from_secs(5);
+
+/// Keeps the response to an inquiry short.
+const NAMED_CLIENTS_MAX: usize = 20;

@@ -1,0 +1,162 @@
+//! What a member says about itself when another one asks. That needs no leader, so the console can
+//! show which members run while there is no quorum.
+//!
+//! For the crates of this workspace; applications must not use these items.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use quorate_kv_api::Member as MemberRecord;
+use quorate_transport::{Transport, TransportError};
+use quorate_types::MemberId;
+
+use crate::member::Member;
+use crate::member::remote::ClientHost;
+use crate::{Config, Operator, address};
+
+/// The response to an inquiry.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct MemberProfile {
+    /// The id of the member.
+    #[prost(fixed64, tag = "1")]
+    pub member: u64,
+    /// The leader that it hears; 0 for none.
+    #[prost(fixed64, tag = "2")]
+    pub leader: u64,
+    /// The last log entry that it has applied.
+    #[prost(uint64, tag = "3")]
+    pub applied: u64,
+    /// Its zone.
+    #[prost(string, optional, tag = "4")]
+    pub zone: Option<String>,
+    /// The connections of remote clients; `None` if it serves none.
+    #[prost(uint32, optional, tag = "5")]
+    pub clients: Option<u32>,
+    /// What its replica adds.
+    #[prost(message, optional, tag = "6")]
+    pub outlook: Option<ReplicaOutlook>,
+}
+
+/// What a replica waits for, and what it is about to do as the leader.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReplicaOutlook {
+    /// Why it does not serve, and the way out.
+    #[prost(string, optional, tag = "1")]
+    pub waiting: Option<String>,
+    /// The next changes of roles.
+    #[prost(message, repeated, tag = "2")]
+    pub plans: Vec<RolePlan>,
+    /// The first replicas without data, by name, with their zones.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub clients: std::collections::BTreeMap<String, String>,
+    /// The number of all replicas without data.
+    #[prost(uint32, tag = "4")]
+    pub client_count: u32,
+}
+
+/// A coming change of a role.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RolePlan {
+    /// The member that it concerns; 0 for none.
+    #[prost(fixed64, tag = "1")]
+    pub member: u64,
+    /// The change, for people.
+    #[prost(string, tag = "2")]
+    pub text: String,
+}
+
+/// What has come of an inquiry.
+#[derive(Clone, PartialEq, Debug)]
+pub enum InquiryResult {
+    /// The member has responded.
+    Profile(MemberProfile),
+    /// The member has refused, because it is busy or of an earlier release.
+    Refused,
+    /// Nothing has responded, or another member.
+    Silent,
+    /// The transport has no contact requests.
+    Unsupported,
+}
+
+/// The parts of a member that only inquiries need.
+pub(crate) struct InquiryState {
+    transport: Weak<dyn Transport>,
+    zone: Option<String>,
+    pub(crate) host: OnceLock<Weak<ClientHost>>,
+    pub(crate) outlook: Mutex<Option<ReplicaOutlook>>,
+}
+
+impl InquiryState {
+    pub(crate) fn new(config: &Config, transport: &Arc<dyn Transport>) -> Self {
+        Self {
+            transport: Arc::downgrade(transport),
+            zone: config.zone.clone(),
+            host: OnceLock::new(),
+            outlook: Mutex::default(),
+        }
+    }
+}
+
+impl Operator {
+    /// Asks a member about itself. Blocks for up to `timeout` for each of its addresses.
+    #[doc(hidden)]
+    pub fn inquire(&self, other: &MemberRecord, timeout: Duration) -> InquiryResult {
+        if other.id == self.member_id().get() {
+            return InquiryResult::Profile(self.member.profile());
+        }
+        let Some(transport) = self.member.inquiries.transport.upgrade() else {
+            return InquiryResult::Unsupported;
+        };
+        let given = self.member.given.of(other);
+        let addresses = address::for_tcp(if given.is_empty() { &other.name } else { &given });
+        let request = [&[INQUIRY][..], &self.cluster_id().get().to_be_bytes()].concat();
+        let mut result = InquiryResult::Silent;
+        for address in address::each(&addresses) {
+            let response = transport.contact(address, request.clone().into(), timeout);
+            match response.map(MemberProfile::decode) {
+                Ok(Ok(profile)) if profile.member == other.id => {
+                    return InquiryResult::Profile(profile);
+                }
+                Err(TransportError::ContactUnsupported) => return InquiryResult::Unsupported,
+                Err(TransportError::Busy { .. }) => result = InquiryResult::Refused,
+                // A replica that has lost the member's data refuses, too.
+                Err(TransportError::Refused { .. }) if (1..SINCE).contains(&other.version) => {
+                    result = InquiryResult::Refused;
+                }
+                _ => {}
+            }
+        }
+        result
+    }
+}
+
+impl Member {
+    /// Returns the response if `request` is an inquiry. That of another cluster learns nothing.
+    pub(crate) fn respond_to_inquiry(&self, request: &[u8]) -> Option<Bytes> {
+        let is_own = request.strip_prefix(&[INQUIRY])? == self.cluster_id.get().to_be_bytes();
+        Some(if is_own { self.profile().encode_to_vec().into() } else { Bytes::new() })
+    }
+
+    fn profile(&self) -> MemberProfile {
+        let probe = self.driver.probe();
+        let host = self.inquiries.host.get().and_then(Weak::upgrade);
+        MemberProfile {
+            member: self.member_id.get(),
+            leader: probe.leader.map_or(0, MemberId::get),
+            applied: probe.applied.index.get(),
+            zone: self.inquiries.zone.clone(),
+            clients: host.map(|host| host.connections.load(Ordering::Relaxed)),
+            outlook: self.inquiries.outlook.lock().clone(),
+        }
+    }
+}
+
+/// The first byte of an inquiry. No protobuf message, probe or report begins so.
+const INQUIRY: u8 = 2;
+
+/// Members that support this cluster version respond to inquiries.
+const SINCE: u32 = 6;
