@@ -30,10 +30,14 @@ test("a million keys are browsed a page at a time", async (t) => {
   await sees(page, "1,000,000 keys");
   await show(page, "history?prefix=big/");
   await press(page, "Show older changes");
-  await page.locator(".change").nth(99).waitFor();
-  assert.equal(new Set(await page.locator(".change .key").allTextContents()).size, 100);
+  await page.locator(".change").nth(19).waitFor();
+  assert.equal(new Set(await page.locator(".change .key").allTextContents()).size, 20);
+  await sees(page, "10,000 created");
   await show(page, "history?prefix=big/&from=100");
-  await sees(page, "More keys differ");
+  await sees(page, "10,000 keys changed");
+  await member.put("queue/job/0000000000000000002-0000000", "behind the million");
+  await show(page, "jobs");
+  await page.getByRole("region", { name: "queue" }).waitFor();
   const others = { cluster: "Database", watch: "Waiting", leases: "No leases", locks: "No locks" };
   for (const [view, text] of Object.entries({ ...others, charts: "Fsync time" })) {
     await show(page, view);

@@ -2,12 +2,15 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { rmSync } from "node:fs";
 import { createServer } from "node:http";
 import test from "node:test";
 
 import {
   WRITABLE, base64, cluster, initialCluster, open, prepare, press, sees, show,
 } from "./harness.js";
+
+const CHANGES = /Add|Remove|New|Edit|Delete|Undo|Compact|Revoke|End session/;
 
 const row = (page, member) => page.getByRole("row", { name: member.peerUrl });
 
@@ -74,11 +77,44 @@ test("the console moves on when its member dies, and works without a quorum", as
   await press(page, "Cancel");
 
   await other.kill();
-  await sees(page, "No leader is known");
+  await sees(page, `There is no quorum: a and ${other.name} do not respond`);
+  await sees(page, "quorate force-new-cluster");
+  await sees(row(page, other), "No response");
+  assert.equal(await page.locator(".notice").count(), 1);
+  assert.equal(await page.getByRole("button", { name: /Add|Remove|Promote|Compact/ }).count(), 0);
   await show(page, "keys?key=app/mode");
   await page.reload();
   await sees(page, "There is no quorum");
   await sees(page, "survives");
+});
+
+test("without a quorum, the members that respond are shown", async (t) => {
+  const [a, b, c, d] = await cluster(t, ["a", "b", "c", "d"]);
+  await c.kill();
+  // It accepts connections, but never responds.
+  d.process.kill("SIGSTOP");
+  const page = await open(t, a);
+  await sees(page, "There is no quorum: c and d do not respond");
+  await sees(row(page, b), "Responds");
+  d.process.kill("SIGCONT");
+  await sees(page, "No further voter can fail");
+});
+
+test("replicas that have lost their data do not count towards a quorum", async (t) => {
+  const replicas = await prepare(t, ["a", "b", "c"]);
+  const list = `--replicas=list=${replicas.map((it) => it.peerUrl).join(",")}`;
+  replicas.forEach((replica) => replica.start([list, ...WRITABLE]));
+  const [a, ...wiped] = replicas;
+  await Promise.all(replicas.map((replica) => replica.ready()));
+  const page = await open(t, a);
+  await sees(page, "1 more voter can fail");
+  await Promise.all(wiped.map((replica) => replica.kill()));
+  for (const replica of wiped) {
+    rmSync(`${replica.folder}/data`, { recursive: true });
+    replica.start();
+  }
+  await sees(page, "a quorum of the data is lost");
+  await sees(page, `touch ${a.folder}`);
 });
 
 test("a watch continues without a gap when its member is back", async (t) => {
@@ -97,13 +133,15 @@ test("a watch continues without a gap when its member is back", async (t) => {
 test("a read-only console offers no changes", async (t) => {
   const [member] = await cluster(t, ["a"], ["--enable-console"]);
   await member.put("k", "value");
+  await member.enqueue("lock");
   const page = await open(t, member);
   await sees(page, "Read-only");
   const views = [["cluster", "Healthy"], ["keys?key=k", "Version"], ["history?from=1", "Created"]];
+  views.push(["leases", "Granted"], ["locks", "Holder"], ["history?after=1", "2 revisions"]);
   for (const [view, text] of views) {
     await show(page, view);
     await sees(page, text);
-    const changes = page.getByRole("button", { name: /Add|Remove|New|Edit|Delete|Undo/ });
+    const changes = page.getByRole("button", { name: CHANGES });
     assert.equal(await changes.count(), 0, view);
   }
 });
@@ -132,9 +170,18 @@ test("a user logs in, and sees only its keys", async (t) => {
   await sees(page, "Saved as revision");
   await page.getByRole("main").getByRole("link", { name: "History" }).click();
   await sees(page.locator("summary", { hasText: "kept through a login" }), /app$/);
-  for (const view of ["keys?key=secret", "history?key=secret", "history?from=1", "watch"]) {
+  for (const view of ["keys?key=secret", "history?key=secret", "watch?prefix=secret"]) {
     await show(page, view);
     await sees(page, "Permission denied");
+  }
+  const pages = await page.getByRole("navigation").getByRole("link").allTextContents();
+  const own = { history: "app/mode", leases: "app/lock", locks: "Holder", users: "app/" };
+  for (const view of [...pages.map((name) => name.toLowerCase()), "history?from=1"]) {
+    await show(page, view);
+    await page.locator(".loading").first().waitFor({ state: "detached" });
+    if (own[view]) await sees(page, own[view]);
+    assert.equal(await page.getByRole("main").getByRole("alert").count(), 0, view);
+    assert.equal(await page.getByText(/secret|root/).count(), 0, view);
   }
   await press(page, "Log out");
   await sees(page, "Log in to Quorate");
@@ -160,11 +207,7 @@ test("a page of another origin cannot use the session", async (t) => {
   await logIn(page, "root", "root");
   await sees(page, "The cluster is healthy");
   // Another port is the same site, so the browser sends the cookie with its requests.
-  const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
-  await once(site, "listening");
-  t.after(() => site.close());
-  const other = await page.context().newPage();
-  await other.goto(`http://127.0.0.1:${site.address().port}/`);
+  const other = await otherSite(t, page);
   const body = JSON.stringify({ key: base64("forged"), value: "", seen: 0 });
   const outcomes = await other.evaluate(([url, body]) => {
     const attempts = [{ mode: "no-cors" }, { headers: { "x-quorate-console": "1" } }];
@@ -177,10 +220,32 @@ test("a page of another origin cannot use the session", async (t) => {
   await sees(page, "This key does not exist");
 });
 
+test("without users, a page of another origin writes only with --cors", async (t) => {
+  for (const [flags, expected] of [[[], "null"], [["--cors=*"], "forged"]]) {
+    const [member] = await cluster(t, ["a"], ["--enable-console", ...flags]);
+    const other = await otherSite(t, await open(t, member));
+    const body = JSON.stringify({ key: base64("k"), value: base64("forged") });
+    const post = ([url, body]) => fetch(url, { method: "POST", mode: "no-cors", body });
+    await other.evaluate(post, [`${member.url}/v3/kv/put`, body]);
+    assert.equal(String(await member.get("k")), expected);
+  }
+});
+
+/** Opens an empty page of another origin in the same browser. */
+async function otherSite(t, page) {
+  const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
+  await once(site, "listening");
+  t.after(() => site.close());
+  const other = await page.context().newPage();
+  await other.goto(`http://127.0.0.1:${site.address().port}/`);
+  return other;
+}
+
 /** Starts a member with the users `root` and `app`, whose passwords are their names. */
 async function withUsers(t) {
   const [member] = await cluster(t, ["a"], [...WRITABLE, "--bcrypt-cost=4"]);
   await member.putAll([["app/mode", "on"], ["secret", "hidden"]]);
+  for (const name of ["app/lock", "secret/lock"]) await member.enqueue(name);
   for (const name of ["root", "app"]) {
     await member.call("auth/user/add", { name, password: name });
     await member.call("auth/role/add", { name });

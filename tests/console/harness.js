@@ -128,6 +128,16 @@ export async function cluster(test, names = ["a"], flags = WRITABLE) {
   return members;
 }
 
+/** Starts the example `console`: replicas with jobs, shards and more. */
+export async function service(test) {
+  const child = spawn(process.env.SERVICE, { stdio: ["pipe", "pipe", "inherit"] });
+  test.after(() => child.kill("SIGKILL"));
+  const [line] = await Promise.race([once(child.stdout, "data"), once(child, "exit")]);
+  const [url] = /http:\/\/[\d.:]+/.exec(line) ?? assert.fail(`the example has ended: ${line}`);
+  const kill = (name) => child.stdin.write(`${name}\n`);
+  return Object.assign(Object.create(Member.prototype), { url, kill });
+}
+
 /** Opens the console. The test fails if a script throws, or the browser blocks something. */
 export async function open(test, member, view = "", options = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
@@ -160,6 +170,11 @@ export function show(page, view) {
 /** Waits until a page, or a part of it, shows a text. */
 export function sees(place, text) {
   return place.getByText(text).filter({ visible: true }).first().waitFor();
+}
+
+/** Goes to a page by its link. */
+export function visit(page, name) {
+  return page.getByRole("navigation").getByRole("link", { name }).click();
 }
 
 export function press(place, name) {

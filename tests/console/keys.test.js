@@ -127,26 +127,67 @@ test("the history of a prefix is compared and undone", async (t) => {
   const page = await open(t, member, "history?prefix=app/");
   await page.locator("summary", { hasText: "Updated" }).click();
   await sees(page.locator("del"), "two");
-  await page.getByRole("link", { name: "Undo the prefix from here" }).click();
+  await page.getByRole("link", { name: "Compare from here" }).click();
   await sees(page, `From revision ${good} to now: 2 keys changed`);
   await member.put("app/new", "unseen");
   await press(page, "Undo these changes");
+  await sees(page, "This puts back 2 keys");
+  await member.put("app/kept", "unseen");
   await press(page, "Undo");
   await sees(page, "have changed meanwhile");
-  await press(page, "Cancel");
-  await press(page, "Show");
-  await sees(page, "3 keys changed");
-  await press(page, "Undo these changes");
+  await sees(page.getByLabel("Keys in conflict"), "app/kept");
+  assert.equal(await member.get("app/gone"), null);
+  await page.getByLabel("Overwrite them").check();
   await press(page, "Undo");
   await sees(page, "Undone as revision");
   const values = ["app/kept", "app/gone", "app/new", "other"].map((key) => member.get(key));
-  assert.deepEqual((await Promise.all(values)).map(String), ["one\ntwo", "here", "null", "stays"]);
+  const expected = ["one\ntwo", "here", "unseen", "stays"];
+  assert.deepEqual((await Promise.all(values)).map(String), expected);
   await member.call("kv/compaction", { revision: good + 2 });
   await show(page, `history?key=app/kept&from=${good}`);
   await sees(page, `The oldest one is ${good + 2}`);
   await page.getByRole("navigation").getByRole("link", { name: "History" }).click();
   await sees(page, "are compacted");
   await sees(page, "app/new");
+});
+
+test("revisions are found by time and kind, and undone together", async (t) => {
+  const [member] = await cluster(t);
+  await member.putAll(Array.from({ length: 120 }, (_, index) => [`app/${index}`, "old"]));
+  for (let index = 0; index < 60; index += 1) {
+    await member.call("kv/deleterange", { key: base64(`app/${index}`) });
+    await member.put("app/clock", String(index));
+  }
+  const page = await open(t, member, "history", { timezoneId: "Asia/Kolkata" });
+  await page.getByLabel("After").fill("yesterday-ish");
+  await press(page, "Show");
+  await sees(page, "is no revision or time");
+  await page.getByLabel("After").fill("1h");
+  await page.getByLabel("Revisions").selectOption("deletions");
+  await press(page, "Show");
+  await sees(page, "60 deleted");
+  let clock;
+  await until(async () => {
+    await page.reload();
+    return (clock = await page.locator("summary .small").first().textContent());
+  });
+  await page.getByLabel("Until").fill(clock);
+  await press(page, "Show");
+  await page.reload();
+  await sees(page, "60 deleted");
+  for (const revision of [117, 121]) await page.getByLabel(`Choose revision ${revision}`).check();
+  await press(page, "Undo chosen");
+  await press(page, "Undo");
+  await sees(page, "Undone as revision 123: 2 keys");
+  await show(page, "history?only=deletions");
+  await press(page, "Undo all of them");
+  await press(page, "Undo");
+  await sees(page, "Undone as revision 124: 58 keys");
+  assert.equal(String(await member.get("app/clock")), "59");
+  await show(page, "history?from=1");
+  await sees(page, "121 keys changed");
+  await press(page, "Show more keys");
+  await sees(page, "app/clock");
 });
 
 test("a watch follows its prefix, also through a flood", async (t) => {

@@ -6,8 +6,8 @@ const TIMEOUT_MS = 30_000;
 /** A failed call. */
 export class Failure extends Error {
   /**
-   * @param {string} kind `lost`, `login`, `denied`, `conflict`, `compacted`, `unavailable` or
-   *   `invalid`.
+   * @param {string} kind `lost`, `login`, `denied`, `conflict`, `compacted`, `unavailable`,
+   *   `leaderless` or `invalid`.
    * @param {string} message
    * @param {number | null} oldest The oldest readable revision, with `compacted`.
    */

@@ -4,13 +4,16 @@ import { call, pause } from "./api.js";
 import { showCharts } from "./charts.js";
 import { showCluster } from "./cluster.js";
 import { supervise } from "./connection.js";
+import { showDeliveries } from "./deliveries.js";
 import { fill, h, icon } from "./dom.js";
 import { showHistory } from "./history.js";
 import { showKeys } from "./keys.js";
 import { showLeases } from "./leases.js";
 import { showLocks } from "./locks.js";
 import { loginForm } from "./login.js";
+import { showJobs, showSchedules, showShards } from "./recipes.js";
 import { current, link } from "./route.js";
+import { showLimits, showUsers } from "./tenants.js";
 import { showWatch } from "./watch.js";
 import { badge, button, errorNotice, loading, toasts } from "./widgets.js";
 
@@ -22,6 +25,12 @@ const PAGES = [
   { title: "Watch", symbol: "watch", show: showWatch },
   { title: "Leases", symbol: "lease", show: showLeases },
   { title: "Locks", symbol: "lock", show: showLocks },
+  { title: "Jobs", symbol: "jobs", show: showJobs },
+  { title: "Schedules", symbol: "schedule", show: showSchedules },
+  { title: "Shards", symbol: "shards", show: showShards },
+  { title: "Deliveries", symbol: "delivery", show: showDeliveries },
+  { title: "Limits", symbol: "limit", show: showLimits },
+  { title: "Users", symbol: "user", show: showUsers },
   { title: "Charts", symbol: "chart", show: showCharts },
 ];
 
@@ -58,6 +67,7 @@ function showFrame(session) {
     shown?.end.abort();
     const index = Math.max(PAGES.findIndex((page) => page.title.toLowerCase() === name), 0);
     links.forEach((it, place) => (it.ariaCurrent = place === index ? "page" : null));
+    navigation.scrollLeft = links[index].offsetLeft - navigation.clientWidth / 2;
     document.title = `${PAGES[index].title} · ${session.member} · Quorate`;
     const end = new AbortController();
     const root = h("div", "page stack");

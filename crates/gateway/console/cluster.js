@@ -2,39 +2,62 @@
 
 import { call } from "./api.js";
 import { h } from "./dom.js";
-import { duration, latency, number, sentence, size } from "./format.js";
-import { addMember, isVoter, memberActions, nameOf, quorumOf } from "./members.js";
-import { badge, button, heading, notice, poll, table } from "./widgets.js";
-
-/** A follower under load is always a few entries behind. */
-const BEHIND_NORMAL_MAX = 1000;
+import { counted, duration, latency, number, sentence, size } from "./format.js";
+import { addMember, memberActions, nameOf } from "./members.js";
+import { askClear, askCompact } from "./repairs.js";
+import { badge, button, dash, heading, notice, poll, table } from "./widgets.js";
 
 /** @param {Page} page */
 export function showCluster({ root, session, signal }) {
-  const mayChange = session.isWritable && session.isRoot;
-  const add = mayChange && button("Add member", addMember, "primary");
-  root.append(heading("Cluster", "Members, their health, and what needs attention.", add));
-  poll(root, { signal, intervalMs: 1000 }, () => call("cluster", {}, signal), (cluster) => [
-    ...verdicts(cluster),
-    members(cluster, mayChange),
-    h("h2", {}, `Store at member ${session.member}`),
-    figures(cluster),
-    h("p", "muted small",
-      `Quorate ${session.version} · cluster ${cluster.clusterId} · term ${number(cluster.term)}`),
-  ]);
+  const isOperator = session.isWritable && session.isRoot;
+  const download = { class: "button", href: "/console/backup", download: true };
+  const backup = isOperator && h("a", download, "Download backup");
+  root.append(heading("Cluster", "Members, their health, and what needs attention.", backup));
+  poll(root, { signal, intervalMs: 1000 }, () => call("cluster", {}, signal), (cluster) => {
+    const mayChange = isOperator && cluster.tolerance !== null;
+    // Replicas decide their membership themselves.
+    const mayAdd = mayChange && !cluster.isOfReplicas;
+    return [
+      verdict(cluster),
+      ...cluster.problems.map((it) => finding(it, cluster, mayChange)),
+      ...(cluster.replicas?.plans ?? []).map((plan) => notice("plain", sentence(plan))),
+      h("div", "bar", h("h2", {}, "Members"), mayAdd && button("Add member", addMember, "small")),
+      members(cluster, mayChange),
+      h("div", "bar", h("h2", {}, `Store at member ${session.member}`),
+        mayChange && button("Compact history", () => askCompact(), "small")),
+      figures(cluster),
+      h("p", "muted small", `Quorate ${session.version} · `,
+        `cluster ${cluster.clusterId} · term ${number(cluster.term)}`),
+    ];
+  });
 }
 
 /** @param {Cluster} cluster */
-function verdicts({ problems, members }) {
-  if (problems.length > 0) {
-    return problems.map((it) => notice(it.isSevere ? "bad" : "warn", sentence(it.text), it.advice));
-  }
-  const voters = members.filter(isVoter).length;
-  const spare = voters - quorumOf(voters);
-  const tolerance = spare > 0
-    ? `It keeps working if ${spare} of its ${voters} voters ${spare > 1 ? "fail" : "fails"}.`
-    : "It stops if one voter fails. Three voters would tolerate that.";
-  return [notice("good", "The cluster is healthy.", tolerance)];
+function verdict({ verdict: { text, advice }, tolerance, problems }) {
+  if (tolerance === null) return notice("bad", sentence(text), ...withCode(advice));
+  if (problems.length > 0) return notice(tolerance > 0 ? "plain" : "warn", sentence(text), advice);
+  const tone = tolerance > 0 ? "good" : "plain";
+  return notice(tone, sentence(text), "The cluster is healthy. ", advice);
+}
+
+/**
+ * @param {Finding} found
+ * @param {Cluster} cluster
+ * @param {boolean} mayChange
+ */
+function finding({ isSevere, text, advice, lacksSpace, alarm }, cluster, mayChange) {
+  return notice(isSevere ? "bad" : "warn", sentence(text), ...withCode(advice),
+    mayChange && h("div", "actions",
+      lacksSpace && button("Compact", () => askCompact(), "small"),
+      alarm && button("Clear alarm", () => askClear(alarm, cluster), "small")));
+}
+
+/**
+ * Marks the commands in an advice, which are between backticks.
+ * @param {string} advice
+ */
+function withCode(advice) {
+  return advice.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }
 
 /**
@@ -42,29 +65,42 @@ function verdicts({ problems, members }) {
  * @param {boolean} mayChange
  */
 function members(cluster, mayChange) {
-  const hasLeader = cluster.members.some((it) => it.role === "leader");
-  const sorted = [...cluster.members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
   const known = (/** @type {number | null} */ value, format = number) =>
-    value === null || !hasLeader ? h("span", "muted", "–") : format(value);
-  const rows = sorted.map((member) => [
-    memberName(member, member.id === cluster.memberId),
-    role(member),
-    health(member, hasLeader || member.id === cluster.memberId),
-    known(member.applied),
-    known(member.behind),
-    known(member.disk, size),
-    known(member.memory, size),
-    known(member.roundTrip, latency),
-    member.version > 0 ? String(member.version) : h("span", "muted", "–"),
-    ...(mayChange ? [memberActions(member, cluster)] : []),
-  ]);
-  const numbers = [">Applied", ">Lag", ">Disk", ">Memory", ">Round trip", ">Version"];
-  const titles = ["Member", "Role", "Health", ...numbers];
+    value !== null && format(value);
+  const isMixed = new Set(cluster.members.map((it) => it.version).filter(Boolean)).size > 1;
+  /** @type {[string, (member: Member) => Child][]} */
+  const all = [
+    ["Member", (it) => memberName(it, it.id === cluster.memberId)],
+    ["Role", (it) => role(it, cluster)],
+    ["Zone", (it) => it.zone],
+    ["Health", health],
+    [">Clients", (it) => known(it.clients)],
+    [">Applied", (it) => known(it.applied)],
+    [">Lag", (it) => known(it.behind)],
+    [">Disk", (it) => known(it.disk, size)],
+    [">Memory", (it) => known(it.memory, size)],
+    [">Round trip", (it) => known(it.roundTrip, latency)],
+    [">Version", (it) => isMixed && known(it.version || null)],
+    [">", (it) => mayChange && memberActions(it, cluster)],
+  ];
+  const columns = all.filter(([, cell]) => cluster.members.some(cell));
+  const rows = cluster.members.map((member) => columns.map(([, cell]) => cell(member) || dash()));
   const note = "Lag is the number of log entries that a member lacks. Memory is that of its whole "
     + "process. Round trips start at the leader.";
-  return h("section", { class: "card", "aria-label": "Members" },
-    table(mayChange ? [...titles, ">"] : titles, rows),
-    h("footer", "muted small", note));
+  const clients = cluster.members.some((it) => it.clients !== null)
+    && " Clients are the connections of remote clients.";
+  return h("section", { class: "card members", "aria-label": "Members" },
+    table(columns.map(([title]) => title), rows),
+    cluster.replicas && withoutData(cluster.replicas),
+    cluster.tolerance !== null && h("footer", "muted small", note, clients));
+}
+
+/** @param {NonNullable<Cluster["replicas"]>} replicas */
+function withoutData({ clients, clientCount }) {
+  const names = Object.entries(clients).map(([name, zone]) => (zone ? `${name} (${zone})` : name));
+  return clientCount > 0 && h("footer", {},
+    h("strong", {}, `${counted(clientCount, "replica")} without data: `),
+    names.join(", "), clientCount > names.length && ", …");
 }
 
 /**
@@ -81,21 +117,24 @@ function memberName(member, isOwn) {
     h("div", "muted small mono", member.peerUrls.join(", ") || member.id));
 }
 
-/** @param {Member} member */
-function role(member) {
-  if (member.role === "leader") return badge("accent", "star", "Leader");
-  return { follower: "Follower", learner: "Learner", joining: "Joining" }[member.role];
-}
-
 /**
  * @param {Member} member
- * @param {boolean} isKnown
+ * @param {Cluster} cluster
  */
-function health({ isAlive, silent, behind, name }, isKnown) {
-  if (!isKnown) return badge("plain", "info", "Unknown");
-  if (isAlive && (behind ?? 0) > BEHIND_NORMAL_MAX) return badge("warn", "warning", "Catching up");
-  if (isAlive) return badge("good", "check", "Healthy");
-  if (!name) return badge("warn", "warning", "Not started");
+function role(member, { isOfReplicas }) {
+  if (member.role === "leader") return badge("accent", "star", "Leader");
+  const learner = isOfReplicas ? "Stand\u2011by" : "Learner";
+  return { follower: "Voter", learner, joining: "Joining" }[member.role];
+}
+
+/** @param {Member} member */
+function health({ state, silent }) {
+  if (state === "healthy") return badge("good", "check", "Healthy");
+  if (state === "responding") return badge("good", "check", "Responds");
+  if (state === "behind") return badge("warn", "warning", "Catching up");
+  if (state === "isolated") return badge("warn", "warning", "Cut off");
+  if (state === "unstarted") return badge("warn", "warning", "Not started");
+  if (state === "unknown") return badge("plain", "info", "Unknown");
   return badge("bad", "error", silent === null ? "No response" : `Silent for ${duration(silent)}`);
 }
 

@@ -3,10 +3,10 @@
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { counted } from "./format.js";
-import { button, confirm, field, input, notice } from "./widgets.js";
+import { confirm, field, input, notice, rowButton } from "./widgets.js";
 
 /** @param {Member} member */
-export function isVoter(member) {
+function isVoter(member) {
   return member.role === "leader" || member.role === "follower";
 }
 
@@ -16,7 +16,7 @@ export function nameOf(member) {
 }
 
 /** @param {number} voters */
-export function quorumOf(voters) {
+function quorumOf(voters) {
   return Math.floor(voters / 2) + 1;
 }
 
@@ -27,16 +27,15 @@ export function quorumOf(voters) {
 export function memberActions(member, cluster) {
   const voters = cluster.members.filter(isVoter).length;
   /** @type {(label: string, act: () => void, style?: string) => HTMLElement} */
-  const action = (label, act, style = "") => {
-    const made = button(label, act, `small ${style}`);
-    made.ariaLabel = `${label}: ${nameOf(member)}`;
-    return made;
-  };
+  const action = (label, act, style) => rowButton(label, nameOf(member), act, style);
   const isLast = isVoter(member) && voters === 1;
+  // Replicas would change the roles back.
+  const isFixed = !cluster.isOfReplicas;
+  const mayRemove = !isLast && (isFixed || !member.isAlive);
   return h("div", "actions",
     member.role === "follower" && member.isAlive && action("Make leader", () => lead(member)),
-    member.role === "learner" && action("Promote", () => promote(member, voters)),
-    !isLast && action("Remove", () => remove(member, voters, cluster.memberId), "danger"));
+    isFixed && member.role === "learner" && action("Promote", () => promote(member, voters)),
+    mayRemove && action("Remove", () => remove(member, voters, cluster.memberId), "danger"));
 }
 
 export function addMember() {

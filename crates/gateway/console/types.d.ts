@@ -25,6 +25,10 @@ interface Member {
   id: string;
   name: string;
   role: "leader" | "follower" | "learner" | "joining";
+  state: "healthy" | "behind" | "responding" | "isolated" | "unstarted" | "silent" | "unknown";
+  zone: string | null;
+  /** The connections of remote clients. */
+  clients: number | null;
   isAlive: boolean;
   silent: number | null;
   behind: number | null;
@@ -37,7 +41,23 @@ interface Member {
   origin: string | null;
 }
 
+type Alarm = "noSpace" | "corrupt";
+
+interface Finding {
+  isSevere: boolean;
+  text: string;
+  advice: string;
+  lacksSpace: boolean;
+  alarm: Alarm | null;
+}
+
 interface Cluster {
+  /** How many more voters can fail; `null` without a quorum. */
+  tolerance: number | null;
+  verdict: Finding;
+  isOfReplicas: boolean;
+  /** What the leader's replica says. `clients` has the zones of some replicas without data. */
+  replicas: { plans: string[]; clients: Record<string, string>; clientCount: number } | null;
   clusterId: string;
   memberId: string;
   term: number;
@@ -49,12 +69,17 @@ interface Cluster {
   leases: number;
   watches: number;
   members: Member[];
-  problems: { isSevere: boolean; text: string; advice: string }[];
+  problems: Finding[];
 }
 
 type MemberChange =
   | { action: "add"; peerUrls: string[]; isLearner: boolean }
   | { action: "promote" | "remove" | "lead"; id: string };
+
+type Repair =
+  | { action: "revoke"; lease: string }
+  | { action: "compact"; until: Point }
+  | { action: "clear"; alarm: Alarm };
 
 interface Sample {
   /** Seconds since the end of its interval. */
@@ -105,7 +130,13 @@ interface Lease {
 interface Queue {
   name: Base64;
   count: number;
-  places: { key: Base64; value: Excerpt; lease: string | null; created: number }[];
+  places: {
+    key: Base64;
+    value: Excerpt;
+    lease: string | null;
+    created: number;
+    since: number | null;
+  }[];
 }
 
 /** One key, or all keys with a prefix. */
@@ -116,6 +147,7 @@ interface Subject {
 
 /** The values of a key at two points; `null` where it did not exist. */
 interface Difference {
+  kind: Kind;
   key: Base64;
   before: Excerpt | null;
   after: Excerpt | null;
@@ -129,7 +161,6 @@ interface PlannedUndo extends Difference {
 }
 
 interface Change extends Difference {
-  kind: Kind;
   revision: number;
   /** Milliseconds since 1970. */
   time: number | null;
@@ -140,6 +171,91 @@ interface Change extends Difference {
 interface Cursor {
   revision: number;
   skip: number;
+}
+
+/** A revision, or a time in milliseconds since 1970. */
+type Point = number | { time: number };
+
+interface RevisionFilter extends Subject {
+  after?: Point | null;
+  until?: Point | null;
+  user?: string | null;
+  hasDeletions?: boolean;
+}
+
+/** The counts of some changes, the bytes that they wrote, and the common start of their keys. */
+interface Tally extends Record<Kind, number> {
+  size: number;
+  prefix: Base64;
+}
+
+/** One change of a revision, and the counts of all. */
+interface Revision {
+  change: Change;
+  tally: Tally;
+}
+
+interface UndoPlan {
+  /** What the call `undo` takes; `null` if no revision is selected. */
+  target: object | null;
+  revisions: number;
+  put: number;
+  deleted: number;
+  skipped: number;
+  conflictCount: number;
+  /** The first of them. */
+  conflicts: Base64[];
+}
+
+type RecipeKind = "jobs" | "schedules" | "shards";
+
+interface JobQueue extends Record<"ready" | "claimed" | "delayed" | "dead", number> {
+  name: string;
+  deadJobs: { id: string; payload: Excerpt; attempts: number; reason: string }[];
+}
+
+interface Schedule {
+  name: string;
+  /** The time of the last completed tick, or else of the first use. */
+  last: number | null;
+  completed: number;
+  isClaimed: boolean;
+}
+
+interface Assignment {
+  name: string;
+  count: number;
+  owners: { name: Base64; lease: string | null; shards: number[] }[];
+}
+
+interface Delivery {
+  name: string;
+  prefix: Base64 | null;
+  /** The lease of its consumer. */
+  consumer: string | null;
+  failed: number;
+  lag?: { changes: number; isExact: boolean; oldest: number | null; revisions: number };
+  /** Why it cannot go on. */
+  fault?: string;
+}
+
+interface Usage extends Record<"keysMax" | "bytesMax" | "writesMax" | "watchesMax", number | null> {
+  prefix: Base64;
+  keys: number;
+  bytes: number;
+  oldBytes: number;
+}
+
+interface Role {
+  name: string;
+  /** `null` for all rights. */
+  permissions: {
+    reads: boolean;
+    writes: boolean;
+    scope: "all" | "key" | "prefix" | "from" | "range";
+    key: Base64;
+    end: Base64;
+  }[] | null;
 }
 
 /** The request and the response of each call. */
@@ -159,22 +275,51 @@ interface Calls {
   put: [{ key: Base64; value: Base64; seen: number }, { revision: number }];
   delete: [{ key: Base64; seen: number }, { revision: number }];
   watch: [
-    { prefix: Base64; from: number },
-    { events: WatchEvent[]; skipped: number; next: number },
+    { prefix: Base64; from: number; positions: number[] },
+    { events: WatchEvent[]; skipped: number; next: number; positions: number[] },
   ];
-  leases: [{ from: string | null }, { leases: Lease[]; count: number; next: string | null }];
+  leases: [{ from: string | null }, { leases: Lease[]; count: number | null; next: string | null }];
   queues: [{ name: Base64 }, { queues: Queue[]; isComplete: boolean }];
   history: [
-    Subject & { from: Cursor | null },
+    Subject & { after: Point; from: Cursor | null },
     { changes: Change[]; next: Cursor | null; compacted: number },
   ];
+  revisions: [RevisionFilter, { rows: Revision[]; next: number | null; compacted: number }];
+  /** A range is a first and a last revision. */
+  totals: [RevisionFilter, { count: number; range: number[] | null; tally: Tally }];
   diff: [
-    Subject & { from: number; to: number | null },
-    { differences: PlannedUndo[]; to: number; isComplete: boolean },
+    Subject & { from: Point; to: Point | null; start?: Base64 | null; isWhole?: boolean },
+    {
+      differences: PlannedUndo[];
+      from: number;
+      to: number;
+      next: Base64 | null;
+      /** Of all pages; `null` with `start`. */
+      tally: Tally | null;
+    },
   ];
-  restore: [
-    Subject & { at: number; seen: number },
-    { revision: number; changed: number; skipped: number },
+  plan: [RevisionFilter & { ranges?: number[][] }, UndoPlan];
+  undo: [
+    { target: object; conflicts: string | null },
+    Record<"revision" | "changed" | "put" | "deleted" | "skipped", number>,
+  ];
+  repair: [Repair, { revision?: number }];
+  search: [
+    { kind: RecipeKind; prefix: Base64; from: Base64 },
+    { names: string[]; next: Base64 | null },
+  ];
+  jobs: [{ names: string[] }, JobQueue[]];
+  retry: [
+    { name: string; id: string | null; after: string },
+    { count: number; next: string | null },
+  ];
+  schedules: [{ names: string[] }, Schedule[]];
+  shards: [{ names: string[] }, Assignment[]];
+  deliveries: [{ prefix: Base64 }, { rows: Delivery[]; isComplete: boolean }];
+  limits: [{ prefix: Base64 }, { rows: Usage[]; isComplete: boolean }];
+  users: [
+    { prefix: Base64 },
+    { users: { name: string; roles: string[] }[]; roles: Role[]; isComplete: boolean },
   ];
 }
 
@@ -188,6 +333,13 @@ interface Page {
   signal: AbortSignal;
   /** A page may set this to handle new parameters itself. It returns whether it has done so. */
   update?: (params: Page["params"]) => boolean;
+}
+
+interface HistoryView {
+  subject: Subject;
+  /** The parameters that name the subject. */
+  params: Page["params"];
+  page: Page;
 }
 
 type Child = Node | string | null | undefined | false;

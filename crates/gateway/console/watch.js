@@ -41,9 +41,13 @@ export async function showWatch({ root, params, signal }) {
   root.append(title, watchForm(prefix), problem, state, list);
 
   let from = 0;
+  /** @type {number[]} */
+  let positions = [];
   while (!signal.aborted) {
     try {
-      const { events, skipped, next } = await call("watch", { prefix: btoa(prefix), from }, signal);
+      const response = await call("watch", { prefix: btoa(prefix), from, positions }, signal);
+      const { events, skipped, next } = response;
+      positions = response.positions;
       problem.querySelector("[role=alert]")?.remove();
       // Rows from before a gap would look as if they were the previous events.
       rows = [...events.reverse().map(eventRow), ...(skipped > 0 ? [] : rows)].slice(0, ROWS_MAX);

@@ -1,10 +1,10 @@
 // The parts that several pages use.
 
 import { Failure, failedAs, pause } from "./api.js";
-import { escaped } from "./bytes.js";
+import { escaped, unescaped } from "./bytes.js";
 import { fill, h, icon } from "./dom.js";
 import { number, sentence } from "./format.js";
-import { link } from "./route.js";
+import { go, link } from "./route.js";
 
 /** @import { Icon } from "./dom.js" */
 
@@ -25,6 +25,18 @@ export function heading(title, summary, ...actions) {
  */
 export function button(label, onclick, style = "") {
   return h("button", { type: "button", class: `button ${style}`, onclick }, label);
+}
+
+/**
+ * Returns a button in a row. Screen readers also announce what it is about.
+ * @param {string} label
+ * @param {string} subject
+ * @param {() => unknown} onclick
+ */
+export function rowButton(label, subject, onclick, style = "") {
+  const made = button(label, onclick, `small ${style}`);
+  made.ariaLabel = `${label}: ${subject}`;
+  return made;
 }
 
 /**
@@ -97,6 +109,26 @@ export function badge(tone, symbol, text) {
   return h("span", `badge ${tone}`, symbol && icon(symbol), text);
 }
 
+/** Stands for a value that is absent. */
+export function dash() {
+  return h("span", "muted", "–");
+}
+
+/**
+ * Returns the form that narrows a page to the names with a prefix.
+ * @param {string} page
+ * @param {Bytes} prefix
+ */
+export function prefixForm(page, prefix) {
+  const name = input(escaped(prefix), { placeholder: "All", type: "search" });
+  const submit = () => go(page, { prefix: unescaped(name.value) });
+  return form("toolbar", submit, field("Prefix", name, "wide"), h("button", "button", "Show"));
+}
+
+export function moreNotice() {
+  return notice("plain", "There are more.", "Enter a prefix to see them.");
+}
+
 /** @param {Kind} kind */
 export function kindBadge(kind) {
   if (kind === "created") return badge("good", "plus", "Created");
@@ -129,8 +161,10 @@ export function notice(tone, title, ...details) {
 export function errorNotice(error) {
   const message = sentence(error instanceof Error ? error.message : String(error));
   const oldest = error instanceof Failure ? error.oldest : null;
+  const wayOut = failedAs(error, "leaderless")
+    && h("a", { href: link("cluster") }, "See which members respond, and what to do.");
   const shown = oldest === null
-    ? notice("bad", message)
+    ? notice("bad", message, wayOut)
     : notice("warn", "This revision is compacted.", `The oldest one is ${number(oldest)}.`);
   shown.role = "alert";
   return shown;
@@ -228,6 +262,7 @@ function isInUse(content) {
  * @param {{title: string, label: string, isDangerous?: boolean}} question
  * @param {Child[]} body
  * @param {() => Promise<string>} act Returns the message of its success.
+ * @returns The button that starts the action.
  */
 export function confirm({ title, label, isDangerous }, body, act) {
   const problem = h("div", "slot");
@@ -249,6 +284,7 @@ export function confirm({ title, label, isDangerous }, body, act) {
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() }, content);
   document.body.append(dialog);
   dialog.showModal();
+  return proceed;
 }
 
 /**

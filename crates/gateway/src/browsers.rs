@@ -1,13 +1,16 @@
 //! Protection against web pages that use a browser to reach a member which only the browser's
 //! machine can reach: checks of the host name and of the origin.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::header::{HOST, HeaderName, ORIGIN, UPGRADE};
-use http::{HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use quorate::Operator;
+use quorate_kv_api::Api;
 
 use crate::settings::TlsMarker;
 
@@ -16,7 +19,7 @@ use crate::settings::TlsMarker;
 pub(crate) struct BrowserPolicy {
     /// The host names accepted for the server; empty for all.
     pub(crate) hosts: Arc<[String]>,
-    /// The origins allowed for web pages; empty for all.
+    /// The origins allowed for web pages, with `*` for all; empty if none were given.
     pub(crate) origins: Arc<[String]>,
 }
 
@@ -49,14 +52,66 @@ pub(crate) async fn admit(
     response
 }
 
+/// Keeps web pages away from etcd's APIs while those have no users. A console brings a browser to
+/// the member, and with it all other pages that are open there.
+pub(crate) async fn refuse_pages(
+    State((browsers, operator)): State<(BrowserPolicy, Operator)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path();
+    let api = if path.starts_with("/v2") || path == "/new" { Api::V2 } else { Api::V3 };
+    let is_monitoring =
+        request.method() == Method::GET && api == Api::V3 && !path.starts_with("/v3");
+    let is_allowed = match is_own_origin(request.headers(), request.uri(), ORIGIN) {
+        Some(is_own) if !is_monitoring && !path.starts_with("/console") => {
+            let origin = request.headers().get(ORIGIN);
+            is_own && browsers.accepts_host(&request, false)
+                || !browsers.origins.is_empty() && browsers.allowed(origin).is_some()
+                || operator.logins().state().realm(api).is_enabled()
+        }
+        _ => true,
+    };
+    match is_allowed {
+        true => next.run(request).await,
+        false => (StatusCode::FORBIDDEN, WRONG_ORIGIN).into_response(),
+    }
+}
+
+/// Returns whether a page of the server's own origin has caused a request; `None` if no page has.
+/// The header `source` names that page for older browsers, and over plain HTTP.
+pub(crate) fn is_own_origin(headers: &HeaderMap, uri: &Uri, source: HeaderName) -> Option<bool> {
+    let header = |name| headers.get(name).map(|it| it.to_str().unwrap_or_default());
+    let host = header(HOST.as_str()).or(uri.authority().map(|it| it.as_str()));
+    match (header("sec-fetch-site"), header(source.as_str())) {
+        (Some("none") | None, None) => None,
+        // This also holds behind a proxy that replaces the host.
+        (Some(site), _) => Some(site == "same-origin"),
+        (None, Some(page)) => Some(host.is_some() && page.split('/').nth(2) == host),
+    }
+}
+
 impl BrowserPolicy {
-    pub(crate) fn knows(&self, host: &str) -> bool {
+    /// Refuses a domain name that another site may have pointed at this member (DNS rebinding).
+    /// Such a site has no session cookie, and no certificate that matches.
+    pub(crate) fn accepts_host(&self, request: &Request, has_users: bool) -> bool {
+        let host = host(request);
+        if request.extensions().get::<TlsMarker>().is_some() {
+            return true;
+        }
+        if !self.hosts.is_empty() {
+            return self.knows(host);
+        }
+        has_users || host == "localhost" || host.parse::<IpAddr>().is_ok()
+    }
+
+    fn knows(&self, host: &str) -> bool {
         self.hosts.is_empty() || self.hosts.iter().any(|known| known == host)
     }
 
     /// Returns the value of the header `access-control-allow-origin`, if the origin is allowed.
     fn allowed(&self, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
-        if self.origins.is_empty() {
+        if self.origins.is_empty() || self.origins.iter().any(|known| known == "*") {
             return Some(HeaderValue::from_static("*"));
         }
         origin.filter(|origin| self.origins.iter().any(|known| known == *origin)).cloned()
@@ -64,7 +119,7 @@ impl BrowserPolicy {
 }
 
 /// Returns the host name in a request, without the port.
-pub(crate) fn host(request: &Request) -> &str {
+fn host(request: &Request) -> &str {
     let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri().authority().map(|authority| authority.as_str());
     let host = header.or(authority).unwrap_or_default();
@@ -79,6 +134,12 @@ const WRONG_HOST: &str = "\
 The header Host contains a name that this server does not accept.
 
 Use HTTPS, which accepts any name, or add the name to the accepted host names.
+";
+
+const WRONG_ORIGIN: &str = "\
+With a console and without authentication, this server refuses the requests of other web pages.
+
+Enable authentication, or add the page to the allowed origins (--cors).
 ";
 
 const ALLOWED: [(&str, &str); 2] = [

@@ -9,6 +9,7 @@ use quorate::{ByteSize, Operator};
 
 use crate::browsers::{self, BrowserPolicy};
 use crate::calls::{CallLimits, ShutdownSignal};
+use crate::console::operations::Operations;
 use crate::console::settings::ConsoleSettings;
 use crate::json::{self, JsonHandler};
 use crate::login::Authenticator;
@@ -87,7 +88,8 @@ impl Builder {
     }
 
     /// Allows only web pages from these origins to read responses, such as `https://example.org`.
-    /// Default: all pages.
+    /// `*` stands for all. Default: all pages, unless there is a [console](Self::with_console) and
+    /// authentication is disabled. Requests of pages that are not listed here are then refused.
     pub fn origins<Origin: Into<String>>(
         mut self,
         origins: impl IntoIterator<Item = Origin>,
@@ -116,8 +118,8 @@ impl Builder {
         self
     }
 
-    /// Serves a console for browsers at `/console`: members, keys and their history, watches,
-    /// leases, locks and charts. Default: disabled.
+    /// Serves a console for browsers at `/console`: members, keys and their history, leases, locks,
+    /// jobs and more. Default: disabled.
     ///
     /// The console refuses pages of other origins, whatever [`Self::origins`] allows. While
     /// authentication is disabled, it accepts a domain name without encryption only if
@@ -190,7 +192,10 @@ impl Builder {
         };
         let of_member = *operator.backend().limits();
         let size_max = message_size_max(&limits, of_member.request_bytes_max);
-        let grpc = Services::new(&access, TxnLimits { limits: of_member, size_max }, supervision);
+        let operations = Operations::new(operator.clone(), access.clone(), size_max);
+        let txn_limits = TxnLimits { limits: of_member, size_max };
+        let grpc = Services::new(&access, operations.clone(), txn_limits, supervision);
+        let page_guard = self.console.is_some().then(|| (browsers.clone(), operator.clone()));
         let mut http = pages::all(operator.clone(), counters.clone(), authenticator.clone());
         if self.has_json {
             let json = Router::new()
@@ -203,6 +208,7 @@ impl Builder {
             let context = console::ConsoleContext {
                 operator: operator.clone(),
                 authenticator: authenticator.clone(),
+                operations,
                 browsers: browsers.clone(),
                 closing: closing.clone(),
                 learners_max: self.learners_max,
@@ -218,7 +224,7 @@ impl Builder {
         let metrics = pages::watched(operator, counters, authenticator).layer(admission.clone());
         // The console has its own guard, which sets no CORS headers.
         let http = console.unwrap_or_default().merge(http.layer(admission));
-        Routers { grpc, http, metrics, ping_interval_min }
+        Routers { grpc, http, metrics, page_guard, ping_interval_min }
     }
 }
 
@@ -227,6 +233,8 @@ struct Routers {
     grpc: Services,
     http: Router,
     metrics: Router,
+    /// The state of [`browsers::refuse_pages`], with a console.
+    page_guard: Option<(BrowserPolicy, Operator)>,
     ping_interval_min: Duration,
 }
 
@@ -239,6 +247,12 @@ impl Routers {
             ServiceSet::Grpc => (Router::new().fallback_service(grpc.clone()), Some(grpc)),
             ServiceSet::Http => (http, None),
             ServiceSet::Metrics => (self.metrics.clone(), None),
+        };
+        let http = match self.page_guard.clone() {
+            Some(it) => {
+                http.layer(axum::middleware::from_fn_with_state(it, browsers::refuse_pages))
+            }
+            None => http,
         };
         OfferedServices {
             http,

@@ -264,13 +264,14 @@ impl HttpBody for CallBody {
 }
 
 /// Calls that are most needed while a member has no quorum. They are served from its own state.
-const OF_THE_MEMBER: [&str; 6] = [
+const OF_THE_MEMBER: [&str; 7] = [
     "/etcdserverpb.Auth/Authenticate",
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/HashKV",
     "/etcdserverpb.Cluster/MemberList",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
+    "/quorate.Operations/cluster",
 ];
 
 const LEADER_LOOK_INTERVAL: Duration = Duration::from_millis(20);

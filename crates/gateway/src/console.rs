@@ -2,19 +2,29 @@
 //!
 //! The pages are the files in the folder `console` of this crate. Each call is a `POST` to
 //! `/console/api/NAME`, and `console/types.d.ts` describes its response. The calls are no public
-//! API: pages and server are always of one version.
+//! API: pages and server are of one version, except for [`operations`].
 
 mod assets;
 mod cluster;
 mod failure;
 mod guard;
 mod history;
+mod inquiries;
 mod keys;
-mod live;
+mod leases;
+mod members;
+pub(crate) mod operations;
+mod recipes;
+mod repairs;
 mod samples;
+mod selection;
 mod sessions;
 pub(crate) mod settings;
+mod spans;
+mod tenants;
+mod undo;
 mod visitor;
+mod watch;
 mod wire;
 
 use std::sync::Arc;
@@ -26,11 +36,13 @@ use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
+use http::request::Parts;
 use quorate::Operator;
 use serde_json::Value;
 
-use self::cluster::Neighbors;
 use self::failure::Failure;
+use self::members::Neighbors;
+use self::operations::Operations;
 use self::samples::Samples;
 use self::sessions::LoginSessions;
 use self::settings::ConsoleSettings;
@@ -45,6 +57,7 @@ pub(crate) struct ConsoleContext {
     /// It has all rights, so a call uses it only after those of its visitor were checked.
     pub(crate) operator: Operator,
     pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) operations: Operations,
     pub(crate) browsers: BrowserPolicy,
     pub(crate) closing: ShutdownSignal,
     pub(crate) learners_max: usize,
@@ -73,6 +86,7 @@ pub(crate) fn router(gateway: ConsoleContext, settings: ConsoleSettings) -> Rout
     Router::new()
         .route("/console", get(assets::page))
         .route("/console/", get(assets::page))
+        .route("/console/backup", get(download))
         .route("/console/{file}", get(assets::file))
         .route("/console/api/{call}", post(serve))
         .route_layer(axum::middleware::from_fn_with_state(console.clone(), guard::admit))
@@ -98,6 +112,7 @@ async fn serve(
             let visitor = admission.visitor.as_ref().ok_or_else(Failure::login_needed)?;
             // Base64 makes four bytes of three.
             let body = read(body, console.gateway.size_max.saturating_mul(4) / 3).await?;
+            check_quorum(&console.gateway.operator, call)?;
             tokio::select! {
                 response = console.call(call, visitor, &body) => response?,
                 () = console.gateway.closing.clone().begun() => return Err(Failure::closing()),
@@ -108,29 +123,61 @@ async fn serve(
     Ok(wire::response(&response).into_response())
 }
 
+/// Serves a backup. It is a link and no call, so that the browser streams it to its disk.
+async fn download(State(console): State<Arc<Console>>, head: Parts) -> Result<Response, Failure> {
+    guard::check_link(&head)?;
+    let visitor = GuardVerdict::of(&head).visitor.as_ref().ok_or_else(Failure::login_needed)?;
+    if !console.settings.is_writable {
+        return Err(Failure::read_only());
+    }
+    repairs::backup(&console.gateway.operator, &visitor.client).await
+}
+
 impl Console {
     /// Runs a call with the rights of its visitor.
     async fn call(&self, call: &str, visitor: &Visitor, body: &[u8]) -> Result<Value, Failure> {
         let client = &visitor.client;
+        let ConsoleContext { operator, operations, .. } = &self.gateway;
         match call {
-            "cluster" => cluster::describe(&self.gateway.operator, client).await,
+            "cluster" | "revisions" | "totals" | "diff" | "plan" => {
+                operations.run(call, visitor, body).await
+            }
             "samples" => Ok(self.samples.describe()),
             "children" => keys::children(visitor, parse(body)?).await,
             "count" => keys::count(visitor, parse(body)?).await,
             "get" => keys::get(client, parse(body)?).await,
-            "history" => history::history(&self.gateway.operator, client, parse(body)?).await,
-            "diff" => history::diff(client, parse(body)?).await,
-            "watch" => live::watch(client, parse(body)?).await,
-            "leases" => live::leases(client, parse(body)?).await,
-            "queues" => live::queues(client, parse(body)?).await,
+            "history" => history::history(operator, visitor, parse(body)?).await,
+            "watch" => watch::watch(visitor, parse(body)?).await,
+            "leases" => leases::leases(operator, visitor, parse(body)?).await,
+            "queues" => leases::queues(operator, visitor, parse(body)?).await,
+            "search" => recipes::search(visitor, parse(body)?).await,
+            "jobs" => recipes::describe(visitor, parse(body)?, recipes::queue).await,
+            "schedules" => recipes::describe(visitor, parse(body)?, recipes::schedule).await,
+            "shards" => recipes::describe(visitor, parse(body)?, recipes::assignment).await,
+            "deliveries" => recipes::deliveries(operator, visitor, parse(body)?).await,
+            "limits" => tenants::limits(operator, visitor, parse(body)?).await,
+            "users" => tenants::users(visitor, parse(body)?).await,
             // Every call below this line changes something.
             _ if !self.settings.is_writable => Err(Failure::read_only()),
             "put" => keys::put(client, parse(body)?).await,
             "delete" => keys::delete(client, parse(body)?).await,
-            "restore" => history::restore(client, parse(body)?).await,
-            "members" => cluster::change(&self.gateway, client, parse(body)?).await,
+            "undo" => operations.run(call, visitor, body).await,
+            "restore" => undo::restore(client, parse(body)?).await,
+            "members" => members::change(&self.gateway, client, parse(body)?).await,
+            "repair" => repairs::repair(client, parse(body)?).await,
+            "retry" => recipes::retry(client, parse(body)?).await,
             _ => Err(Failure::invalid("there is no such call")),
         }
+    }
+}
+
+/// Refuses a call that would only wait for its timeout, because more than an election is missing.
+fn check_quorum(operator: &Operator, call: &str) -> Result<(), Failure> {
+    let is_local = matches!(call, "cluster" | "samples" | "children" | "count" | "get");
+    let is_lost = operator.leaderless_for().is_some_and(|it| it > operator.election_timeout() * 3);
+    match is_lost && !is_local {
+        true => Err(Failure::no_quorum()),
+        false => Ok(()),
     }
 }
 

@@ -29,6 +29,7 @@ use tonic::service::Routes;
 use tower::{BoxError, Service};
 
 use crate::calls::CallLimits;
+use crate::console::operations::Operations;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
 use crate::proto::etcdserverpb::cluster_server::ClusterServer;
@@ -58,6 +59,7 @@ struct ServiceTable {
 impl Services {
     pub(crate) fn new(
         access: &MemberAccess,
+        operations: Operations,
         txn_limits: TxnLimits,
         supervision: CallLimits,
     ) -> Self {
@@ -73,6 +75,7 @@ impl Services {
             .add_service(bounded!(AuthServer))
             .add_service(bounded!(LockServer))
             .add_service(bounded!(ElectionServer))
+            .add_service(operations)
             .add_service(HealthServer::new(HealthService(supervision.operator.clone())))
             .add_service(descriptions().build_v1().expect("they were written by the build"))
             .add_service(descriptions().build_v1alpha().expect("they were written by the build"))

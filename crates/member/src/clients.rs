@@ -43,7 +43,7 @@ impl ClientFlags {
             addresses,
             tls,
             hosts: unless_all(given, "host-whitelist"),
-            origins: unless_all(given, "cors"),
+            origins: if given.has("cors") { given.list("cors") } else { Vec::new() },
             limits: limits(given)?,
             has_v2: given.parse("enable-v2")?,
             has_json: given.parse("enable-grpc-gateway")?,

@@ -303,7 +303,8 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag(
                 "cors",
                 "*",
-                "Origins of web pages that may read responses, such as https://example.org.",
+                "Origins of web pages that may read responses, such as https://example.org. With \
+                 a console and no users, none unless this is given.",
             ),
             flag(
                 "host-whitelist",
@@ -327,7 +328,7 @@ pub(crate) const SECTIONS: &[Section] = &[
                 "false",
                 "Whether a console for browsers is served at /console of the client URLs.",
             ),
-            flag("console-writable", "false", "Whether the console may change keys and members."),
+            flag("console-writable", "false", "Whether the console may make changes and backups."),
             flag(
                 "console-remote-without-users",
                 "false",

@@ -50,6 +50,10 @@ impl Failure {
         Self::new(StatusCode::CONFLICT, "conflict", "another client has made a change meanwhile")
     }
 
+    pub(super) fn no_quorum() -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "leaderless", "there is no quorum")
+    }
+
     pub(super) fn too_long() -> Self {
         Self::unavailable("the request takes too long; if it changes something, it may still do so")
     }
@@ -84,11 +88,29 @@ impl From<Error> for Failure {
                 ..Self::new(StatusCode::GONE, "compacted", message)
             },
             Error::Refused(KvError::ChangedSince { .. }) => Self::conflict(),
+            Error::Refused(KvError::UndoConflict { .. }) => {
+                Self::new(StatusCode::CONFLICT, "conflict", message)
+            }
+            Error::Refused(KvError::NoSpace) => Self::invalid(format!("{message}; {MAKE_ROOM}")),
             Error::Stopped(_) => Self::new(StatusCode::SERVICE_UNAVAILABLE, "lost", message),
             _ if error.is_permission_denied() => Self::denied(message),
             _ if error.is_retryable() => Self::unavailable(message),
             _ => Self::invalid(message),
         }
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        let code = match failure.status {
+            StatusCode::UNAUTHORIZED => Code::Unauthenticated,
+            StatusCode::FORBIDDEN => Code::PermissionDenied,
+            StatusCode::CONFLICT => Code::Aborted,
+            StatusCode::GONE => Code::OutOfRange,
+            StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
+            _ => Code::InvalidArgument,
+        };
+        Self::new(code, failure.message)
     }
 }
 
@@ -98,3 +120,6 @@ impl IntoResponse for Failure {
         (self.status, wire::response(&body)).into_response()
     }
 }
+
+const MAKE_ROOM: &str = "compact only the history that no undo needs, or raise the quota, and then \
+    clear the alarm if there is one";

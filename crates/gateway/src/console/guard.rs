@@ -1,19 +1,19 @@
 //! Decides which requests reach the console, and sets the headers that restrict the browser.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use http::header::{CONTENT_SECURITY_POLICY, FORWARDED, HOST, ORIGIN};
+use http::header::{CONTENT_SECURITY_POLICY, FORWARDED, ORIGIN, REFERER};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::Console;
 use super::failure::Failure;
-use crate::browsers::{self, BrowserPolicy};
-use crate::settings::{LocalMarker, TlsMarker};
+use crate::browsers;
+use crate::settings::LocalMarker;
 
 /// Refuses the requests that the console does not serve, and identifies the visitor of the others.
 pub(super) async fn admit(
@@ -25,7 +25,7 @@ pub(super) async fn admit(
     let is_open = admission.has_users || console.settings.is_remote_without_users;
     let mut response = if !is_open && !is_local(&request) {
         (StatusCode::FORBIDDEN, NOT_LOCAL).into_response()
-    } else if !is_host_accepted(&console.gateway.browsers, &request, admission.has_users) {
+    } else if !console.gateway.browsers.accepts_host(&request, admission.has_users) {
         (StatusCode::MISDIRECTED_REQUEST, WRONG_HOST).into_response()
     } else {
         request.extensions_mut().insert(admission);
@@ -44,17 +44,18 @@ pub(super) async fn admit(
 /// Such a page can set the console's own header only after a CORS preflight, which always fails.
 /// Browsers also name the origin, and the session cookie is `SameSite`.
 pub(super) fn check_origin(request: &Parts) -> Result<(), Failure> {
-    let header = |name| request.headers.get(name).map(|it| it.to_str().unwrap_or_default());
-    let host = header(HOST.as_str()).or(request.uri.authority().map(|it| it.as_str()));
-    let is_own = match (header("sec-fetch-site"), header(ORIGIN.as_str())) {
-        // This also holds behind a proxy that replaces the host.
-        (Some(site), _) => site == "same-origin",
-        (None, Some(origin)) => origin.split_once("://").is_some_and(|(_, it)| Some(it) == host),
-        (None, None) => true,
-    };
-    match is_own && header("x-quorate-console").is_some() {
+    let is_own = browsers::is_own_origin(&request.headers, &request.uri, ORIGIN) != Some(false);
+    match is_own && request.headers.contains_key("x-quorate-console") {
         true => Ok(()),
         false => Err(Failure::denied("only the pages of this console may make its calls")),
+    }
+}
+
+/// Refuses a download that no link of the console has started.
+pub(super) fn check_link(request: &Parts) -> Result<(), Failure> {
+    match browsers::is_own_origin(&request.headers, &request.uri, REFERER) {
+        Some(true) => Ok(()),
+        _ => Err(Failure::denied("only a link of this console may start its downloads")),
     }
 }
 
@@ -67,19 +68,6 @@ fn is_local(request: &Request) -> bool {
         || peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
     let proxy_headers = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
     is_loopback && !proxy_headers.iter().any(|name| request.headers().contains_key(*name))
-}
-
-/// Refuses a domain name that another site may have pointed at this member (DNS rebinding). Such a
-/// site has no session cookie, and no certificate that matches.
-fn is_host_accepted(browsers: &BrowserPolicy, request: &Request, has_users: bool) -> bool {
-    let host = browsers::host(request);
-    if request.extensions().get::<TlsMarker>().is_some() {
-        return true;
-    }
-    if !browsers.hosts.is_empty() {
-        return browsers.knows(host);
-    }
-    has_users || host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
 /// Allows only the console's own files and calls. With trusted types and no policy for them, the

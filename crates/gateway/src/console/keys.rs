@@ -3,15 +3,14 @@
 //! Reads use the member's own state after it has caught up. So they also work without a quorum, and
 //! then report that they may be stale.
 
-use bytes::Bytes;
-use quorate::api::{TxnOp, prefix_end};
-use quorate::auth::Permission;
+use quorate::api::TxnOp;
 use quorate::{Client, Range, mod_revision};
 use quorate_kv_api::key_after;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
+use super::spans::{end_of, readable_spans};
 use super::visitor::Visitor;
 use super::wire::{self, Binary};
 
@@ -130,61 +129,6 @@ async fn if_unchanged(client: &Client, edit: Edit, change: TxnOp) -> Result<Valu
     }
 }
 
-/// A range of keys that is not empty.
-#[derive(PartialEq, Debug)]
-struct Span {
-    start: Bytes,
-    /// `None` if it has no end.
-    end: Option<Bytes>,
-}
-
-impl Span {
-    fn of(permission: &Permission) -> Self {
-        let end = match &permission.range_end[..] {
-            b"" => Some(key_after(&permission.key)),
-            b"\0" => None,
-            _ => Some(permission.range_end.clone()),
-        };
-        Self { start: permission.key.clone(), end }
-    }
-
-    /// Returns the part from `start` on.
-    fn from(&self, start: &Bytes) -> Option<Self> {
-        let start = start.max(&self.start).clone();
-        let has_keys = self.end.as_ref().is_none_or(|end| start < end);
-        has_keys.then(|| Self { start, end: self.end.clone() })
-    }
-
-    fn range(&self) -> Range {
-        Range::between(self.start.clone(), self.end.clone().unwrap_or(LOWEST_KEY)).local()
-    }
-}
-
-/// Returns the parts of a prefix that the visitor may read, ascending and without overlaps.
-fn readable_spans(visitor: &Visitor, prefix: &Bytes) -> Vec<Span> {
-    let whole = Span { start: prefix.clone().max(LOWEST_KEY), end: end_of(prefix) };
-    match &visitor.readable {
-        Some(permissions) => intersect(&whole, permissions),
-        None => vec![whole],
-    }
-}
-
-fn intersect(whole: &Span, permissions: &[Permission]) -> Vec<Span> {
-    let mut permitted: Vec<Span> = permissions.iter().map(Span::of).collect();
-    permitted.sort_by(|left, right| left.start.cmp(&right.start));
-    let mut parts = Vec::new();
-    let mut position = whole.start.clone();
-    for Span { start, end } in permitted {
-        let end = [end, whole.end.clone()].into_iter().flatten().min();
-        let Some(part) = (Span { start, end }).from(&position) else { continue };
-        let end = part.end.clone();
-        parts.push(part);
-        let Some(end) = end else { break };
-        position = end;
-    }
-    parts
-}
-
 /// Returns a key up to the end of the first separator after its prefix.
 fn folder_of<'a>(key: &'a [u8], prefix_size: usize, separator: &[u8]) -> Option<&'a [u8]> {
     if separator.is_empty() {
@@ -194,14 +138,6 @@ fn folder_of<'a>(key: &'a [u8], prefix_size: usize, separator: &[u8]) -> Option<
     Some(&key[..prefix_size + offset + separator.len()])
 }
 
-/// Returns the first key after all keys with a prefix; `None` if there is no such key.
-fn end_of(prefix: &[u8]) -> Option<Bytes> {
-    Some(prefix_end(prefix)).filter(|end| *end != LOWEST_KEY)
-}
-
-/// As the end of a range, it stands for no end.
-const LOWEST_KEY: Bytes = Bytes::from_static(b"\0");
-
 /// The entries of one page.
 const ENTRIES_MAX: usize = 100;
 
@@ -210,28 +146,3 @@ const BATCH_MAX: i64 = 16;
 
 /// The part of a value that the console shows. This is more than members accept by default.
 const VALUE_SIZE_MAX: usize = 2 << 20;
-
-#[cfg(test)]
-mod tests {
-    use quorate::auth::Access::Read;
-
-    use super::*;
-
-    fn span(start: &'static str, end: Option<&'static str>) -> Span {
-        Span { start: start.into(), end: end.map(Bytes::from) }
-    }
-
-    #[test]
-    fn permissions_are_cut_to_the_prefix_and_do_not_overlap() {
-        let permissions = [
-            Permission::between("bx", "\0", Read),
-            Permission::between("a", "bc", Read),
-            Permission::key("bb", Read),
-            Permission::key("bd", Read),
-            Permission::prefix("z", Read),
-        ];
-        let expected = [span("b", Some("bc")), span("bd", Some("bd\0")), span("bx", Some("c"))];
-        assert_eq!(intersect(&span("b", Some("c")), &permissions), expected);
-        assert_eq!(intersect(&span("y", None), &permissions), [span("y", None)]);
-    }
-}

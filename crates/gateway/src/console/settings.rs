@@ -25,8 +25,8 @@ pub struct ConsoleSettings {
 }
 
 impl ConsoleSettings {
-    /// Allows changes of keys, members and leadership. While authentication is enabled, each user
-    /// may change only what its roles permit. Default: read-only.
+    /// Allows changes, repairs and the download of backups. While authentication is enabled, each
+    /// user may do only what its roles permit. Default: read-only.
     #[must_use]
     pub fn writable(mut self) -> Self {
         self.is_writable = true;

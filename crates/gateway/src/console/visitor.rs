@@ -31,9 +31,9 @@ pub(super) struct GuardVerdict {
 pub(super) struct Visitor {
     /// A handle with its rights.
     pub(super) client: Client,
-    user: Option<String>,
-    /// Its permissions to read; `None` if it has all rights. They only select what the tree of keys
-    /// asks for: the member checks each read.
+    pub(super) user: Option<String>,
+    /// Its permissions to read; `None` if it has all rights. They only select what the pages
+    /// ask for: the member checks each read.
     pub(super) readable: Option<Vec<Permission>>,
 }
 
@@ -41,6 +41,13 @@ pub(super) struct Visitor {
 pub(super) struct Login {
     user: String,
     password: String,
+}
+
+impl Visitor {
+    /// Creates a visitor whose calls ask for all that they name.
+    pub(super) fn of(client: Client) -> Self {
+        Self { client, user: None, readable: None }
+    }
 }
 
 impl GuardVerdict {
@@ -57,7 +64,7 @@ impl Console {
         let realm = state.realm(Api::V3);
         if !realm.is_enabled() {
             let client = operator.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
-            let visitor = Visitor { client, user: None, readable: None };
+            let visitor = Visitor::of(client);
             return GuardVerdict { has_users: false, visitor: Some(visitor) };
         }
         let session = self.secret(headers).and_then(|it| self.sessions.resume(it, Instant::now()));

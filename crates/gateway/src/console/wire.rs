@@ -1,5 +1,7 @@
 //! The JSON forms of keys, values and ids.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use axum::response::IntoResponse;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -51,6 +53,11 @@ pub(super) fn binary(bytes: &[u8]) -> String {
 /// Returns the size of a value and up to `size_max` of its first bytes.
 pub(super) fn excerpt(value: &[u8], size_max: usize) -> Value {
     json!({ "size": value.len(), "bytes": binary(&value[..value.len().min(size_max)]) })
+}
+
+/// Returns the milliseconds since 1970, rounded up: as a point, the time of a change includes it.
+pub(super) fn time(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros().div_ceil(1000) as u64)
 }
 
 pub(super) fn id(id: u64) -> String {

@@ -103,8 +103,10 @@ impl Service<Request<Incoming>> for RequestHandler {
         if let Some(TlsStream { name: Some(name) }) = &self.tls {
             request.extensions_mut().insert(name.clone());
         }
+        // The call of a web page takes the way through the guards.
         if let Some(services) = &self.offered.grpc
             && calls::is_call(&request)
+            && !request.headers().contains_key(http::header::ORIGIN)
         {
             return services.clone().call(request);
         }

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use quorate::api::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate::monitoring::{Problem, StoreHash};
 use quorate::{Client, MemberId, Operator};
 use quorate_kv_api::protocol::{Query, Response as QueryResponse};
-use quorate_kv_api::{AuthQuery, HashKvRequest, HashKvResponse};
+use quorate_kv_api::{HashKvRequest, HashKvResponse};
 use tonic::{Request, Response, Status};
 
 use crate::calls::parse_timeout;
@@ -87,13 +86,7 @@ impl Maintenance for MemberAccess {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (client, _) = self.admit_root(request).await?;
-        // The member may have enabled authentication before it took its view.
-        let parts = snapshot::stream(self.operator.backup_source()).then(move |part| {
-            let permitted =
-                client.backend().query(Query::Auth(AuthQuery::MayAdminister), client.timeout());
-            async move { permitted.await.map_err(refusal::status).and(part) }
-        });
-        Ok(Response::new(parts.boxed()))
+        Ok(Response::new(snapshot::stream_for(self.operator.backup_source(), client)))
     }
 
     async fn move_leader(

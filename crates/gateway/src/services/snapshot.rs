@@ -8,7 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
+use quorate::Client;
 use quorate::backup::{BackupError, Format, Options, Source};
+use quorate_kv_api::AuthQuery;
+use quorate_kv_api::protocol::Query;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;
@@ -20,14 +23,20 @@ type SnapshotChunk = Result<SnapshotResponse, Status>;
 
 /// Streams a backup of the current state: a bbolt database and its SHA-256. Both etcd and
 /// `quorate::backup` can restore the resulting file.
-pub(crate) fn stream(source: Source) -> BoxStream<'static, SnapshotChunk> {
+pub(crate) fn stream_for(source: Source, client: Client) -> BoxStream<'static, SnapshotChunk> {
     let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
     let runtime = Handle::current();
     tokio::task::spawn_blocking(move || write(&source, ChunkWriter::new(sender, runtime)));
     let parts = stream::unfold(receiver, |mut receiver| async move {
         receiver.recv().await.map(|part| (part, receiver))
     });
-    parts.boxed()
+    // The member may have enabled authentication before it took its view.
+    let checked = parts.then(move |part| {
+        let permitted =
+            client.backend().query(Query::Auth(AuthQuery::MayAdminister), client.timeout());
+        async move { permitted.await.map_err(refusal::status).and(part) }
+    });
+    checked.boxed()
 }
 
 fn write(source: &Source, mut parts: ChunkWriter) {

@@ -1,5 +1,7 @@
 //! The guards and the calls of the console. `tests/console` tests its pages in a browser.
 
+mod repairs;
+
 use std::io::Read as _;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -90,7 +92,7 @@ fn the_console_is_read_only_by_default() {
     let served = served(ConsoleSettings::default());
     served.node.put("k", "v").wait().expect(DONE);
     let edit = json!({ "key": binary("k"), "seen": 2, "at": 1, "isPrefix": false });
-    for name in ["put", "delete", "restore", "members"] {
+    for name in ["put", "delete", "restore", "members", "undo", "repair", "retry"] {
         let response = call(&served, OWN, name, edit.clone());
         assert_eq!(response.body["message"], "this console is read-only", "{name}");
     }
@@ -156,8 +158,17 @@ fn a_session_has_the_rights_of_its_user() {
     let history = json!({ "key": key, "isPrefix": false, "at": 1, "seen": 5 });
     assert_eq!(call(&served, &app, "history", history.clone()).status, 403);
     assert_eq!(call(&served, &app, "restore", history).status, 403);
-    let compared = json!({ "key": "", "isPrefix": true, "from": 1 });
-    assert_eq!(call(&served, &app, "diff", compared).status, 403);
+    let compared = json!({ "key": key, "isPrefix": true, "from": 1, "ranges": [[3, 3]] });
+    for name in ["diff", "revisions", "totals", "plan"] {
+        assert_eq!(call(&served, &app, name, compared.clone()).status, 403, "{name}");
+    }
+    let target = json!({ "start": binary("z/one"), "end": "", "ranges": [[4, 4]] });
+    assert_eq!(call(&served, &app, "undo", json!({ "target": target })).status, 403);
+    assert_eq!(call(&served, &app, "retry", json!({ "name": "secret" })).status, 403);
+    for action in ["compact", "clear"] {
+        let repair = json!({ "action": action, "until": 2, "alarm": "noSpace" });
+        assert_eq!(call(&served, &app, "repair", repair).status, 403, "{action}");
+    }
     assert_eq!(call(&served, &app, "members", lead.clone()).status, 403);
     assert_eq!(call(&served, &log_in(&served, "root"), "members", lead).status, 200);
 }

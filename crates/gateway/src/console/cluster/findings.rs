@@ -1,0 +1,259 @@
+//! What is wrong with the cluster and what helps: one finding for each cause, with names for ids.
+
+#[cfg(test)]
+mod tests;
+
+use quorate::api::AlarmType;
+use quorate::monitoring::{InquiryResult, Problem};
+use serde::Serialize;
+
+use super::{ClusterView, MemberView};
+use crate::console::repairs::Alarm;
+use crate::console::wire;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Finding {
+    /// Whether requests fail.
+    is_severe: bool,
+    text: String,
+    advice: String,
+    /// Whether a compaction may help.
+    lacks_space: bool,
+    /// The alarm to clear afterwards.
+    alarm: Option<Alarm>,
+}
+
+/// The size of this member's store, and its quota; 0 for none.
+#[derive(Clone, Copy)]
+pub(super) struct Space {
+    pub(super) size: u64,
+    pub(super) quota: u64,
+}
+
+impl Finding {
+    fn new(is_severe: bool, text: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            is_severe,
+            text: text.into(),
+            advice: advice.into(),
+            lacks_space: false,
+            alarm: None,
+        }
+    }
+}
+
+impl ClusterView {
+    /// Returns the fault tolerance, or why there is no quorum.
+    pub(super) fn verdict(&self) -> Finding {
+        let Some(tolerance) = self.tolerance() else { return self.lost_quorum() };
+        let text = match tolerance {
+            0 => "no further voter can fail".to_owned(),
+            1 => "1 more voter can fail".to_owned(),
+            _ => format!("{tolerance} more voters can fail"),
+        };
+        let quorum = self.quorum();
+        let voters = self.voters().count();
+        let advice = match voters {
+            1 => "There is one voter. Three would tolerate a failure.".to_owned(),
+            _ => format!("{} of {voters} voters work; a quorum is {quorum}.", quorum + tolerance),
+        };
+        Finding::new(false, text, advice)
+    }
+
+    fn lost_quorum(&self) -> Finding {
+        let leader_of = |member: &MemberView| self.member(member.profile()?.leader);
+        let leader = self.voters().filter_map(leader_of).find(|_| self.leader.is_none());
+        if let Some(leader) = leader {
+            let text = format!("this member does not hear the leader, {}", leader.name());
+            return Finding::new(true, text, "Check its network, or use another member.");
+        }
+        let voters = self.voters().count();
+        let silent: Vec<&MemberView> = self.voters().filter(|it| !it.responds()).collect();
+        let needed = self.quorum().saturating_sub(voters - silent.len());
+        let is_unknown = silent.iter().any(|it| it.inquiry == InquiryResult::Unsupported);
+        if voters == 0 || is_unknown {
+            let advice = "Start the members that are down, and check the network between them.";
+            return Finding::new(true, "no leader is known", advice);
+        }
+        if needed == 0 {
+            let advice = "An election takes a few seconds. If this lasts, check the network \
+                          between the voters, their disks and their logs.";
+            return Finding::new(true, "no leader is known, although a quorum responds", advice);
+        }
+        let names = listed(silent.iter().map(|it| it.name()));
+        let (verb, which) = match silent.len() {
+            1 => ("does", "it".to_owned()),
+            _ => ("do", format!("{needed} of them")),
+        };
+        let way_out = match self.outlook_of(Some(self.own)) {
+            Some(outlook) => {
+                outlook.waiting.iter().map(|cause| format!(" The replica says: {cause}.")).collect()
+            }
+            None => FORCE.to_owned(),
+        };
+        let advice = format!(
+            "Writes and linearizable reads fail. Start {which}, or repair the network; nothing is \
+             lost then.{way_out}"
+        );
+        Finding::new(true, format!("there is no quorum: {names} {verb} not respond"), advice)
+    }
+
+    /// Returns what the verdict does not say, the severe findings first.
+    pub(super) fn findings(&self, problems: &[Problem], space: Space) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        findings.extend(self.damage(problems));
+        findings.extend(self.lack_of_space(problems, space));
+        if self.tolerance().is_some() {
+            let waiting = self.outlook_of(Some(self.own)).and_then(|it| it.waiting.as_ref());
+            let text = "this replica does not serve";
+            findings.extend(waiting.map(|cause| Finding::new(true, text, sentence(cause))));
+            let silent = self.members.iter().filter(|it| !self.is_alive(it));
+            findings.extend(silent.filter_map(|member| self.silence(member, problems)));
+        }
+        findings.extend(problems.iter().filter_map(single));
+        for finding in &mut findings {
+            for member in &self.members {
+                let id = wire::id(member.health.member.id);
+                finding.text = finding.text.replace(&id, &member.name());
+            }
+        }
+        findings.sort_by_key(|finding| !finding.is_severe);
+        findings
+    }
+
+    /// Joins the alarms, a full disk and a large history.
+    fn lack_of_space(&self, problems: &[Problem], space: Space) -> Option<Finding> {
+        let alarmed = self.alarmed(problems, AlarmType::NoSpace);
+        let has_alarm = !alarmed.is_empty();
+        let is_disk_full = problems.iter().any(|it| matches!(it, Problem::DiskFull));
+        let history = problems.iter().find_map(|problem| match problem {
+            Problem::HistoryGrows { percent } => Some(format!("{percent} % of it is history. ")),
+            _ => None,
+        });
+        let used = space.size.saturating_mul(100).checked_div(space.quota);
+        let is_tight = used > Some(QUOTA_USED_PERCENT_MAX);
+        let text = match has_alarm {
+            _ if is_disk_full => "a member's disk is full, so writes are refused",
+            true => &format!("the quota was reached at {alarmed}, so writes are refused"),
+            false if is_tight || history.is_some() => "space is running out",
+            false => return None,
+        };
+        let mut advice: String =
+            used.iter().map(|it| format!("This member uses {it} % of its quota. ")).collect();
+        advice.extend(history);
+        let room = if is_disk_full || used.is_none() && !has_alarm { "disk" } else { "quota" };
+        advice += &format!("To make room, delete keys and compact, or enlarge the {room}.");
+        advice += if has_alarm { " When there is room, clear the alarm." } else { "" };
+        let finding = Finding::new(has_alarm || is_disk_full, text, advice);
+        Some(Finding { lacks_space: true, alarm: has_alarm.then_some(Alarm::NoSpace), ..finding })
+    }
+
+    /// Joins the damage of this member with the alarms about damage.
+    fn damage(&self, problems: &[Problem]) -> Option<Finding> {
+        let alarmed = self.alarmed(problems, AlarmType::Corrupt);
+        let mut causes = Vec::new();
+        let mut advice = "Replace such a member by one with an empty data folder.";
+        for problem in problems {
+            advice = match problem {
+                Problem::Damage(cause) if cause.is_retryable() => {
+                    "Check the disk. The repair needs another member that is running and intact."
+                }
+                Problem::Damage(_) | Problem::NeedsBackup { .. } => {
+                    "Check the disk. Restore the newest backup into an empty folder."
+                }
+                _ => continue,
+            };
+            causes.push(problem.to_string());
+        }
+        let alarm = (!alarmed.is_empty()).then_some(Alarm::Corrupt);
+        let refusal = format!("the data of {alarmed} are damaged or differ, so writes are refused");
+        causes.extend(alarm.map(|_| refusal));
+        let then = if alarm.is_some() { " Then clear the alarm." } else { "" };
+        let finding = Finding::new(true, causes.join("; "), [advice, then].concat());
+        (!causes.is_empty()).then_some(Finding { alarm, ..finding })
+    }
+
+    /// Joins the silence of a member with what the cluster will do about it.
+    fn silence(&self, member: &MemberView, problems: &[Problem]) -> Option<Finding> {
+        let id = member.health.member.id;
+        let name = member.name();
+        let mut text = format!("member {name} does not respond");
+        let mut advice = "Start it, or check its machine and the network. If its data are lost, \
+                          remove it and add a new member.";
+        if member.responds() {
+            text = format!("member {name} runs, but the leader does not hear it");
+            advice = "Check its network, its disk and its log.";
+        } else if member.health.member.data_id == 0 {
+            text = format!("member {name} has not started yet");
+            advice = "Start it so that it joins this cluster, or remove it.";
+        }
+        for problem in problems {
+            match problem {
+                Problem::MemberLostData { member } if member.get() == id => return None,
+                Problem::MemberDown { member, .. } if member.get() == id => {
+                    text = problem.to_string();
+                    advice = "Once it is replaced, it cannot return with its data.";
+                }
+                _ => {}
+            }
+        }
+        let Some(outlook) = self.outlook_of(self.leader) else {
+            return Some(Finding::new(false, text, advice));
+        };
+        let plan = outlook.plans.iter().find(|plan| plan.member == id);
+        Some(Finding::new(false, text, plan.map(|plan| sentence(&plan.text)).unwrap_or_default()))
+    }
+
+    /// Returns the names of the members that have an alarm; empty if there is none.
+    fn alarmed(&self, problems: &[Problem], kind: AlarmType) -> String {
+        listed(problems.iter().filter_map(|problem| match problem {
+            Problem::Alarm(alarm) if alarm.alarm == i32::from(kind) => {
+                let member = self.member(alarm.member_id);
+                Some(member.map_or("a former or unknown member".to_owned(), MemberView::name))
+            }
+            _ => None,
+        }))
+    }
+}
+
+/// Returns the finding about a problem that shares its cause with no other.
+fn single(problem: &Problem) -> Option<Finding> {
+    let (is_severe, advice) = match problem {
+        Problem::NoLeader
+        | Problem::Alarm(_)
+        | Problem::Damage(_)
+        | Problem::NeedsBackup { .. }
+        | Problem::DiskFull
+        | Problem::HistoryGrows { .. }
+        | Problem::MemberDown { .. } => return None,
+        Problem::Stopped(_) => (true, "Read its log, remove the cause, and start it again."),
+        Problem::Repaired(_) => (false, "Check the disk. Replace it if this happens again."),
+        Problem::NoRoomForSnapshot => (true, "The member takes the snapshot as soon as it fits."),
+        Problem::Behind { .. } => (false, "If it does not catch up, check its disk."),
+        Problem::ClockDiffers { .. } => (false, "Synchronize the clocks."),
+        Problem::MemberCopied { .. } | Problem::MemberLostData { .. } => (false, ""),
+        _ => (true, "Read the log of the member."),
+    };
+    Some(Finding::new(is_severe, problem.to_string(), advice))
+}
+
+/// Returns "a, b and c".
+fn listed(names: impl Iterator<Item = String>) -> String {
+    let mut names: Vec<String> = names.collect();
+    let last = names.pop().unwrap_or_default();
+    if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
+}
+
+fn sentence(message: &str) -> String {
+    let mut letters = message.chars();
+    let first = letters.next().map(|first| first.to_ascii_uppercase());
+    first.into_iter().chain(letters).chain(['.']).collect()
+}
+
+const FORCE: &str = " Only if those data are gone for good: stop the remaining members, find the \
+    newest folder with `quorate compare`, and run `quorate force-new-cluster` on it. That may \
+    lose the last writes.";
+
+/// Above this share of the quota, an operator should act.
+const QUOTA_USED_PERCENT_MAX: u64 = 80;

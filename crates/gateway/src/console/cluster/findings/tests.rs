@@ -1,0 +1,88 @@
+use std::time::Duration;
+
+use quorate::api::AlarmMember;
+use quorate::monitoring::MemberProfile;
+use quorate::{Config, MemberId, MemoryData, Node};
+
+use super::*;
+
+const ROOMY: Space = Space { size: 1, quota: 100 };
+
+/// Returns voters a, b, … with the ids 1, 2, …. Each is `+` if it runs, or `-`.
+fn view(states: &str, leader: Option<u64>) -> ClusterView {
+    let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
+    let template = loop {
+        if let Some(health) = node.health().wait().unwrap().pop() {
+            break health;
+        }
+    };
+    let members = states.chars().zip('a'..).zip(1..).map(|((state, name), id)| {
+        let mut health = template.clone();
+        health.member.id = id;
+        health.member.data_id = id;
+        health.member.name = name.into();
+        health.is_alive = state == '+';
+        health.silent = health.is_alive.then_some(Duration::ZERO);
+        let profile = InquiryResult::Profile(MemberProfile::default());
+        MemberView {
+            inquiry: if health.is_alive { profile } else { InquiryResult::Silent },
+            health,
+            zone: None,
+        }
+    });
+    ClusterView { own: 1, leader, members: members.collect() }
+}
+
+fn texts(view: &ClusterView, problems: &[Problem], space: Space) -> Vec<String> {
+    view.findings(problems, space).into_iter().map(|finding| finding.text).collect()
+}
+
+fn alarm(member_id: u64, alarm: AlarmType) -> Problem {
+    Problem::Alarm(AlarmMember { member_id, alarm: alarm.into() })
+}
+
+#[test]
+fn the_verdict_counts_the_voters_that_work() {
+    for (states, leader, expected) in [
+        ("+++++", Some(1), "2 more voters can fail"),
+        ("++++-", Some(1), "1 more voter can fail"),
+        ("+++-", Some(1), "no further voter can fail"),
+        ("++---", Some(1), "there is no quorum: c, d and e do not respond"),
+        ("+-", None, "there is no quorum: b does not respond"),
+        ("++-", None, "no leader is known, although a quorum responds"),
+    ] {
+        assert_eq!(view(states, leader).verdict().text, expected);
+    }
+}
+
+#[test]
+fn no_new_cluster_is_advised_while_another_member_hears_a_leader() {
+    let mut view = view("++---", None);
+    let led = MemberProfile { leader: 3, ..MemberProfile::default() };
+    view.members[1].inquiry = InquiryResult::Profile(led);
+    assert_eq!(view.verdict().text, "this member does not hear the leader, c");
+}
+
+#[test]
+fn one_cause_gives_one_finding() {
+    let healthy = view("+++", Some(1));
+    let history = Problem::HistoryGrows { percent: 90 };
+    let full = [alarm(1, AlarmType::NoSpace), alarm(2, AlarmType::NoSpace), history];
+    let tight = Space { size: 99, ..ROOMY };
+    assert_eq!(
+        texts(&healthy, &full, tight),
+        ["the quota was reached at a and b, so writes are refused"]
+    );
+    let corrupt = [alarm(2, AlarmType::Corrupt), alarm(3, AlarmType::Corrupt)];
+    let expected = "the data of b and c are damaged or differ, so writes are refused";
+    assert_eq!(texts(&healthy, &corrupt, ROOMY), [expected]);
+    assert!(texts(&view("+--", None), &[Problem::NoLeader], ROOMY).is_empty());
+
+    let down = Problem::MemberDown {
+        member: MemberId::new(3),
+        successor: Some(MemberId::new(4)),
+        replaced_in: Duration::from_secs(9),
+    };
+    let expected = "member c does not respond; learner d replaces it in 9 s";
+    assert_eq!(texts(&view("++-+", Some(1)), &[down], ROOMY), [expected]);
+}

@@ -1,0 +1,82 @@
+//! Asks the other members about themselves while a page or a program looks at the cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use quorate::Operator;
+use quorate::members::{Member, MemberHealth};
+use quorate::monitoring::InquiryResult;
+use tokio::time::{Instant, timeout_at};
+
+/// The latest inquiry at each member. All callers share it.
+#[derive(Default)]
+pub(super) struct Inquiries(Mutex<BTreeMap<u64, Inquiry>>);
+
+#[derive(Clone)]
+struct Inquiry {
+    begun: Instant,
+    result: Shared<BoxFuture<'static, InquiryResult>>,
+    /// The result of the one before, if that is recent.
+    previous: Option<InquiryResult>,
+    /// The zone in the last response before it. It shows that a whole zone has failed.
+    zone: Option<String>,
+}
+
+impl Inquiries {
+    /// Returns the result and the zone of each member. Silent ones delay only the first call.
+    pub(super) async fn ask(
+        &self,
+        operator: &Operator,
+        members: &[MemberHealth],
+    ) -> Vec<(InquiryResult, Option<String>)> {
+        self.0.lock().retain(|id, _| members.iter().any(|it| it.member.id == *id));
+        let begun: Vec<Inquiry> =
+            members.iter().map(|it| self.begin(operator, &it.member)).collect();
+        let mut results = Vec::new();
+        for Inquiry { begun, result, previous, zone } in begun {
+            let wait = if previous.is_some() { REPEATED_WAIT } else { FIRST_WAIT };
+            let result = timeout_at(begun + wait, result).await.ok();
+            let result = result.or(previous).unwrap_or(InquiryResult::Silent);
+            let zone = zone_after(&result, zone);
+            results.push((result, zone));
+        }
+        results
+    }
+
+    fn begin(&self, operator: &Operator, member: &Member) -> Inquiry {
+        let mut all = self.0.lock();
+        let mut previous = None;
+        let mut zone = None;
+        if let Some(last) = all.get(&member.id) {
+            let age = last.begun.elapsed();
+            let ended = last.result.clone().now_or_never();
+            let Some(result) = ended.filter(|_| age >= INTERVAL) else { return last.clone() };
+            zone = zone_after(&result, last.zone.clone());
+            previous = (age < 2 * TIMEOUT).then_some(result);
+        }
+        let operator = operator.clone();
+        let asked = member.clone();
+        let task = tokio::task::spawn_blocking(move || operator.inquire(&asked, TIMEOUT));
+        let result = task.map(|result| result.unwrap_or(InquiryResult::Silent)).boxed().shared();
+        let inquiry = Inquiry { begun: Instant::now(), result, previous, zone };
+        all.insert(member.id, inquiry.clone());
+        inquiry
+    }
+}
+
+fn zone_after(result: &InquiryResult, before: Option<String>) -> Option<String> {
+    if let InquiryResult::Profile(profile) = result { profile.zone.clone() } else { before }
+}
+
+/// Each inquiry costs a connection.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Enough for a handshake over a slow link.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long a caller waits for a member of which nothing is known, and for one with a result.
+const FIRST_WAIT: Duration = Duration::from_secs(3);
+const REPEATED_WAIT: Duration = Duration::from_millis(300);
