@@ -1,5 +1,7 @@
 //! The command line. The comments of these types are the text of `--help`.
 
+pub(crate) mod running;
+
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +12,7 @@ use quorate::{Cluster, Config};
 
 use crate::source::frugal;
 
-/// Members, backups, inspection, and migration from and to etcd.
+/// Members, their status, undo, backups, inspection, and migration from and to etcd.
 #[derive(Parser)]
 #[command(name = "quorate", version = &*quorate_member::version().leak(), after_help = EXIT_STATUS)]
 pub(crate) struct Arguments {
@@ -89,6 +91,19 @@ pub(crate) enum Command {
         /// The new engine: checkpoint or rocksdb.
         engine: Engine,
     },
+    /// Show how many more members of a running cluster can fail, and what is wrong.
+    ///
+    /// The exit status is 1 if there is no quorum, or a severe problem.
+    Status(running::RunningCluster),
+    /// List the revisions of a running cluster with their user, time and counts, newest first.
+    #[command(after_help = running::POINTS)]
+    History(running::History),
+    /// List the keys of a running cluster that differ between two points.
+    #[command(after_help = running::POINTS)]
+    Diff(running::Diff),
+    /// Undo revisions in a running cluster, and keep later changes of other keys.
+    #[command(after_help = running::POINTS)]
+    Undo(running::Undo),
     /// Look into a data folder, a backup or a snapshot, without changing it.
     Inspect(Inspect),
     /// Copy the data of etcd into a new data folder, or into a running cluster.

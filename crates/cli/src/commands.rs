@@ -2,9 +2,11 @@
 
 mod backups;
 mod bench;
+mod history;
 mod import;
 mod inspect;
 mod repair;
+mod status;
 
 use std::process::ExitCode;
 
@@ -39,6 +41,10 @@ pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Fa
         }
         Command::DetachCopy { data, yes } => repair::detach_copy(&data, yes, out),
         Command::ConvertEngine { data, engine } => repair::convert_engine(&data, engine, out),
+        Command::Status(cluster) => return status::run(&cluster, out),
+        Command::History(arguments) => history::history(&arguments, out),
+        Command::Diff(arguments) => history::diff(&arguments, out),
+        Command::Undo(arguments) => history::undo(&arguments, out),
         Command::Inspect(arguments) => inspect::run(&arguments, scratch, out),
         Command::Import(arguments) => import::run(&arguments, scratch, out),
         Command::Bench(arguments) => bench::run(&arguments, out),

@@ -1,6 +1,7 @@
 //! A client of a running etcd, or of a member's gateway.
 
 pub(crate) mod messages;
+mod operations;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -38,12 +39,8 @@ pub(crate) enum StopReason {
 impl Remote {
     /// Connects to the first member that responds. The URLs are separated by commas.
     pub(crate) fn connect(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
-        let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
-        let connection = connection(&runtime, &urls[0], access)?;
-        let mut remote = Self { connection, runtime, urls, access: access.clone() };
-        let mut connected = remote.log_in();
+        let mut remote = Self::new(urls, access)?;
+        let mut connected = remote.log_in().and_then(|()| remote.check_quorum());
         for _ in 1..remote.urls.len() {
             if connected.as_ref().is_err_and(StopReason::is_temporary) {
                 connected = remote.reconnect();
@@ -53,11 +50,26 @@ impl Remote {
         Ok(remote)
     }
 
+    /// Creates a client that has sent nothing yet.
+    fn new(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
+        let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
+        let connection = connection(&runtime, &urls[0], access)?;
+        Ok(Self { connection, runtime, urls, access: access.clone() })
+    }
+
     /// Connects to the next member, and logs in again.
     pub(crate) fn reconnect(&mut self) -> Result<(), StopReason> {
+        self.rotate()?;
+        self.log_in()?;
+        self.check_quorum()
+    }
+
+    fn rotate(&mut self) -> Result<(), Failure> {
         self.urls.rotate_left(1);
         self.connection = connection(&self.runtime, self.url(), &self.access)?;
-        self.log_in()
+        Ok(())
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -146,6 +158,10 @@ impl Remote {
             let login = self.connection.log_in(name, &password);
             self.connection = self.within(CALL_TIMEOUT, login).unwrap_or_else(timed_out)?;
         }
+        Ok(())
+    }
+
+    fn check_quorum(&self) -> Result<(), StopReason> {
         match self.header() {
             // The user may have the keys that it needs, but not this one.
             Err(status) if status.code() != Code::PermissionDenied => Err(status.into()),

@@ -47,6 +47,12 @@ impl Record {
         self.with(name, (id != 0).then(|| format!("{id:016x}")))
     }
 
+    /// Adds these fields of a JSON object.
+    #[must_use]
+    pub(crate) fn with_copies(self, object: &Value, names: &[&'static str]) -> Self {
+        names.iter().fold(self, |record, name| record.with(name, object[name].clone()))
+    }
+
     #[must_use]
     pub(crate) fn with_field(mut self, name: &'static str, field: Field) -> Self {
         self.0.push((name, field));
@@ -89,7 +95,7 @@ impl Record {
     }
 
     /// Formats the plain fields one below the other, and then the tables.
-    fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let mut plain = Vec::new();
         let mut tables = String::new();
         for (name, (_, field)) in self.names().into_iter().zip(&self.0) {
@@ -107,6 +113,17 @@ impl Record {
 }
 
 impl Field {
+    /// Creates the field for a number of bytes in JSON, which may be `null`.
+    pub(crate) fn size_in(number: &Value) -> Self {
+        number.as_u64().map_or(Self::Plain(Value::Null), Self::Size)
+    }
+
+    /// Creates the field for Base64 in JSON, which may be `null`.
+    pub(crate) fn bytes_in(text: &Value) -> Self {
+        let bytes = text.as_str().and_then(|text| STANDARD.decode(text).ok());
+        bytes.map_or(Self::Plain(Value::Null), |bytes| Self::Bytes(bytes.into()))
+    }
+
     fn to_text(&self) -> String {
         match self {
             Self::Plain(value) => plain_text(value),
@@ -160,6 +177,11 @@ impl Output {
     }
 }
 
+/// Returns the items of a JSON array; none for anything else.
+pub(crate) fn items(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
+
 /// Returns bytes as one line that a terminal shows and does not interpret.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut text = String::new();
@@ -178,7 +200,7 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-fn plain_text(value: &Value) -> String {
+pub(crate) fn plain_text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),

@@ -97,7 +97,7 @@ impl Connection {
         }
     }
 
-    /// Calls a method such as `KV/Range`.
+    /// Calls a method such as `KV/Range`. One that is not etcd's begins with its package.
     ///
     /// # Errors
     ///
@@ -142,7 +142,8 @@ impl Connection {
         if self.requires_leader {
             request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
         }
-        let path = format!("/etcdserverpb.{method}").parse().expect("methods are valid paths");
+        let package = if method.contains('.') { "" } else { "etcdserverpb." };
+        let path = format!("/{package}{method}").parse().expect("methods are valid paths");
         Ok((client, request, path))
     }
 }

@@ -9,4 +9,5 @@ mod ownership;
 mod ports;
 mod program;
 mod round_trips;
+mod running;
 mod servers;

@@ -1,0 +1,132 @@
+//! The arguments of the commands for a running cluster.
+
+use std::ffi::OsString;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::{ArgGroup, Args};
+use serde_json::{Value, json};
+
+use super::ClusterAccess;
+
+#[derive(Args)]
+pub(crate) struct RunningCluster {
+    /// The client URLs of members, separated by commas.
+    pub(crate) url: String,
+    #[command(flatten)]
+    pub(crate) access: ClusterAccess,
+}
+
+#[derive(Args)]
+pub(crate) struct Subject {
+    #[command(flatten)]
+    pub(crate) cluster: RunningCluster,
+    /// Only the keys with this prefix.
+    pub(crate) prefix: Option<OsString>,
+    /// Take the prefix as one whole key.
+    #[arg(long, requires = "prefix")]
+    pub(crate) exact: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Selection {
+    #[command(flatten)]
+    pub(crate) subject: Subject,
+    /// Only the revisions after this point.
+    #[arg(long, value_name = "POINT", value_parser = point)]
+    pub(crate) after: Option<Value>,
+    /// Only the revisions up to this point.
+    #[arg(long, value_name = "POINT", value_parser = point)]
+    pub(crate) until: Option<Value>,
+    /// Only the revisions of this user.
+    #[arg(long, value_name = "USER")]
+    pub(crate) by: Option<String>,
+    /// Only the revisions that have deleted a key.
+    #[arg(long)]
+    pub(crate) deletions: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct History {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// List at most so many revisions [default: all].
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<usize>,
+    /// Print only the totals.
+    #[arg(long, conflicts_with = "limit")]
+    pub(crate) count: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Diff {
+    #[command(flatten)]
+    pub(crate) subject: Subject,
+    /// The first point.
+    #[arg(long, value_name = "POINT", value_parser = point)]
+    pub(crate) from: Value,
+    /// The second point [default: now].
+    #[arg(long, value_name = "POINT", value_parser = point)]
+    pub(crate) to: Option<Value>,
+    /// Print only the totals.
+    #[arg(long)]
+    pub(crate) count: bool,
+}
+
+#[derive(Args)]
+#[command(group = ArgGroup::new("which").required(true).args(["revisions", "after"]))]
+#[command(group = ArgGroup::new("keys").required(true).args(["prefix", "all"]))]
+pub(crate) struct Undo {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// Undo the changes of all keys.
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// The revisions, such as 17,20-25.
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = revisions)]
+    #[arg(conflicts_with = "until")]
+    pub(crate) revisions: Option<Vec<[i64; 2]>>,
+    /// What happens to keys that have changed again since [default: nothing is undone].
+    #[arg(long, value_name = "RULE", value_parser = ["skip", "overwrite"])]
+    pub(crate) conflicts: Option<String>,
+    /// Do it. Otherwise only the plan is printed.
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+/// Reads a point of the history, as the calls of the gateway take it.
+fn point(text: &str) -> Result<Value, &'static str> {
+    let text = text.trim();
+    if let Ok(revision @ 0..) = text.parse::<i64>() {
+        return Ok(revision.max(1).into());
+    }
+    let time = match humantime::parse_duration(text.trim_end_matches(" ago")) {
+        Ok(age) => SystemTime::now().checked_sub(age),
+        Err(_) => time_with_zone(&text.to_uppercase()),
+    };
+    let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).ok_or(POINTS)?;
+    Ok(json!({ "time": since.as_millis() as u64 }))
+}
+
+/// A time without a zone is refused, because an undo must not guess it.
+fn time_with_zone(text: &str) -> Option<SystemTime> {
+    let (local, zone) = text.split_at(text.rfind(['Z', '+', '-'])?);
+    let local = humantime::parse_rfc3339_weak(local.trim_end()).ok()?;
+    if zone == "Z" {
+        return Some(local);
+    }
+    let digits = Some(zone[1..].replace(':', "")).filter(|digits| digits.len() == 4)?;
+    let number: u64 = digits.parse().ok()?;
+    let offset = Duration::from_secs(number / 100 * 3600 + number % 100 * 60);
+    if zone.starts_with('+') { local.checked_sub(offset) } else { local.checked_add(offset) }
+}
+
+fn revisions(text: &str) -> Result<[i64; 2], &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.trim().parse(), last.trim().parse()) {
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok([first, last]),
+        _ => Err("expected a revision, or FIRST-LAST"),
+    }
+}
+
+pub(super) const POINTS: &str = "A point is a revision (4711), an age (15m), or a time with its \
+    zone (2026-03-01T02:30:00Z, 2026-03-01T03:30:00+01:00).";

@@ -1,0 +1,134 @@
+//! `history`, `diff` and `undo` in a running cluster.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+
+use crate::arguments::running::{Diff, History, Selection, Subject, Undo};
+use crate::failure::Failure;
+use crate::remote::Remote;
+use crate::report::{Field, Output, Record, items};
+
+pub(super) fn history(arguments: &History, out: &mut Output) -> Result<(), Failure> {
+    let (remote, mut request) = select(&arguments.selection)?;
+    if arguments.count {
+        let totals = remote.operate("totals", &request)?;
+        let record = Record::default()
+            .with("revisions", totals["count"].clone())
+            .with("first", totals["range"][0].clone())
+            .with("last", totals["range"][1].clone());
+        return out.report(&record.with_all(tally(&totals["tally"])));
+    }
+    let mut left = arguments.limit.unwrap_or(usize::MAX);
+    while left > 0 {
+        let page = remote.operate("revisions", &request)?;
+        for row in items(&page["rows"]).take(left) {
+            let change = &row["change"];
+            let record = Record::default()
+                .with_copies(change, &["revision"])
+                .with("time", change["time"].as_u64().map(time))
+                .with_copies(change, &["user"]);
+            out.row(&record.with_all(tally(&row["tally"])))?;
+            left -= 1;
+        }
+        if page["next"].is_null() {
+            break;
+        }
+        request["until"] = page["next"].clone();
+    }
+    Ok(())
+}
+
+pub(super) fn diff(arguments: &Diff, out: &mut Output) -> Result<(), Failure> {
+    let (remote, mut request) = connect(&arguments.subject)?;
+    request["from"] = arguments.from.clone();
+    request["to"] = json!(arguments.to);
+    if arguments.count {
+        let page = remote.operate("diff", &request)?;
+        let record = Record::default().with_copies(&page, &["from", "to"]);
+        return out.report(&record.with_all(tally(&page["tally"])));
+    }
+    request["isWhole"] = true.into();
+    request["start"] = "".into();
+    while !request["start"].is_null() {
+        let page = remote.operate("diff", &request)?;
+        for difference in items(&page["differences"]) {
+            let record = Record::default()
+                .with_copies(difference, &["kind"])
+                .with_field("key", Field::bytes_in(&difference["key"]))
+                .with_field("before", Field::bytes_in(&difference["before"]["bytes"]))
+                .with_field("after", Field::bytes_in(&difference["after"]["bytes"]));
+            out.row(&record)?;
+        }
+        // All pages compare the revisions of the first one.
+        for (field, found) in [("from", "from"), ("to", "to"), ("start", "next")] {
+            request[field] = page[found].clone();
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
+    // An unset variable in a script must not select all keys.
+    if arguments.selection.subject.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
+        return Err(Failure::usage("the prefix is empty").advice("--all selects all keys."));
+    }
+    let (remote, mut request) = select(&arguments.selection)?;
+    request["ranges"] = json!(arguments.revisions);
+    let plan = remote.operate("plan", &request)?;
+    if plan["target"].is_null() {
+        let failure = Failure::new("no such revision has changed these keys");
+        return Err(failure.advice("`quorate history` lists the revisions."));
+    }
+    let key = |key| Record::default().with_field("key", Field::bytes_in(key));
+    let record = |counts: &Value| {
+        Record::default()
+            .with("done", arguments.yes)
+            .with_copies(counts, &["revision"])
+            .with("chosen_revisions", plan["revisions"].clone())
+            .with_copies(counts, &["put", "deleted", "skipped"])
+            .with("conflict_count", plan["conflictCount"].clone())
+            .with_field("conflicts", Field::Table(items(&plan["conflicts"]).map(key).collect()))
+    };
+    if arguments.yes {
+        let request = json!({ "target": plan["target"], "conflicts": arguments.conflicts });
+        return out.report(&record(&remote.operate("undo", &request)?));
+    }
+    let needs_rule = plan["conflictCount"] != 0 && arguments.conflicts.is_none();
+    let rule = if needs_rule { " and --conflicts skip or overwrite" } else { "" };
+    let record = record(&plan);
+    let text = format!("{}\nNothing was changed. To do it, add --yes{rule}.", record.to_text());
+    out.say(&text, &record)
+}
+
+/// Connects to the cluster, and returns a request about the subject.
+fn connect(subject: &Subject) -> Result<(Remote, Value), Failure> {
+    let key = BASE64_STANDARD.encode(subject.prefix.clone().unwrap_or_default().as_encoded_bytes());
+    let request = json!({ "key": key, "isPrefix": !subject.exact });
+    Ok((Remote::connect(&subject.cluster.url, &subject.cluster.access)?, request))
+}
+
+fn select(selection: &Selection) -> Result<(Remote, Value), Failure> {
+    let (remote, mut request) = connect(&selection.subject)?;
+    request["after"] = json!(selection.after);
+    request["until"] = json!(selection.until);
+    request["user"] = json!(selection.by);
+    request["hasDeletions"] = selection.deletions.into();
+    Ok((remote, request))
+}
+
+fn tally(tally: &Value) -> Record {
+    Record::default()
+        .with_copies(tally, &["created", "updated", "deleted"])
+        .with_field("written", Field::size_in(&tally["size"]))
+        .with_field("prefix", Field::bytes_in(&tally["prefix"]))
+}
+
+fn time(milliseconds: u64) -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(milliseconds.min(TIME_MS_MAX));
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+/// The end of the year 9999. Later times have no form in RFC 3339.
+const TIME_MS_MAX: u64 = 253_402_300_799_999;
