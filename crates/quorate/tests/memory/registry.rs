@@ -2,7 +2,8 @@
 
 use quorate::api::LeaseGrantRequest;
 use quorate::recipes::{
-    Instance, InstanceChange, Instances, RecipeError, Registration, ServiceRegistry, Session,
+    Election, Instance, InstanceChange, Instances, RecipeError, Registration, ServiceRegistry,
+    Session,
 };
 use quorate::{Client, Error};
 
@@ -167,4 +168,19 @@ fn watch_overtaken_by_a_compaction_lists_again() {
     assert_eq!(next(&mut changes), InstanceChange::Left(Instance::new("b", "1")));
     assert_eq!(next(&mut changes), InstanceChange::Updated(Instance::new("c", "2")));
     assert_eq!(next(&mut changes), InstanceChange::Joined(Instance::new("d", "1")));
+}
+
+#[test]
+fn a_known_loss_is_still_reported_without_a_member() {
+    let node = open();
+    let session = Session::open(&node, 600).wait().expect(RESPONDS);
+    let updated = register(&session, "a", "host:1");
+    let asked = register(&session, "b", "host:2");
+    let leads = Election::new("s/leader").campaign(&session, "").wait().expect(RESPONDS);
+    node.delete_prefix("s/").wait().expect(RESPONDS);
+    assert!(updated.update(&Instance::new("a", "host:3")).wait().is_err());
+    asked.lost().wait().expect(RESPONDS);
+    assert!(leads.proclaim("late").wait().is_err());
+    node.close().wait().expect(RESPONDS);
+    assert_eq!([updated.is_lost(), asked.is_lost(), leads.is_lost()], [true; 3]);
 }

@@ -18,13 +18,31 @@ use crate::client::pending::Pending;
 use crate::client::request::Range;
 use crate::client::watch::Watch;
 
-/// Whether the owner has given its key up, so that the deletion is no loss.
+/// What the owner knows of the end of its key.
 #[derive(Clone, Default)]
-pub(super) struct ReleaseFlag(Arc<AtomicBool>);
+pub(super) struct KeyFate(Arc<KeyFlags>);
 
-impl ReleaseFlag {
-    pub(super) fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
+#[derive(Default)]
+struct KeyFlags {
+    /// The owner has given the key up, so the deletion is no loss.
+    is_released: AtomicBool,
+    /// A response has shown that the key is gone. That holds even if no member responds any more.
+    is_gone: AtomicBool,
+}
+
+impl KeyFate {
+    pub(super) fn note_release(&self) {
+        self.0.is_released.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes what a response says about the key, and returns it.
+    pub(super) fn note_held(&self, is_held: bool) -> bool {
+        self.0.is_gone.fetch_or(!is_held, Ordering::Relaxed);
+        is_held
+    }
+
+    fn is_gone(&self) -> bool {
+        self.0.is_gone.load(Ordering::Relaxed)
     }
 }
 
@@ -34,17 +52,17 @@ pub(super) struct Ownership {
     lease: i64,
     key: String,
     create_revision: i64,
-    released: ReleaseFlag,
+    fate: KeyFate,
 }
 
 impl Ownership {
-    pub(super) fn new(session: &Session, key: &str, revision: i64, released: &ReleaseFlag) -> Self {
+    pub(super) fn new(session: &Session, key: &str, revision: i64, fate: &KeyFate) -> Self {
         Self {
             client: session.client().with_timeout(READ_TIMEOUT),
             lease: session.lease(),
             key: key.to_owned(),
             create_revision: revision,
-            released: released.clone(),
+            fate: fate.clone(),
         }
     }
 
@@ -53,7 +71,7 @@ impl Ownership {
     pub(super) fn is_lost(&self, session: &Session) -> bool {
         let is_gone = || self.read().wait().as_ref().is_ok_and(|found| self.is_gone(found));
         // The read may take time, in which the session can end.
-        session.is_lost() || is_gone() || session.is_lost()
+        self.fate.is_gone() || session.is_lost() || is_gone() || session.is_lost()
     }
 
     /// Returns a future that completes when [`Self::is_lost`] would return `true`.
@@ -72,13 +90,13 @@ impl Ownership {
     /// Waits until another caller has removed the key.
     async fn gone(&self) {
         // Without a watch, because of a limit, this looks again and again.
-        while self.watch().await.is_err() {
+        while !self.fate.is_gone() && self.watch().await.is_err() {
             if self.client.after(RETRY_INTERVAL).await.is_err() {
                 // The member has stopped, which ends the session.
                 return pending().await;
             }
         }
-        if self.released.0.load(Ordering::Relaxed) {
+        if self.fate.0.is_released.load(Ordering::Relaxed) {
             pending::<()>().await;
         }
     }
@@ -101,7 +119,9 @@ impl Ownership {
 
     fn is_gone(&self, found: &RangeResponse) -> bool {
         let own = (self.create_revision, self.lease);
-        found.kvs.first().is_none_or(|kv| (kv.create_revision, kv.lease) != own)
+        !self
+            .fate
+            .note_held(found.kvs.first().is_some_and(|kv| (kv.create_revision, kv.lease) == own))
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_kv_api::{Compare, KvError, RequestOp, TxnResponse};
 use super::limit::TimeLimit;
 use super::making::{CreationWait, TakeBack};
 use super::mutex_line::MutexTurn;
-use super::ownership::{Ownership, ReleaseFlag};
+use super::ownership::{KeyFate, Ownership};
 use super::queue_key::QueueKey;
 use super::session::{HoldGuard, Session};
 use crate::client::background::{in_background, persist_removal};
@@ -23,7 +23,7 @@ pub(super) struct QueueEntry {
     queued: QueueKey,
     /// Whether the key is deleted when this is dropped.
     is_kept: bool,
-    released: ReleaseFlag,
+    fate: KeyFate,
     _held: Option<HoldGuard>,
     /// Dropped last, because the next task of the session then takes an entry.
     pub(super) turn: Option<MutexTurn>,
@@ -46,6 +46,7 @@ impl QueueEntry {
         while is_adopted && entry.queued.is_tied(prefix.as_bytes()).await? {
             entry.queued.remove().await?;
             entry.queued.revision = 0;
+            entry.fate = KeyFate::default();
             let taken = entry.take(value.clone(), Vec::new()).await?;
             (entry, is_adopted) = taken.ok_or_else(|| session.lost_error())?;
         }
@@ -68,14 +69,7 @@ impl QueueEntry {
         let client = session.client().clone();
         let queued = QueueKey { client, key: key.into(), lease: session.lease(), revision: 0 };
         let session = session.clone();
-        Self {
-            session,
-            queued,
-            is_kept: true,
-            released: ReleaseFlag::default(),
-            _held: held,
-            turn: None,
-        }
+        Self { session, queued, is_kept: true, fate: KeyFate::default(), _held: held, turn: None }
     }
 
     /// Creates the key, and returns whether it existed already. If this is dropped halfway, the key
@@ -110,7 +104,7 @@ impl QueueEntry {
     }
 
     fn ownership(&self) -> Ownership {
-        Ownership::new(&self.session, self.key(), self.revision(), &self.released)
+        Ownership::new(&self.session, self.key(), self.revision(), &self.fate)
     }
 
     pub(super) fn session(&self) -> &Session {
@@ -133,7 +127,8 @@ impl QueueEntry {
 
     /// Sets the value of the key. Returns whether the entry was still taken.
     pub(super) fn set(&self, value: Bytes) -> Pending<bool> {
-        self.queued.set(value)
+        let fate = self.fate.clone();
+        self.queued.set(value).then(move |is_held| Ok(fate.note_held(is_held)))
     }
 
     /// Waits until fewer than `allowed` of the keys under `prefix` are older than this one, and
@@ -174,7 +169,7 @@ impl QueueEntry {
     /// background.
     pub(super) fn give_up(mut self) -> LazyRequest<()> {
         LazyRequest::new(self.session.client().runtime(), async move {
-            self.released.set();
+            self.fate.note_release();
             self.queued.remove().await?;
             self.leave();
             Ok(())
@@ -205,7 +200,7 @@ impl QueueEntry {
 impl TakeBack<TxnResponse> for QueueEntry {
     fn take_back(&mut self, making: Option<Pending<TxnResponse>>) {
         self.is_kept = false;
-        self.released.set();
+        self.fate.note_release();
         let mut queued = self.queued.clone();
         let doubt = self.session.doubt(self.key());
         let lost = self.session.lost();

@@ -10,7 +10,7 @@ use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
 use super::RecipeError;
 use super::follow::{KeyFollower, KeySelector};
 use super::making::{CreationWait, TakeBack};
-use super::ownership::{Ownership, ReleaseFlag};
+use super::ownership::{KeyFate, Ownership};
 use super::session::{HoldGuard, Session};
 use crate::client::Client;
 use crate::client::background::{POLL_INTERVAL, in_background, persist_removal};
@@ -120,7 +120,7 @@ impl ServiceRegistry {
                 name,
                 revision: 0,
                 is_kept: true,
-                released: ReleaseFlag::default(),
+                fate: KeyFate::default(),
                 _held: held,
             };
             let made = CreationWait::new(registration, put).await;
@@ -211,7 +211,7 @@ pub struct Registration {
     revision: i64,
     /// Whether the key is deleted when this is dropped.
     is_kept: bool,
-    released: ReleaseFlag,
+    fate: KeyFate,
     _held: HoldGuard,
 }
 
@@ -272,7 +272,7 @@ impl Registration {
     }
 
     fn ownership(&self) -> Ownership {
-        Ownership::new(&self.session, &self.key, self.revision, &self.released)
+        Ownership::new(&self.session, &self.key, self.revision, &self.fate)
     }
 
     /// Changes the address or the metadata of the instance. The name must stay the same.
@@ -306,9 +306,10 @@ impl Registration {
         // In case this is delayed until after the session has registered the name again.
         let is_same = create_revision(key.clone()).equals(self.revision);
         let txn = self.session.client().txn().when(is_of(&self.key, lease)).when(is_same);
+        let fate = self.fate.clone();
         txn.then(put).commit().then(move |txn| {
             let taken_over = || RecipeError::TakenOver { key, lease }.into();
-            if txn.succeeded { Ok(()) } else { Err(taken_over()) }
+            if fate.note_held(txn.succeeded) { Ok(()) } else { Err(taken_over()) }
         })
     }
 
@@ -332,7 +333,7 @@ impl Registration {
     /// The [errors of every request](crate::Client#errors).
     pub fn deregister(mut self) -> LazyRequest<()> {
         LazyRequest::new(self.session.client().runtime(), async move {
-            self.released.set();
+            self.fate.note_release();
             remove(self.session.client(), &self.key, self.session.lease()).await?;
             self.leave();
             Ok(())
@@ -358,7 +359,7 @@ impl TakeBack<PutResponse> for Registration {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M118))]
     fn take_back(&mut self, making: Option<Pending<PutResponse>>) {
         self.is_kept = false;
-        self.released.set();
+        self.fate.note_release();
         let client = self.session.client().clone();
         let lease = self.session.lease();
         let key = self.key.clone();
