@@ -232,6 +232,7 @@ seed! { in pump_reads:
     mutant!(M152, { self.forget_ended_transfer() });
     if self.may_read_by_clock(now)
 }
+seed! { in on_read_request: if mutant!(M440, is_quorum, is_quorum || self.leads()) && }
 seed! { in pump_reads: if self.reads.wants_round() && mutant!(M19a, responses, true) }
 seed! { in pump_reads:
     mutant!(M17b, { return self.forward_reads(now) });

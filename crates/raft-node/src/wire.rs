@@ -244,6 +244,9 @@ pub(crate) struct ReadIndexRequest {
     pub(crate) incarnation: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) id: u64,
+    /// The term of the requester; 0 from earlier versions.
+    #[prost(uint64, tag = "3")]
+    pub(crate) term: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

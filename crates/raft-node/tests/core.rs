@@ -6,6 +6,8 @@ mod bounds;
 mod clock_reads;
 #[path = "core/cluster.rs"]
 mod cluster;
+#[path = "core/follower_reads.rs"]
+mod follower_reads;
 #[path = "core/hostile.rs"]
 mod hostile;
 #[path = "core/membership.rs"]

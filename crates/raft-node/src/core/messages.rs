@@ -71,13 +71,7 @@ impl<T, R> Core<T, R> {
                     self.forwarded.add(from, batch, self.proposals.is_urgent, size_max);
                 }
             }
-            PeerBody::ReadIndexRequest(request) => {
-                if self.leads() {
-                    let requests_max = self.tuning.read_requests_max;
-                    let dropped = self.reads.add_remote(from, request, requests_max);
-                    self.counters.read_requests_dropped += u64::from(dropped);
-                }
-            }
+            PeerBody::ReadIndexRequest(request) => self.on_read_request(from, request),
             PeerBody::ReadIndexResponse(response) => {
                 if self.leader() == Some(from) {
                     self.reads.confirm_request(response)?;

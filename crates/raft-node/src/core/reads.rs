@@ -134,7 +134,7 @@ impl<T> ReadQueue<T> {
         self.last_confirmed = self.last_confirmed.max(Some(round.sent));
         self.confirmed.entry(index).or_default().extend(round.local);
         let response = |(to, request): (MemberId, ReadIndexRequest)| {
-            let ReadIndexRequest { incarnation, id } = request;
+            let ReadIndexRequest { incarnation, id, .. } = request;
             (to, ReadIndexResponse { incarnation, id, index: index.get() })
         };
         round.remote.into_iter().map(response).collect()
@@ -177,7 +177,7 @@ impl<T> ReadQueue<T> {
 
     /// Returns the request that a follower should send now: if reads are waiting and no request is
     /// in flight, or if the last one, sent at or before `before`, got no response. Earlier
-    /// requests stay valid. `committed` is this member's commit index.
+    /// requests stay valid. `committed` is this member's commit index. The caller adds its term.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M19b))]
     pub(super) fn next_request(
         &mut self,
@@ -199,7 +199,7 @@ impl<T> ReadQueue<T> {
             let reads = std::mem::take(&mut self.waiting);
             self.requests.push_back(ReadRequest { id, committed, reads });
         }
-        Some(ReadIndexRequest { incarnation: self.incarnation, id })
+        Some(ReadIndexRequest { incarnation: self.incarnation, id, term: 0 })
     }
 
     /// Handles the leader's response to a read request. It confirms the reads of that request

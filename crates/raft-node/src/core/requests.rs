@@ -6,7 +6,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::proposals::{IsUrgent, split};
 use super::{Core, ProposeError};
-use crate::wire::{CommandBatch, PeerBody, WireCommand};
+use crate::wire::{CommandBatch, PeerBody, ReadIndexRequest, ReadIndexResponse, WireCommand};
 
 impl<T, R> Core<T, R> {
     /// Sets the function that decides which commands are urgent and pass all others; see
@@ -168,8 +168,29 @@ impl<T, R> Core<T, R> {
         let before = now - self.tuning.heartbeat_interval;
         let committed = LogIndex::new(self.raw.raft.raft_log.committed);
         if let Some(request) = self.reads.next_request(now, before, committed) {
+            let request = ReadIndexRequest { term: self.raw.raft.term, ..request };
             self.send(leader, PeerBody::ReadIndexRequest(request));
         }
+    }
+
+    /// Responds to a follower at once if the two are a quorum, and else after the next round.
+    ///
+    /// The follower sent the request after its reads arrived. If both are still in this term, no
+    /// quorum had elected another leader by then. A round of heartbeats would show no more.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M440))]
+    pub(super) fn on_read_request(&mut self, from: MemberId, request: ReadIndexRequest) {
+        if !self.leads() {
+            return;
+        }
+        let raft = &self.raw.raft;
+        let is_quorum = raft.prs().has_quorum(&[raft.id, from.get()].into_iter().collect());
+        if is_quorum && request.term == raft.term && raft.commit_to_current_term() {
+            let ReadIndexRequest { incarnation, id, .. } = request;
+            let response = ReadIndexResponse { incarnation, id, index: raft.raft_log.committed };
+            return self.send(from, PeerBody::ReadIndexResponse(response));
+        }
+        let dropped = self.reads.add_remote(from, request, self.tuning.read_requests_max);
+        self.counters.read_requests_dropped += u64::from(dropped);
     }
 }
 

@@ -233,6 +233,8 @@ pub(crate) struct ReadIndexRequest {
     pub(crate) incarnation: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) id: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) term: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -295,7 +297,9 @@ impl PeerBody {
             Self::Commands(batch) | Self::EarlyResponses(batch) => {
                 batch.commands.iter_mut().flat_map(Command::numbers).collect()
             }
-            Self::ReadIndexRequest(request) => vec![&mut request.incarnation, &mut request.id],
+            Self::ReadIndexRequest(request) => {
+                vec![&mut request.incarnation, &mut request.id, &mut request.term]
+            }
             Self::ReadIndexResponse(response) => {
                 vec![&mut response.incarnation, &mut response.id, &mut response.index]
             }

@@ -284,6 +284,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M437, M, "", "client/src/client/recipes/schedule.rs", Together),
     recipe(Mutant::M438, M, "", "client/src/client/recipes/assignment/participant.rs", Together),
     recipe(Mutant::M439, S, "", "mvcc/src/apply/restore.rs", Undo),
+    row(Mutant::M440, L, "", "raft-node/src/core/requests.rs"),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

@@ -545,4 +545,6 @@ mutants! {
     M438,
     /// An undo overwrites the keys in conflict that it should skip.
     M439,
+    /// A leader takes the read request of any one follower for the confirmation of a quorum.
+    M440,
 }
