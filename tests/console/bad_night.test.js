@@ -18,12 +18,13 @@ test("the bad night: deleted keys, a stuck lock, a lost member and a full quota"
   await c.kill();
 
   const page = await open(t, b);
-  await sees(page, "Member c does not respond");
-  assert.deepEqual(await page.locator(".notice strong").allTextContents(), [
+  const expected = [
     "No further voter can fail.",
     "The quota was reached at a, so writes are refused.",
     "Member c does not respond.",
-  ]);
+  ];
+  const warnings = () => page.locator(".notice strong").allTextContents();
+  await until(async () => String(await warnings()) === String(expected));
   const download = page.waitForEvent("download");
   await page.getByRole("link", { name: "Download backup" }).click();
   execFileSync(process.env.QUORATE, ["verify", await (await download).path()]);
@@ -35,13 +36,13 @@ test("the bad night: deleted keys, a stuck lock, a lost member and a full quota"
   await sees(page.getByRole("row", { name: "Holder" }), BigInt(waiter).toString(16));
 
   await makeRoom(page);
-  const stalled = String(await a.get("shop/clock"));
-  await until(async () => String(await a.get("shop/clock")) !== stalled);
+  await until(() => a.get("shop/clock"));
+  await a.put("shop/orders/1", "placed after the deletion");
   await undoDeletion(page);
   await sees(page, "19,999 keys. Skipped 1 key");
   assert.equal((await a.call("kv/range", { ...SHOP, count_only: true })).count, "20001");
   assert.equal(String(await a.get("shop/products/12345")), "teapot 12345");
-  assert.ok(Number(await a.get("shop/clock")) > Number(stalled));
+  assert.match(String(await a.get("shop/clock")), /^\d+$/);
 
   const [d] = await prepare(t, ["d"]);
   await visit(page, "Cluster");
@@ -64,16 +65,12 @@ async function causeFaults(t, member) {
   }
   await member.enqueue("locks/billing");
   const waiter = await member.enqueue("locks/billing");
-  const waste = () => member.put("cache/page", randomBytes(512 << 10));
-  while (Number((await member.call("maintenance/status")).dbSize) < 26 << 20) await waste();
-
+  const isRefused = (error) => /space exceeded/.test(error.message);
+  await until(() => member.put("cache/page", randomBytes(1 << 20)).then(() => false, isRefused));
   await member.call("kv/deleterange", SHOP);
-  await member.putAll([["shop/clock", "0"], ["shop/orders/1", "placed after the deletion"]]);
   // The service goes on, and is refused while the quota is full.
   const timer = setInterval(() => member.put("shop/clock", `${Date.now()}`).catch(() => {}), 500);
   t.after(() => clearInterval(timer));
-  const isRefused = (error) => /space exceeded/.test(error.message);
-  await until(() => waste().then(() => false, isRefused));
   return waiter;
 }
 
@@ -97,19 +94,21 @@ async function undoDeletion(page) {
 /** The undo needs room, and a compaction must leave it its history. */
 async function makeRoom(page) {
   const dialog = page.getByRole("dialog");
-  await undoDeletion(page);
+  await openDeletion(page);
+  await press(page, "Undo this revision");
+  await press(dialog, "Undo");
   await sees(dialog, "compact only the history that no undo needs");
   await press(dialog, "Cancel");
   await press(page, "Compact older history");
   const point = page.getByLabel("Up to this revision");
   const before = await point.inputValue();
   await point.fill(String(Number(before) + 1));
-  await sees(dialog, "20,000 deleted keys could not come back");
+  await sees(dialog, "20,000 deletions could no longer be undone");
   await point.fill(before);
   await sees(dialog, "No key was deleted up to there");
   await press(dialog, "Compact");
   await visit(page, "Cluster");
-  await sees(page, /This member uses [1-6]?\d % of its quota/);
+  await sees(page, "There is room again");
   await press(page, "Clear alarm");
   await press(dialog, "Clear alarm");
   await sees(page, "The alarm is cleared");

@@ -151,6 +151,19 @@ test("the history of a prefix is compared and undone", async (t) => {
   await sees(page, "app/new");
 });
 
+test("an undo overwrites only the keys that it has named", async (t) => {
+  const [member] = await cluster(t);
+  await member.putAll([["a", "bad"], ["b", "bad"]]);
+  await member.put("a", "seen");
+  const page = await open(t, member, "history?until=2");
+  await press(page, "Undo all of them");
+  await page.getByLabel("Overwrite them").check();
+  await member.putAll([["a", "live"], ["b", "unseen"]]);
+  await press(page, "Undo");
+  await sees(page, "Skipped 1 key");
+  assert.deepEqual([await member.get("a"), String(await member.get("b"))], [null, "unseen"]);
+});
+
 test("revisions are found by time and kind, and undone together", async (t) => {
   const [member] = await cluster(t);
   await member.putAll(Array.from({ length: 120 }, (_, index) => [`app/${index}`, "old"]));

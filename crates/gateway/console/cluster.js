@@ -33,8 +33,8 @@ export function showCluster({ root, session, signal }) {
 }
 
 /** @param {Cluster} cluster */
-function verdict({ verdict: { text, advice }, tolerance, problems }) {
-  if (tolerance === null) return notice("bad", sentence(text), ...withCode(advice));
+function verdict({ verdict: { isSevere, text, advice }, tolerance, problems }) {
+  if (tolerance === null || isSevere) return notice("bad", sentence(text), ...withCode(advice));
   if (problems.length > 0) return notice(tolerance > 0 ? "plain" : "warn", sentence(text), advice);
   const tone = tolerance > 0 ? "good" : "plain";
   return notice(tone, sentence(text), "The cluster is healthy. ", advice);
@@ -131,6 +131,8 @@ function role(member, { isOfReplicas }) {
 function health({ state, silent }) {
   if (state === "healthy") return badge("good", "check", "Healthy");
   if (state === "responding") return badge("good", "check", "Responds");
+  if (state === "full" || state === "stuck") return badge("bad", "error", `Disk ${state}`);
+  if (state === "damaged") return badge("bad", "error", "Damaged");
   if (state === "behind") return badge("warn", "warning", "Catching up");
   if (state === "isolated") return badge("warn", "warning", "Cut off");
   if (state === "unstarted") return badge("warn", "warning", "Not started");

@@ -81,8 +81,8 @@ async function compactionLoss(point, signal) {
   const deletions = { key: "", isPrefix: true, until, hasDeletions: true };
   const { range, tally } = await call("totals", deletions, signal);
   if (!range) return notice("plain", "No key was deleted up to there.");
-  return notice("warn", `${counted(tally.deleted, "deleted key")} could not come back any more.`,
-    `The last such deletion has revision ${number(range[1])}.`);
+  return notice("warn", `${counted(tally.deleted, "deletion")} could no longer be undone.`,
+    `The last one has revision ${number(range[1])}.`);
 }
 
 /**

@@ -25,7 +25,8 @@ interface Member {
   id: string;
   name: string;
   role: "leader" | "follower" | "learner" | "joining";
-  state: "healthy" | "behind" | "responding" | "isolated" | "unstarted" | "silent" | "unknown";
+  state: "healthy" | "full" | "stuck" | "damaged" | "behind"
+    | "responding" | "isolated" | "unstarted" | "silent" | "unknown";
   zone: string | null;
   /** The connections of remote clients. */
   clients: number | null;
@@ -201,7 +202,10 @@ interface UndoPlan {
   revisions: number;
   put: number;
   deleted: number;
+  /** The first and the last of the revisions. */
+  range: number[] | null;
   skipped: number;
+  skippedKeys: Base64[];
   conflictCount: number;
   /** The first of them. */
   conflicts: Base64[];
@@ -300,7 +304,7 @@ interface Calls {
   ];
   plan: [RevisionFilter & { ranges?: number[][] }, UndoPlan];
   undo: [
-    { target: object; conflicts: string | null },
+    { target: object; conflicts: string | null; overwritten?: Base64[] },
     Record<"revision" | "changed" | "put" | "deleted" | "skipped", number>,
   ];
   repair: [Repair, { revision?: number }];

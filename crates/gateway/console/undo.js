@@ -30,7 +30,9 @@ export function askUndo(title, request, done) {
     if (!plan) throw new Error("there is no plan; close this dialog and try again");
     if (!plan.target) return "Nothing was changed.";
     const chosen = content.querySelector("input:checked")?.getAttribute("value") ?? null;
-    const result = await call("undo", { target: plan.target, conflicts: chosen }).catch(
+    const rule = chosen === "named" ? { conflicts: "skip", overwritten: plan.conflicts }
+      : { conflicts: chosen };
+    const result = await call("undo", { target: plan.target, ...rule }).catch(
       async (error) => {
         if (!failedAs(error, "conflict")) throw error;
         await load();
@@ -47,26 +49,38 @@ export function askUndo(title, request, done) {
 }
 
 /** @param {UndoPlan} plan */
-function planView({ put, deleted, skipped, conflicts, conflictCount }) {
+function planView({ put, deleted, skipped, skippedKeys, conflicts, conflictCount }) {
   const effects = [
     put > 0 && `puts back ${counted(put, "key")}`,
     deleted > 0 && `deletes ${counted(deleted, "key")}`,
   ].filter(Boolean).join(" and ");
   const nothing = conflictCount > 0 ? "Only keys in conflict are left. " : "Nothing is left. ";
-  const others = conflictCount - conflicts.length;
   /** @type {(value: string, label: string) => HTMLElement} */
   const option = (value, label) => h("label", "check",
     h("input", { type: "radio", name: "conflicts", value, required: true }), label);
   return [
     h("p", {}, h("strong", {}, effects ? `This ${effects}. ` : nothing),
-      "All other keys stay as they are. The undo is one new revision, which watchers see and "
-      + "which you can undo, too."),
-    skipped > 0 && h("p", {}, `It skips ${counted(skipped, "key")} of leases or of recipes.`),
+      "Keys that these revisions have not changed stay as they are. The undo is one new revision, "
+      + "which watchers see and which you can undo, too."),
+    skipped > 0 && notice("plain", `It skips ${counted(skipped, "key")} of leases or of recipes:`,
+      keyList("Skipped keys", skippedKeys, skipped),
+      "Deleted locks and deliveries come back only through their application."),
     conflictCount > 0 && notice("warn", `${counted(conflictCount, "key")} changed again later:`,
-      h("ul", { class: "conflicts mono", tabindex: 0, "aria-label": "Keys in conflict" },
-        ...conflicts.map((key) => h("li", "key", escaped(atob(key)))),
-        others > 0 && h("li", "muted", `and ${number(others)} more`)),
+      keyList("Keys in conflict", conflicts, conflictCount),
       option("skip", "Skip them: they keep their present values"),
-      option("overwrite", "Overwrite them: their later changes are lost")),
+      conflicts.length === conflictCount
+        ? option("named", "Overwrite them, too: their later changes are lost")
+        : option("overwrite", "Overwrite all, also those that change from now on")),
   ];
+}
+
+/**
+ * @param {string} label
+ * @param {Base64[]} keys The first ones.
+ * @param {number} count
+ */
+function keyList(label, keys, count) {
+  return h("ul", { class: "conflicts mono", tabindex: 0, "aria-label": label },
+    ...keys.map((key) => h("li", "key", escaped(atob(key)))),
+    count > keys.length && h("li", "muted", `and ${number(count - keys.length)} more`));
 }

@@ -171,7 +171,8 @@ export function errorNotice(error) {
 }
 
 export function staleNotice() {
-  return notice("warn", "There is no quorum.", "This is the member's own state, which may be old.");
+  const cause = "This is the member's own state, which may be old.";
+  return h("div", "stale", notice("warn", "There is no quorum.", cause));
 }
 
 /**

@@ -146,6 +146,9 @@ impl CommandRequest for GuardedRestoreRequest {
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
         self.restore.visit_keys(visit);
+        for key in self.undo.iter_mut().flat_map(|undo| &mut undo.overwritten) {
+            visit(key, None);
+        }
     }
 }
 

@@ -18,6 +18,9 @@ pub struct UndoOptions {
     /// What happens to keys that other revisions have changed since.
     #[prost(enumeration = "ConflictRule", tag = "2")]
     pub conflicts: i32,
+    /// The keys that are overwritten whatever that rule is, ascending.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub overwritten: Vec<Bytes>,
 }
 
 /// Consecutive revisions.
@@ -44,8 +47,14 @@ pub enum ConflictRule {
 }
 
 impl UndoOptions {
+    /// Returns what happens to a key if it is in conflict.
+    pub fn rule_for(&self, key: &Bytes) -> ConflictRule {
+        self.overwritten.binary_search(key).map_or(self.conflicts(), |_| ConflictRule::Overwrite)
+    }
+
     pub(crate) fn check(&self) -> Result<(), KvError> {
         let is_valid = self.ranges.iter().flat_map(|it| [it.after, it.last]).is_sorted()
+            && self.overwritten.is_sorted()
             && ConflictRule::is_valid(self.conflicts);
         if is_valid { Ok(()) } else { Err(KvError::MalformedCommand) }
     }
@@ -135,7 +144,7 @@ mod tests {
     fn ranges_that_overlap_and_unknown_rules_are_refused() {
         let check = |ranges: &[(i64, i64)], conflicts| {
             let ranges = ranges.iter().map(|&(after, last)| RevisionRange { after, last });
-            UndoOptions { ranges: ranges.collect(), conflicts }.check()
+            UndoOptions { ranges: ranges.collect(), conflicts, overwritten: Vec::new() }.check()
         };
         assert_eq!(check(&[(1, 3), (3, 4)], 2), Ok(()));
         for refused in [check(&[(1, 3), (2, 4)], 0), check(&[(3, 1)], 0), check(&[], 3)] {

@@ -87,9 +87,11 @@ pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
             .with("done", arguments.yes)
             .with_copies(counts, &["revision"])
             .with("chosen_revisions", plan["revisions"].clone())
+            .with("range", format!("{}-{}", plan["range"][0], plan["range"][1]))
             .with_copies(counts, &["put", "deleted", "skipped"])
             .with("conflict_count", plan["conflictCount"].clone())
             .with_field("conflicts", Field::Table(items(&plan["conflicts"]).map(key).collect()))
+            .with_field("protected", Field::Table(items(&plan["skippedKeys"]).map(key).collect()))
     };
     if arguments.yes {
         let request = json!({ "target": plan["target"], "conflicts": arguments.conflicts });

@@ -1,5 +1,9 @@
 //! The calls that only a gateway of Quorate serves. `console/types.d.ts` there describes them.
 
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -11,17 +15,27 @@ impl Remote {
     /// Returns the cluster as the first member with a quorum sees it, or else the first that
     /// responds.
     pub(crate) fn cluster(cluster: &RunningCluster) -> Result<Value, Failure> {
-        let mut remote = Self::new(&cluster.url, &cluster.access)?;
-        let mut results = Vec::new();
-        for _ in 0..remote.urls.len() {
-            match remote.log_in().and_then(|()| Ok(remote.send("cluster", &json!({}))?)) {
-                Ok(view) if !view["tolerance"].is_null() => return Ok(view),
-                Err(stop) if !stop.is_temporary() => return Err(remote.explained(stop)),
-                result => results.push(result.map_err(|stop| remote.explained(stop))),
-            }
-            remote.rotate()?;
+        let (sender, receiver) = mpsc::channel();
+        for (url, index) in cluster.url.split(',').zip(0..) {
+            let mut remote = Self::new(url, &cluster.access)?;
+            let sender = sender.clone();
+            thread::spawn(move || {
+                thread::sleep(HEAD_START * index);
+                let view = remote.log_in().and_then(|()| Ok(remote.send("cluster", &json!({}))?));
+                let _unless_ended = sender.send(view.map_err(|stop| remote.explained(stop)));
+            });
         }
-        results.into_iter().min_by_key(Result::is_err).expect("there is a URL")
+        drop(sender);
+        let mut best = Err(Failure::new("no member responds"));
+        let mut timeout = LONG_TIMEOUT;
+        while let Ok(result) = receiver.recv_timeout(timeout) {
+            match result {
+                Ok(view) if !view["tolerance"].is_null() => return Ok(view),
+                result => best = best.or(result),
+            }
+            timeout = if best.is_ok() { BETTER_VIEW_TIMEOUT } else { timeout };
+        }
+        best
     }
 
     /// Makes one call, and never repeats it.
@@ -46,13 +60,23 @@ impl Remote {
     fn explained(&self, stop: StopReason) -> Failure {
         let code = if let StopReason::Call(status) = &stop { status.code() } else { Code::Ok };
         let failure = self.failure(stop);
+        let is_about_user = ["user name", "auth"].iter().any(|it| failure.message().contains(it));
         match code {
             Code::Unimplemented => failure.advice("This needs a member of Quorate 0.1.2 or later."),
             Code::PermissionDenied => {
                 failure.advice("Give a prefix for which the user has rights.")
+            }
+            Code::InvalidArgument | Code::Unauthenticated if is_about_user => {
+                failure.advice("Give a valid --user, or a certificate.")
             }
             Code::Aborted => failure.advice("Add --conflicts skip, or --conflicts overwrite."),
             _ => failure,
         }
     }
 }
+
+/// Each member is asked so much earlier than the next, so that a silent one delays nothing.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+/// How long the other members may take once one without a quorum has responded.
+const BETTER_VIEW_TIMEOUT: Duration = Duration::from_secs(5);

@@ -49,7 +49,9 @@ fn status_follows_a_cluster_until_it_has_no_quorum() {
     a.auth().enable().wait().expect(WORKS);
     site.refuses(&format!("status {}", gateway.urls()[0]), 1, &["--user"]);
     let access = format!("{} --user app:app", gateway.urls()[0]);
-    let (status, code) = status_when(&site, &access, "1 more voter can fail");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect(WORKS);
+    let both = format!("http://{},{access}", silent.local_addr().expect(WORKS));
+    let (status, code) = status_when(&site, &both, "1 more voter can fail");
     assert_eq!((&status["members"][2]["zone"], code), (&json!("zone-c"), Some(0)));
 
     a.raise_alarm(b.member_id(), AlarmType::NoSpace).wait().expect(WORKS);
@@ -122,7 +124,12 @@ fn a_difference_has_whole_values_and_takes_the_times_of_the_history() {
     let sizes: Vec<_> = rows.iter().map(|row| row["after"].as_str().map(str::len)).collect();
     assert_eq!(sizes, [Some(1 << 20); 6]);
     let earlier = time.replace('Z', "+01:00");
-    site.refuses(&format!("undo {url} --all --after {earlier}"), 1, &["no revision is known"]);
+    site.refuses(
+        &format!("undo {url} --all --after {earlier}"),
+        1,
+        &["oldest point is revision 1"],
+    );
+    site.refuses(&format!("history {url} --after 5 --until 3"), 1, &["ends before"]);
     for (arguments, status, word) in [
         ("--revisions 2", 2, "--all"),
         ("--all", 2, "--revisions"),

@@ -2,7 +2,7 @@
 
 mod findings;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::members::{Member, MemberHealth};
 use quorate::monitoring::{InquiryResult, MemberProfile, MemberResources, ReplicaOutlook};
@@ -29,14 +29,32 @@ struct MemberView {
     zone: Option<String>,
 }
 
+/// Why a member that runs cannot be counted on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Handicap {
+    Full,
+    Stuck,
+    Damaged,
+    Behind,
+}
+
 /// Describes all members, and the store of this member.
 pub(super) async fn describe(
     operator: &Operator,
     inquiries: &Inquiries,
     client: &Client,
 ) -> Result<Value, Failure> {
-    let members = client.health().await?;
+    let mut members = client.health().await?;
+    let asked = Instant::now();
     let results = inquiries.ask(operator, &members).await;
+    // What the leader said before a long wait is outdated.
+    if asked.elapsed() > UNREACHABLE_SILENCE_MAX {
+        for newer in client.health().await? {
+            if let Some(older) = members.iter_mut().find(|it| it.member.id == newer.member.id) {
+                *older = newer;
+            }
+        }
+    }
     let metrics = operator.metrics();
     let status = &metrics.status;
     let consensus = status.consensus.clone().map_err(Error::Stopped)?;
@@ -86,7 +104,13 @@ impl ClusterView {
     /// Returns how many more voters can fail; `None` if this member has no quorum.
     fn tolerance(&self) -> Option<usize> {
         self.leader?;
-        self.voters().filter(|it| self.is_alive(it)).count().checked_sub(self.quorum())
+        self.voters().filter(|it| self.is_alive(it)).count().checked_sub(self.quorum())?;
+        Some(self.working_count().saturating_sub(self.quorum()))
+    }
+
+    /// Returns the number of voters that would acknowledge a write.
+    fn working_count(&self) -> usize {
+        self.voters().filter(|it| self.is_alive(it) && it.handicap().is_none()).count()
     }
 
     fn quorum(&self) -> usize {
@@ -128,8 +152,7 @@ impl ClusterView {
         let is_alive = self.is_alive(view);
         let behind = view.health.behind.filter(|_| is_led);
         let state = match (is_alive, is_led) {
-            (true, true) if behind > Some(BEHIND_NORMAL_MAX) => "behind",
-            (true, true) => "healthy",
+            (true, true) => view.handicap().map_or("healthy", Handicap::word),
             (false, true) if view.responds() => "isolated",
             _ if view.responds() => "responding",
             _ if member.data_id == 0 && is_led => "unstarted",
@@ -169,12 +192,32 @@ impl MemberView {
         }
     }
 
+    fn handicap(&self) -> Option<Handicap> {
+        match self.profile() {
+            Some(profile) if profile.is_disk_full => Some(Handicap::Full),
+            Some(profile) if profile.is_disk_stuck => Some(Handicap::Stuck),
+            Some(profile) if profile.is_damaged => Some(Handicap::Damaged),
+            _ => (self.health.behind > Some(BEHIND_NORMAL_MAX)).then_some(Handicap::Behind),
+        }
+    }
+
     fn responds(&self) -> bool {
         matches!(self.inquiry, InquiryResult::Profile(_) | InquiryResult::Refused)
     }
 
     fn profile(&self) -> Option<&MemberProfile> {
         if let InquiryResult::Profile(profile) = &self.inquiry { Some(profile) } else { None }
+    }
+}
+
+impl Handicap {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Stuck => "stuck",
+            Self::Damaged => "damaged",
+            Self::Behind => "behind",
+        }
     }
 }
 

@@ -38,6 +38,10 @@ impl Failure {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message)
     }
 
+    pub(super) fn with_advice(self, advice: &str) -> Self {
+        Self { message: format!("{}; {advice}", self.message), ..self }
+    }
+
     pub(super) fn login_needed() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "login", "log in first")
     }
@@ -121,5 +125,5 @@ impl IntoResponse for Failure {
     }
 }
 
-const MAKE_ROOM: &str = "compact only the history that no undo needs, or raise the quota, and then \
-    clear the alarm if there is one";
+const MAKE_ROOM: &str = "compact only the history that no undo needs, or enlarge the quota or the \
+    full disk, and then clear the alarm if there is one";

@@ -134,7 +134,7 @@ pub(super) struct Comparison {
 pub(super) async fn diff(visitor: &Visitor, comparison: Comparison) -> Result<Value, Failure> {
     let Comparison { subject, from, to, start, is_whole } = comparison;
     let client = &visitor.client;
-    let from = client.revision_at(from).await?;
+    let from = from.revision(client).await?;
     let to = client.revision_at(to.map_or(At::Now, Into::into)).await?;
     let count_max = if is_whole { WHOLE_DIFFERENCES_MAX } else { DIFFERENCES_MAX };
     let value_size_max = if is_whole { usize::MAX } else { EXCERPT_SIZE_MAX };

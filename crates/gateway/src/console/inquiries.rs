@@ -19,8 +19,8 @@ pub(super) struct Inquiries(Mutex<BTreeMap<u64, Inquiry>>);
 struct Inquiry {
     begun: Instant,
     result: Shared<BoxFuture<'static, InquiryResult>>,
-    /// The result of the one before, if that is recent.
-    previous: Option<InquiryResult>,
+    /// Whether the one before is recent, and got no response.
+    was_silent: bool,
     /// The zone in the last response before it. It shows that a whole zone has failed.
     zone: Option<String>,
 }
@@ -36,10 +36,10 @@ impl Inquiries {
         let begun: Vec<Inquiry> =
             members.iter().map(|it| self.begin(operator, &it.member)).collect();
         let mut results = Vec::new();
-        for Inquiry { begun, result, previous, zone } in begun {
-            let wait = if previous.is_some() { REPEATED_WAIT } else { FIRST_WAIT };
-            let result = timeout_at(begun + wait, result).await.ok();
-            let result = result.or(previous).unwrap_or(InquiryResult::Silent);
+        for Inquiry { begun, result, was_silent, zone } in begun {
+            let wait = if was_silent { REPEATED_WAIT } else { FIRST_WAIT };
+            let result = timeout_at(begun + wait, result).await;
+            let result = result.unwrap_or(InquiryResult::Silent);
             let zone = zone_after(&result, zone);
             results.push((result, zone));
         }
@@ -48,20 +48,20 @@ impl Inquiries {
 
     fn begin(&self, operator: &Operator, member: &Member) -> Inquiry {
         let mut all = self.0.lock();
-        let mut previous = None;
+        let mut was_silent = false;
         let mut zone = None;
         if let Some(last) = all.get(&member.id) {
             let age = last.begun.elapsed();
             let ended = last.result.clone().now_or_never();
             let Some(result) = ended.filter(|_| age >= INTERVAL) else { return last.clone() };
             zone = zone_after(&result, last.zone.clone());
-            previous = (age < 2 * TIMEOUT).then_some(result);
+            was_silent = age < 2 * TIMEOUT && result == InquiryResult::Silent;
         }
         let operator = operator.clone();
         let asked = member.clone();
         let task = tokio::task::spawn_blocking(move || operator.inquire(&asked, TIMEOUT));
         let result = task.map(|result| result.unwrap_or(InquiryResult::Silent)).boxed().shared();
-        let inquiry = Inquiry { begun: Instant::now(), result, previous, zone };
+        let inquiry = Inquiry { begun: Instant::now(), result, was_silent, zone };
         all.insert(member.id, inquiry.clone());
         inquiry
     }
@@ -77,6 +77,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for a handshake over a slow link.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long a caller waits for a member of which nothing is known, and for one with a result.
+/// How long a caller waits for a member, and for one that was silent before.
 const FIRST_WAIT: Duration = Duration::from_secs(3);
 const REPEATED_WAIT: Duration = Duration::from_millis(300);

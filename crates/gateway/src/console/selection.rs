@@ -4,8 +4,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use quorate::Streamed;
+use quorate::error::KvError;
 use quorate::history::{At, Change, ChangeKind, History};
+use quorate::{Client, Error, Streamed};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -40,6 +41,21 @@ pub(super) enum Point {
     Time { time: u64 },
 }
 
+impl Point {
+    /// Returns the revision. A time that the history does not reach is refused, because an undo
+    /// from its start could cover too little, or imported changes of any age.
+    pub(super) async fn revision(self, client: &Client) -> Result<i64, Failure> {
+        let oldest = match client.revision_at(self).await {
+            Err(Error::Refused(KvError::Compacted { compact_revision, .. })) => compact_revision,
+            Err(Error::Refused(KvError::UnknownTime { .. })) => 1,
+            other => return Ok(other?),
+        };
+        Err(Failure::invalid(format!(
+            "the history does not reach back to that time; its oldest point is revision {oldest}"
+        )))
+    }
+}
+
 impl From<Point> for At {
     fn from(point: Point) -> Self {
         match point {
@@ -68,6 +84,14 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) async fn read(&self, visitor: &Visitor) -> Result<ChangeReader, Failure> {
+        let is_reversed = match self.after.zip(self.until) {
+            Some((Point::Revision(after), Point::Revision(until))) => until < after,
+            Some((Point::Time { time: after }, Point::Time { time: until })) => until < after,
+            _ => false,
+        };
+        if is_reversed {
+            return Err(Failure::invalid("the selection ends before it begins"));
+        }
         ChangeReader::open(visitor, &self.subject, self.after, self.until).await
     }
 

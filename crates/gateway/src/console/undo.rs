@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use quorate::Client;
+use bytes::Bytes;
 use quorate::history::{At, Keys, Restored, Revisions, Undo, UndoPlan};
+use quorate::{Client, Error};
 use quorate_kv_api::key_after;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -36,21 +37,18 @@ pub(super) async fn plan(visitor: &Visitor, request: PlanRequest) -> Result<Valu
     let chosen = match (ranges, selection.after) {
         (Some(ranges), _) => ranges,
         (None, Some(after)) => {
-            let first = client.revision_at(after).await?.saturating_add(1);
+            let first = after.revision(client).await?.saturating_add(1);
             vec![[first, client.revision_at(selection.until.map_or(At::Now, Into::into)).await?]]
         }
         (None, None) => return Err(Failure::invalid("no revisions are chosen")),
     };
     let (target, count) = find_target(visitor, &selection, chosen).await?;
     let plan = match &target {
-        Some(target) => target.undo(client).plan().await?,
+        Some(target) => target.undo(client).plan().await.map_err(explained)?,
         None => UndoPlan::default(),
     };
-    let mut size = 0;
-    let named = plan.conflicts.iter().take(NAMED_CONFLICTS_MAX).take_while(|key| {
-        size += key.len();
-        size <= NAMED_CONFLICTS_SIZE_MAX
-    });
+    let all = || target.iter().flat_map(|target| target.ranges.as_flattened()).copied();
+    let range = all().min().zip(all().max());
     let target = target.map(|Target { start, end, ranges }| {
         json!({ "start": wire::binary(&start.0), "end": wire::binary(&end.0), "ranges": ranges })
     });
@@ -59,10 +57,32 @@ pub(super) async fn plan(visitor: &Visitor, request: PlanRequest) -> Result<Valu
         "revisions": count,
         "put": plan.put,
         "deleted": plan.deleted,
-        "skipped": plan.skipped,
+        "range": range,
+        "skipped": plan.skipped.len(),
+        "skippedKeys": named(&plan.skipped, NAMED_SKIPPED_MAX),
         "conflictCount": plan.conflicts.len(),
-        "conflicts": named.map(|key| wire::binary(key)).collect::<Value>(),
+        "conflicts": named(&plan.conflicts, NAMED_CONFLICTS_MAX),
     }))
+}
+
+/// Returns the first keys.
+fn named(keys: &[Bytes], count_max: usize) -> Value {
+    let mut size = 0;
+    let first = keys.iter().take(count_max).take_while(|key| {
+        size += key.len();
+        size <= NAMED_SIZE_MAX
+    });
+    first.map(|key| wire::binary(key)).collect()
+}
+
+fn explained(error: Error) -> Failure {
+    let advice = "an undo needs the rights to all keys from its first to its last one, so take one \
+                  prefix at a time";
+    if error.is_permission_denied() {
+        Failure::from(error).with_advice(advice)
+    } else {
+        error.into()
+    }
 }
 
 /// Finds the selected revisions and counts them. The target spans only the keys that they have
@@ -96,7 +116,9 @@ async fn find_target(
             tally.add(summary.tally);
         }
         if ranges.len() > RANGES_MAX {
-            let advice = "undo the newer ones first, or choose a longer prefix";
+            ranges.sort_unstable();
+            let split = ranges[ranges.len() - RANGES_MAX - 1][1];
+            let advice = format!("first undo those after revision {split}");
             let cause = format!("the revisions have more than {RANGES_MAX} gaps; {advice}");
             return Err(Failure::invalid(cause));
         }
@@ -121,6 +143,9 @@ pub(super) struct UndoRequest {
     target: Target,
     /// `None` refuses the undo if there is a conflict.
     conflicts: Option<ConflictChoice>,
+    /// The keys that are overwritten in any case.
+    #[serde(default)]
+    overwritten: Vec<Binary>,
 }
 
 #[derive(Deserialize)]
@@ -132,12 +157,13 @@ enum ConflictChoice {
 
 pub(super) async fn undo(client: &Client, request: UndoRequest) -> Result<Value, Failure> {
     let undo = request.target.undo(&with_undo_timeout(client).await?);
+    let undo = undo.overwrite(request.overwritten.into_iter().map(|key| key.0));
     let undo = match request.conflicts {
         Some(ConflictChoice::Skip) => undo.skip_conflicts(),
         Some(ConflictChoice::Overwrite) => undo.overwrite_conflicts(),
         None => undo,
     };
-    Ok(describe(undo.commit().await?))
+    Ok(describe(undo.commit().await.map_err(explained)?))
 }
 
 #[derive(Deserialize)]
@@ -176,9 +202,10 @@ fn describe(restored: Restored) -> Value {
     })
 }
 
-/// The keys in conflict that a plan names, and their bytes.
+/// The keys that a plan names, and their bytes. They fit into a request of the default size.
 const NAMED_CONFLICTS_MAX: usize = 1000;
-const NAMED_CONFLICTS_SIZE_MAX: usize = 2 << 20;
+const NAMED_SKIPPED_MAX: usize = 100;
+const NAMED_SIZE_MAX: usize = 256 << 10;
 
 /// So many ranges fit into a request of the default size.
 const RANGES_MAX: usize = 50_000;

@@ -75,14 +75,15 @@ impl Execution<'_, '_> {
                 Ok(())
             })?;
         }
-        if undo.conflicts() == ConflictRule::Refuse {
-            let all = undone.differences();
-            let mut conflicts =
-                all.filter(|(it, conflicts)| *conflicts && self.restores(request, it));
-            if let Some((first, _)) = conflicts.next() {
-                let count = 1 + conflicts.count() as u64;
-                return Err(KvError::UndoConflict { key: first.key.to_vec(), count }.into());
-            }
+        let refused = undone.differences().filter(|(it, conflicts)| {
+            *conflicts
+                && undo.rule_for(&it.key) == ConflictRule::Refuse
+                && self.restores(request, it)
+        });
+        let keys: Vec<_> = refused.map(|(difference, _)| &difference.key).collect();
+        if let Some(first) = keys.first() {
+            let count = keys.len() as u64;
+            return Err(KvError::UndoConflict { key: first.to_vec(), count }.into());
         }
         Ok(undone)
     }
@@ -139,8 +140,8 @@ impl Execution<'_, '_> {
                 visit(execution, difference, is_restored)
             });
         };
-        let overwrites = undo.conflicts() == ConflictRule::Overwrite;
         for (difference, conflicts) in undone.differences() {
+            let overwrites = undo.rule_for(&difference.key) == ConflictRule::Overwrite;
             let is_restored = self.restores(request, difference) && (overwrites || !conflicts);
             visit(self, difference.clone(), is_restored)?;
         }

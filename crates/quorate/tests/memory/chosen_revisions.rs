@@ -81,6 +81,18 @@ fn an_undo_of_many_pages_is_one_revision_that_can_be_undone() {
 }
 
 #[test]
+fn only_the_named_keys_are_overwritten() {
+    let (_hub, [a, _b, _c]) = open_three();
+    let db = a.namespaced("n/");
+    let undo = db.undo("k", play(&db, "ka=1 kb=1 kc=1 kd=1 !k ka=2 kc=2")).overwrite(["kc", "ka"]);
+    play(&db, "ka=3 kb=3");
+    let unseen = KvError::UndoConflict { key: b"n/kb".into(), count: 1 };
+    assert_eq!(refusal(undo.commit().wait()), unseen);
+    undo.skip_conflicts().commit().wait().expect(RESPONDS);
+    assert_eq!(content(&db), "ka=1 kb=3 kc=1 kd=1");
+}
+
+#[test]
 fn a_leased_key_is_skipped_and_is_no_conflict() {
     let (_hub, [a, _b, _c]) = open_three();
     let lease = a.lease_grant(600).wait().expect(RESPONDS).id;

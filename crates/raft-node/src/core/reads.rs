@@ -334,7 +334,7 @@ mod tests {
     #[test]
     fn above_the_limit_the_oldest_request_is_dropped() {
         let mut reads = ReadQueue::<()>::new(1);
-        let request = |id| ReadIndexRequest { incarnation: 1, id };
+        let request = |id| ReadIndexRequest { incarnation: 1, id, term: 0 };
         let dropped = [1, 2, 3].map(|id| reads.add_remote(MemberId::new(id), request(id), 2));
         assert_eq!(dropped, [false, false, true]);
         let context = reads.start_round(NOW);

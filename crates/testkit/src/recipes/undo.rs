@@ -144,8 +144,11 @@ pub(super) fn undo_some(me: &Actor, db: &Client, keys: Keys) -> Result<(), Actor
     let revisions: Revisions = firsts.map(|it| it..=it + pick(me, [0, 0, 1, 5])).collect();
     let undo = db.undo(keys, revisions);
     let plan = allow_refusal(undo.plan().wait())?;
-    let (undo, overwrites) = match me.random(0..3) {
+    let named = plan.clone().unwrap_or_default().conflicts;
+    let (undo, overwrites) = match me.random(0..5) {
         0 => (undo, false),
+        3 => (undo.overwrite(named), true),
+        4 => (undo.overwrite(named.into_iter().step_by(2)).skip_conflicts(), true),
         1 => (undo.skip_conflicts(), false),
         _ => (undo.overwrite_conflicts(), true),
     };
@@ -153,9 +156,10 @@ pub(super) fn undo_some(me: &Actor, db: &Client, keys: Keys) -> Result<(), Actor
     let changed = done.put + done.deleted;
     if done.revision == plan.revision + changed.min(1) {
         let conflicts = plan.conflicts.len() as i64;
-        let planned = plan.put + plan.deleted + conflicts + plan.skipped;
+        let skipped = plan.skipped.len() as i64;
+        let planned = plan.put + plan.deleted + conflicts + skipped;
         // A lease without keys ends without a revision, and its former keys are then skipped.
-        let skipped_min = plan.skipped + if overwrites { 0 } else { conflicts };
+        let skipped_min = skipped + if overwrites { 0 } else { conflicts };
         let follows = changed + done.skipped == planned && done.skipped >= skipped_min;
         ensure!(follows, "{done:?} follows the plan {plan:?}");
     }

@@ -43,8 +43,8 @@ pub struct UndoPlan {
     pub put: i64,
     /// The number of keys that are deleted.
     pub deleted: i64,
-    /// The number of keys that stay as they are, because of a lease or as bookkeeping.
-    pub skipped: i64,
+    /// The keys that stay as they are, because of a lease or as bookkeeping, ascending.
+    pub skipped: Vec<Bytes>,
     /// The keys in conflict, ascending.
     pub conflicts: Vec<Bytes>,
 }
@@ -54,7 +54,7 @@ impl Client {
     /// [other keys](Keys). Keys that those revisions have not changed stay as they are.
     ///
     /// Each key gets the value that it had before the first of these changes. It is *in conflict*
-    /// if another revision has given it a further value since. A key that already has its earlier
+    /// if it no longer has the value that they left it with. A key that already has its earlier
     /// value is neither touched nor in conflict. Otherwise the rules of [`Self::restore`] hold.
     ///
     /// ```
@@ -82,9 +82,17 @@ impl Undo {
         self
     }
 
-    /// Undoes keys in conflict, too. They lose their later values.
+    /// Undoes all keys in conflict, too. They lose their later values.
     pub fn overwrite_conflicts(mut self) -> Self {
         self.options.set_conflicts(ConflictRule::Overwrite);
+        self
+    }
+
+    /// Undoes these keys even if they are in conflict. Pass [`UndoPlan::conflicts`], or some of
+    /// them, to overwrite no key that comes into conflict after the plan.
+    pub fn overwrite(mut self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Self {
+        self.options.overwritten.extend(keys.into_iter().map(Into::into));
+        self.options.overwritten.sort_unstable();
         self
     }
 
@@ -100,7 +108,9 @@ impl Undo {
             let mut plan = UndoPlan { revision, ..UndoPlan::default() };
             for (difference, conflicts) in undo.read_keys(revision).await?.differences() {
                 match difference.after {
-                    _ if !is_restored(difference, undo.keys.includes_leased) => plan.skipped += 1,
+                    _ if !is_restored(difference, undo.keys.includes_leased) => {
+                        plan.skipped.push(difference.key.clone())
+                    }
                     _ if conflicts => plan.conflicts.push(difference.key.clone()),
                     Some(_) => plan.put += 1,
                     None => plan.deleted += 1,

@@ -7,7 +7,7 @@ use quorate::api::AlarmType;
 use quorate::monitoring::{InquiryResult, Problem};
 use serde::Serialize;
 
-use super::{ClusterView, MemberView};
+use super::{ClusterView, Handicap, MemberView};
 use crate::console::repairs::Alarm;
 use crate::console::wire;
 
@@ -47,18 +47,20 @@ impl ClusterView {
     /// Returns the fault tolerance, or why there is no quorum.
     pub(super) fn verdict(&self) -> Finding {
         let Some(tolerance) = self.tolerance() else { return self.lost_quorum() };
+        let quorum = self.quorum();
+        let working = self.working_count();
         let text = match tolerance {
+            _ if working < quorum => "too few voters can store writes".to_owned(),
             0 => "no further voter can fail".to_owned(),
             1 => "1 more voter can fail".to_owned(),
             _ => format!("{tolerance} more voters can fail"),
         };
-        let quorum = self.quorum();
         let voters = self.voters().count();
         let advice = match voters {
             1 => "There is one voter. Three would tolerate a failure.".to_owned(),
-            _ => format!("{} of {voters} voters work; a quorum is {quorum}.", quorum + tolerance),
+            _ => format!("Working voters: {working} of {voters}. A quorum is {quorum}."),
         };
-        Finding::new(false, text, advice)
+        Finding::new(working < quorum, text, advice)
     }
 
     fn lost_quorum(&self) -> Finding {
@@ -93,8 +95,8 @@ impl ClusterView {
             None => FORCE.to_owned(),
         };
         let advice = format!(
-            "Writes and linearizable reads fail. Start {which}, or repair the network; nothing is \
-             lost then.{way_out}"
+            "Writes and linearizable reads fail. Bring {which} back with the data, or repair the \
+             network; nothing is lost then.{way_out}"
         );
         Finding::new(true, format!("there is no quorum: {names} {verb} not respond"), advice)
     }
@@ -103,13 +105,18 @@ impl ClusterView {
     pub(super) fn findings(&self, problems: &[Problem], space: Space) -> Vec<Finding> {
         let mut findings = Vec::new();
         findings.extend(self.damage(problems));
-        findings.extend(self.lack_of_space(problems, space));
+        let disk = self.full_disk(problems);
+        let space = self.lack_of_space(problems, space);
+        findings.extend(space.filter(|it| it.is_severe || disk.is_none()));
+        findings.extend(disk);
         if self.tolerance().is_some() {
             let waiting = self.outlook_of(Some(self.own)).and_then(|it| it.waiting.as_ref());
             let text = "this replica does not serve";
             findings.extend(waiting.map(|cause| Finding::new(true, text, sentence(cause))));
             let silent = self.members.iter().filter(|it| !self.is_alive(it));
             findings.extend(silent.filter_map(|member| self.silence(member, problems)));
+            let alive = self.members.iter().filter(|it| self.is_alive(it));
+            findings.extend(alive.filter_map(|member| self.handicap(member, problems)));
         }
         findings.extend(problems.iter().filter_map(single));
         for finding in &mut findings {
@@ -122,31 +129,48 @@ impl ClusterView {
         findings
     }
 
-    /// Joins the alarms, a full disk and a large history.
+    /// Names the members whose disks are full.
+    fn full_disk(&self, problems: &[Problem]) -> Option<Finding> {
+        let full = self.members.iter().filter(|it| it.handicap() == Some(Handicap::Full));
+        let names = listed(full.map(MemberView::name));
+        let refuses = problems.iter().any(|it| matches!(it, Problem::DiskFull));
+        let mut text = match names.as_str() {
+            "" if !refuses => return None,
+            "" => "a member's disk is full".to_owned(),
+            names => format!("the disk is full at {names}"),
+        };
+        text += if refuses { ", so this member refuses writes" } else { "" };
+        let advice = "Free space there, or enlarge the disk. If the store fills it, delete keys \
+                      and compact.";
+        Some(Finding { lacks_space: true, ..Finding::new(refuses, text, advice) })
+    }
+
+    /// Joins the alarms about the quota, its use, and a large history.
     fn lack_of_space(&self, problems: &[Problem], space: Space) -> Option<Finding> {
         let alarmed = self.alarmed(problems, AlarmType::NoSpace);
-        let has_alarm = !alarmed.is_empty();
-        let is_disk_full = problems.iter().any(|it| matches!(it, Problem::DiskFull));
+        let alarm = (!alarmed.is_empty()).then_some(Alarm::NoSpace);
         let history = problems.iter().find_map(|problem| match problem {
             Problem::HistoryGrows { percent } => Some(format!("{percent} % of it is history. ")),
             _ => None,
         });
         let used = space.size.saturating_mul(100).checked_div(space.quota);
-        let is_tight = used > Some(QUOTA_USED_PERCENT_MAX);
-        let text = match has_alarm {
-            _ if is_disk_full => "a member's disk is full, so writes are refused",
-            true => &format!("the quota was reached at {alarmed}, so writes are refused"),
-            false if is_tight || history.is_some() => "space is running out",
-            false => return None,
+        let text = match alarm {
+            Some(_) => &format!("the quota was reached at {alarmed}, so writes are refused"),
+            None if used > Some(QUOTA_USED_PERCENT_MAX) || history.is_some() => {
+                "space is running out"
+            }
+            None => return None,
         };
+        let lacks_space = history.is_some() || used.is_none_or(|percent| percent >= 50);
         let mut advice: String =
             used.iter().map(|it| format!("This member uses {it} % of its quota. ")).collect();
         advice.extend(history);
-        let room = if is_disk_full || used.is_none() && !has_alarm { "disk" } else { "quota" };
-        advice += &format!("To make room, delete keys and compact, or enlarge the {room}.");
-        advice += if has_alarm { " When there is room, clear the alarm." } else { "" };
-        let finding = Finding::new(has_alarm || is_disk_full, text, advice);
-        Some(Finding { lacks_space: true, alarm: has_alarm.then_some(Alarm::NoSpace), ..finding })
+        advice += match alarm {
+            Some(_) if !lacks_space => "There is room again, so clear the alarm.",
+            Some(_) => "Delete keys and compact, or raise the quota. Then clear the alarm.",
+            None => "Delete keys and compact, or give the store more room.",
+        };
+        Some(Finding { lacks_space, alarm, ..Finding::new(alarm.is_some(), text, advice) })
     }
 
     /// Joins the damage of this member with the alarms about damage.
@@ -172,6 +196,21 @@ impl ClusterView {
         let then = if alarm.is_some() { " Then clear the alarm." } else { "" };
         let finding = Finding::new(true, causes.join("; "), [advice, then].concat());
         (!causes.is_empty()).then_some(Finding { alarm, ..finding })
+    }
+
+    /// Returns why a member that runs does not work, unless another finding says so.
+    fn handicap(&self, member: &MemberView, problems: &[Problem]) -> Option<Finding> {
+        let name = member.name();
+        let is_own = member.health.member.id == self.own;
+        let has_alarm = member.health.alarms.contains(&AlarmType::Corrupt);
+        let is_said = is_own && problems.iter().any(|it| matches!(it, Problem::Behind { .. }));
+        let text = match member.handicap()? {
+            Handicap::Stuck => format!("the disk of {name} is stuck"),
+            Handicap::Damaged if !is_own && !has_alarm => format!("the data of {name} are damaged"),
+            Handicap::Behind if !is_said => format!("member {name} is catching up"),
+            _ => return None,
+        };
+        Some(Finding::new(false, text, "If this lasts, check its disk and read its log."))
     }
 
     /// Joins the silence of a member with what the cluster will do about it.
@@ -225,11 +264,11 @@ fn single(problem: &Problem) -> Option<Finding> {
         | Problem::Damage(_)
         | Problem::NeedsBackup { .. }
         | Problem::DiskFull
+        | Problem::NoRoomForSnapshot
         | Problem::HistoryGrows { .. }
         | Problem::MemberDown { .. } => return None,
         Problem::Stopped(_) => (true, "Read its log, remove the cause, and start it again."),
         Problem::Repaired(_) => (false, "Check the disk. Replace it if this happens again."),
-        Problem::NoRoomForSnapshot => (true, "The member takes the snapshot as soon as it fits."),
         Problem::Behind { .. } => (false, "If it does not catch up, check its disk."),
         Problem::ClockDiffers { .. } => (false, "Synchronize the clocks."),
         Problem::MemberCopied { .. } | Problem::MemberLostData { .. } => (false, ""),

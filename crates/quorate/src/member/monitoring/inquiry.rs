@@ -14,6 +14,7 @@ use quorate_kv_api::Member as MemberRecord;
 use quorate_transport::{Transport, TransportError};
 use quorate_types::MemberId;
 
+use crate::client::status::Status;
 use crate::member::Member;
 use crate::member::remote::ClientHost;
 use crate::{Config, Operator, address};
@@ -39,6 +40,15 @@ pub struct MemberProfile {
     /// What its replica adds.
     #[prost(message, optional, tag = "6")]
     pub outlook: Option<ReplicaOutlook>,
+    /// Whether its own disk is too full for writes, or for the state of the others.
+    #[prost(bool, tag = "7")]
+    pub is_disk_full: bool,
+    /// Whether a write to its log has lasted for two election timeouts.
+    #[prost(bool, tag = "8")]
+    pub is_disk_stuck: bool,
+    /// Whether it knows its state to be damaged.
+    #[prost(bool, tag = "9")]
+    pub is_damaged: bool,
 }
 
 /// What a replica waits for, and what it is about to do as the leader.
@@ -144,6 +154,9 @@ impl Member {
     fn profile(&self) -> MemberProfile {
         let probe = self.driver.probe();
         let host = self.inquiries.host.get().and_then(Weak::upgrade);
+        let Status { consensus, damage, .. } = self.status();
+        let writing = consensus.ok().and_then(|consensus| consensus.writing_for);
+        let is_repairing = self.reader().is_ok_and(|reader| reader.check_intact().is_err());
         MemberProfile {
             member: self.member_id.get(),
             leader: probe.leader.map_or(0, MemberId::get),
@@ -151,6 +164,9 @@ impl Member {
             zone: self.inquiries.zone.clone(),
             clients: host.map(|host| host.connections.load(Ordering::Relaxed)),
             outlook: self.inquiries.outlook.lock().clone(),
+            is_disk_full: self.is_own_disk_full(),
+            is_disk_stuck: writing >= Some(self.election_timeout * 2),
+            is_damaged: is_repairing || damage.is_some(),
         }
     }
 }

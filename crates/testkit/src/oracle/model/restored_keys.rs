@@ -64,7 +64,8 @@ impl Model {
                 continue;
             }
             let is_unbroken = chain[1..].chunks(2).all(|it| content(&it[0]) == content(&it[1]));
-            match is_unbroken || undo.conflicts() == ConflictRule::Overwrite {
+            let is_named = undo.overwritten.contains(&versions.0);
+            match is_unbroken || is_named || undo.conflicts() == ConflictRule::Overwrite {
                 true => wanted.push(versions),
                 false => conflicts.push(versions.0),
             }

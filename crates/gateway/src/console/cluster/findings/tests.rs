@@ -86,3 +86,24 @@ fn one_cause_gives_one_finding() {
     let expected = "member c does not respond; learner d replaces it in 9 s";
     assert_eq!(texts(&view("++-+", Some(1)), &[down], ROOMY), [expected]);
 }
+
+#[test]
+fn a_voter_that_cannot_store_writes_is_not_counted_on() {
+    let well = MemberProfile::default;
+    for (profile, behind, expected) in [
+        (MemberProfile { is_disk_full: true, ..well() }, 5000, "the disk is full at b"),
+        (MemberProfile { is_disk_stuck: true, ..well() }, 1, "the disk of b is stuck"),
+        (MemberProfile { is_damaged: true, ..well() }, 0, "the data of b are damaged"),
+        (well(), 5000, "member b is catching up"),
+    ] {
+        let [whole, reduced] = ["+++", "++-"].map(|states| {
+            let mut view = view(states, Some(1));
+            view.members[1].inquiry = InquiryResult::Profile(profile.clone());
+            view.members[1].health.behind = Some(behind);
+            view
+        });
+        assert_eq!(whole.verdict().text, "no further voter can fail");
+        assert_eq!(texts(&whole, &[], ROOMY), [expected]);
+        assert!(reduced.verdict().is_severe, "{expected}");
+    }
+}
