@@ -273,6 +273,8 @@ fn update_second(cluster: &Cluster) -> Outcome {
             let held = node.compact(node.delete("tenant/first").wait()?.header.revision).wait();
             let held = held.unwrap_err();
             assert!(matches!(held, quorate::Error::Refused(KvError::HistoryHeld { .. })), "{held}");
+            let mistake = node.put("mistake", "").wait()?.header.revision;
+            assert_eq!(node.undo("mistake", mistake).commit().wait()?.deleted, 1);
             Ok(node.restore("tenant/", good).wait()?)
         })?;
     }
