@@ -23,6 +23,7 @@ mod pointer;
 mod remover;
 mod reopening;
 mod restore;
+mod row_cache;
 mod scrub;
 mod torn_end;
 mod view;

@@ -41,6 +41,7 @@ pub(super) struct Generation {
     /// They move before a write, and after an ingestion.
     ends: Mutex<Arc<TableEnds>>,
     pub(super) waits: WaitPolicy,
+    pub(super) row_cache_size: usize,
 }
 
 impl Generation {
@@ -86,6 +87,7 @@ impl Generation {
             keys_size: Mutex::default(),
             ends: Mutex::default(),
             waits: options.waits.clone(),
+            row_cache_size: options.row_cache_size,
         };
         generation.cover_files()?;
         generation.begin_to_count()?;

@@ -13,7 +13,7 @@ use crate::descriptors::WaitPolicy;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RocksOptions {
     /// The size of the cache for uncompressed blocks, indexes and filters in bytes, shared by all
-    /// tables.
+    /// tables. An eighth of it, up to 16 MiB, holds single rows.
     ///
     /// Default 64 MiB; 1 MiB (most reads go to the disk) to 1 TiB.
     pub block_cache_size: ByteSize,
@@ -91,6 +91,8 @@ pub(super) struct DbOptions {
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
     pub(super) waits: WaitPolicy,
+    /// The memory in bytes for the rows that the gets of a view have found.
+    pub(super) row_cache_size: usize,
 }
 
 impl DbOptions {
@@ -98,7 +100,8 @@ impl DbOptions {
     pub(super) fn new(options: &RocksOptions, capacity: u64) -> Self {
         let size = |size: ByteSize| usize::try_from(size.bytes()).unwrap_or(usize::MAX);
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
-        let cache = Cache::new_lru_cache(size(options.block_cache_size));
+        let row_cache_size = (size(options.block_cache_size) / 8).min(ROW_CACHE_SIZE_MAX);
+        let cache = Cache::new_lru_cache(size(options.block_cache_size) - row_cache_size);
         let write_buffer_size =
             if options.is_disk_full { WRITE_BUFFER_SIZE_MAX } else { options.write_buffer_size };
 
@@ -152,6 +155,7 @@ impl DbOptions {
             merge_size_max: FILES_PER_MERGE * file_size,
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
+            row_cache_size,
         }
     }
 }
@@ -211,6 +215,9 @@ const LEVEL_ZERO_FILES_MAX: i32 = 36;
 pub(super) const REMOVALS_RATIO: f64 = 0.75;
 /// Files are ingested from this fraction of the write buffer on: 512 KiB by default.
 const INGESTED_SHARE: usize = 128;
+/// An old view keeps its rows, so they must be few beside the write buffer that it also keeps.
+const ROW_CACHE_SIZE_MAX: usize = 16 << 20;
+
 const FILES_PER_DISK: u64 = 256;
 const FILE_SIZE_MIN: u64 = ByteSize::kib(256).bytes();
 const FILE_SIZE_MAX: u64 = ByteSize::mib(64).bytes();

@@ -16,6 +16,7 @@ use self_cell::self_cell;
 
 use super::ends::TableEnds;
 use super::generation::{Generation, range_options};
+use super::row_cache::RowCache;
 use crate::copier::RowCopier;
 use crate::ranges::{Ranges, following, is_empty};
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
@@ -35,6 +36,7 @@ pub(super) struct RocksView {
     ends: Arc<TableEnds>,
     /// Ranges of each table that are known to have no rows.
     empty: RwLock<BTreeMap<Table, Ranges>>,
+    found: RowCache,
 }
 
 /// Returns how many tombstones the scans of this thread have stepped over, at least since its first
@@ -48,7 +50,8 @@ impl RocksView {
     pub(super) fn new(generation: Arc<Generation>) -> Self {
         let snapshot = OwnedSnapshot::new(generation, |it| it.database().snapshot());
         let ends = snapshot.borrow_owner().ends();
-        Self { snapshot, ends, empty: RwLock::default() }
+        let found = RowCache::new(snapshot.borrow_owner().row_cache_size);
+        Self { snapshot, ends, empty: RwLock::default(), found }
     }
 
     fn generation(&self) -> &Generation {
@@ -76,6 +79,9 @@ impl RocksView {
 
 impl View for RocksView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if let Some(value) = self.found.get(table, key) {
+            return Ok(Some(value));
+        }
         let generation = self.generation();
         let family = generation.family(table);
         if !self.ends.covers(table.0, key) {
@@ -83,6 +89,7 @@ impl View for RocksView {
         }
         let snapshot = self.snapshot.borrow_dependent();
         let value = generation.read(|| snapshot.get_pinned_cf(family, key))?;
+        let value = value.inspect(|value| self.found.offer(table, key, value));
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 

@@ -1,0 +1,113 @@
+//! The rows that the gets of one view have found. The content of a view never changes, so nothing
+//! is ever invalidated. A get from RocksDB's own cache takes several times as long.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+use crate::{KeyIndex, Table};
+
+/// Keeps the first rows that fit, and starts again after many more misses than it has rows. So it
+/// follows the keys in use, and costs little if they are too many.
+pub(super) struct RowCache {
+    content: RwLock<CachedRows>,
+    size_max: usize,
+}
+
+#[derive(Default)]
+struct CachedRows {
+    index: KeyIndex,
+    rows: Vec<CachedRow>,
+    bytes: Vec<u8>,
+    /// The rows that have not fitted.
+    misses: usize,
+}
+
+/// The value follows the key in the bytes.
+struct CachedRow {
+    table: Table,
+    key: Range<usize>,
+    end: usize,
+}
+
+impl RowCache {
+    pub(super) fn new(size_max: usize) -> Self {
+        Self { content: RwLock::default(), size_max }
+    }
+
+    pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Bytes> {
+        let CachedRows { index, rows, bytes, .. } = &*self.content.try_read()?;
+        let number = index.find(index.hash(key), |number| {
+            let row = &rows[number as usize];
+            row.table == table && bytes[row.key.clone()] == *key
+        })?;
+        let row = &rows[number as usize];
+        Some(Bytes::copy_from_slice(&bytes[row.key.end..row.end]))
+    }
+
+    /// Offers a row that [`Self::get`] has not found. It never waits for another thread.
+    pub(super) fn offer(&self, table: Table, key: &[u8], value: &[u8]) {
+        let size = key.len() + value.len();
+        if size > ROW_SIZE_MAX {
+            return;
+        }
+        let Some(mut content) = self.content.try_write() else { return };
+        let CachedRows { index, rows, bytes, misses } = &mut *content;
+        if bytes.len() + size + (rows.len() + 1) * ROW_OVERHEAD > self.size_max {
+            *misses += 1;
+            if *misses >= rows.len() * MISSES_PER_ROW {
+                *content = CachedRows::default();
+            }
+            return;
+        }
+        index.insert(index.hash(key), rows.len() as u32);
+        rows.push(CachedRow {
+            table,
+            key: bytes.len()..bytes.len() + key.len(),
+            end: bytes.len() + size,
+        });
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(value);
+    }
+}
+
+/// The time of a larger row is mostly that of its copy.
+const ROW_SIZE_MAX: usize = 4 << 10;
+
+/// The memory of a row in the list and in the index.
+const ROW_OVERHEAD: usize = 64;
+
+const MISSES_PER_ROW: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_different_tables_are_kept_apart() {
+        let cache = RowCache::new(1000);
+        cache.offer(Table("a"), b"k", b"first");
+        assert_eq!(cache.get(Table("b"), b"k"), None);
+        cache.offer(Table("b"), b"k", b"");
+        let found = ["a", "b"].map(|table| cache.get(Table(table), b"k").unwrap());
+        assert_eq!(found, ["first", ""]);
+    }
+
+    #[test]
+    fn a_full_cache_follows_the_keys_in_use() {
+        let cache = RowCache::new(10 * (ROW_OVERHEAD + 2));
+        let hits = |keys: Range<u8>| {
+            let is_hit = |key: &u8| {
+                let found = cache.get(Table("a"), &[*key]).inspect(|it| assert_eq!(it[..], [!key]));
+                if found.is_none() {
+                    cache.offer(Table("a"), &[*key], &[!key]);
+                }
+                found.is_some()
+            };
+            keys.filter(is_hit).count()
+        };
+        assert_eq!([hits(0..20), hits(0..20)], [0, 10]);
+        assert!((0..=MISSES_PER_ROW).any(|_| hits(50..60) == 10));
+    }
+}
