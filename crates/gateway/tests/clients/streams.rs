@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use quorate::put;
 use serde_json::Value;
 use tungstenite::client::IntoClientRequest as _;
 use tungstenite::{Message, WebSocket};
@@ -63,6 +64,28 @@ fn a_websocket_watches_until_it_is_closed() {
         served.node.metrics().watches == 0
     };
     assert!((0..12_000).any(has_ended));
+}
+
+#[test]
+fn a_burst_has_a_response_for_each_revision_and_history_shares_one() {
+    let served = TestServer::new();
+    let burst = || {
+        let sent =
+            [(); 100].map(|()| served.node.txn().then(put("a1", "")).then(put("a2", "")).commit());
+        sent.into_iter().for_each(|txn| drop(txn.wait().unwrap()));
+    };
+    burst();
+    let mut socket = websocket(&served, "http://a").unwrap();
+    let request = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":2}}"#;
+    socket.send(Message::text(request)).unwrap();
+    next(&mut socket);
+    assert_eq!(next(&mut socket)["events"].as_array().unwrap().len(), 200);
+    burst();
+    for revision in 102..202 {
+        let events = next(&mut socket)["events"].take();
+        assert_eq!(events.as_array().unwrap().len(), 2);
+        assert_eq!(events[1]["kv"]["mod_revision"], revision.to_string());
+    }
 }
 
 #[test]

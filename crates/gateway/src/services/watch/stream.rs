@@ -37,6 +37,8 @@ pub(super) struct WatchStream {
     round: Option<ProgressRound>,
     /// Whether progress was requested after the last round began.
     wants_round: bool,
+    /// The revision at which the last watch began. Events up to it may be history.
+    last_start: i64,
 }
 
 /// The next event of the stream.
@@ -63,6 +65,7 @@ impl WatchStream {
             released: Vec::new(),
             round: None,
             wants_round: false,
+            last_start: 0,
         }
     }
 
@@ -190,6 +193,7 @@ impl WatchStream {
         let watcher = self.client.watch(watch).await.map_err(refusal::cancel_reason)?;
         let id = if id == 0 { self.free_id() } else { id };
         self.watches.insert(id, watcher, permits);
+        self.last_start = now;
         Ok(id)
     }
 
@@ -230,11 +234,32 @@ impl WatchStream {
                 return;
             }
         }
+        let is_split = self.splits(&received);
         self.fragmented = received.fragment.then_some(watch_id);
         let quorate::api::WatchResponse { header, events, fragment } = received;
+        if is_split {
+            let parts = events.chunk_by(|one, next| one.revision() == next.revision());
+            return self.responses.extend(parts.map(|part| WatchResponse {
+                header: Some(ResponseHeader { revision: part[0].revision(), ..header }),
+                watch_id,
+                events: part.to_vec(),
+                ..Default::default()
+            }));
+        }
         let header = Some(header);
         let received = WatchResponse { header, watch_id, events, fragment, ..Default::default() };
         self.responses.push_back(received);
+    }
+
+    /// Returns whether each revision gets a response of its own, as in etcd while a watch keeps up.
+    /// The API server of Kubernetes closes its own watchers if a burst arrives in groups.
+    fn splits(&self, received: &quorate::api::WatchResponse) -> bool {
+        let [first, .., last] = &received.events[..] else { return false };
+        (self.last_start + 1..last.revision()).contains(&first.revision())
+            && received.events.len() <= SPLIT_EVENTS_MAX
+            && self.watches.count() <= SPLIT_WATCHES_MAX
+            && !received.fragment
+            && self.fragmented.is_none()
     }
 
     /// Reports the end of a watch as etcd does: without a reason if its position is compacted.
@@ -304,3 +329,9 @@ const NO_WATCH: i64 = -1;
 
 /// The size of a fragment, as in etcd: the limit of requests plus 512 KiB.
 const FRAGMENT_SIZE: ByteSize = ByteSize::mib(2);
+
+/// A watch with more waiting events is behind, and catches up sooner with few responses.
+const SPLIT_EVENTS_MAX: usize = 256;
+
+/// On a stream with more watches, a message for each revision and watch would cost too much.
+const SPLIT_WATCHES_MAX: usize = 4;
