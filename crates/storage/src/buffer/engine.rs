@@ -46,8 +46,8 @@ pub struct BufferedEngine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BufferOptions {
     /// The memory at which a layer is frozen. If the layer before it is not spilled by then, writes
-    /// slow down. At one and a half times this size they wait for the spill, and so do batches of
-    /// an eighth of this size.
+    /// slow down. At one and a half times this size they wait for the spill, and so do batches that
+    /// take an eighth of this memory.
     ///
     /// Default 48 MiB. Any size is allowed; with 0 each batch is a layer.
     pub layer_size: ByteSize,
@@ -120,11 +120,12 @@ impl BufferedEngine {
         self
     }
 
-    /// Freezes the active layer if it is full, after a batch of `written` bytes.
+    /// Freezes the active layer if it is full, after a batch of `written` bytes has taken `memory`.
     fn make_room(
         &self,
         writer: &mut MutexGuard<'_, Spiller>,
         written: usize,
+        memory: u64,
     ) -> Result<(), StorageError> {
         let buffer = &self.shared;
         let size = buffer.layers.read().active.memory_bytes();
@@ -138,7 +139,7 @@ impl BufferedEngine {
             return Ok(());
         }
         // The writer of a large batch holds much memory itself.
-        let may_grow = size - layer_size < layer_size / 2 && (written as u64) < layer_size / 8;
+        let may_grow = size - layer_size < layer_size / 2 && memory < layer_size / 8;
         if may_grow && buffer.layers.read().frozen.is_some() {
             let delay = Duration::from_nanos(written as u64 * DELAY_NANOS_PER_BYTE);
             if buffer.spilling.is_locked() && buffer.spilling.try_lock_for(delay).is_none() {
@@ -184,11 +185,15 @@ impl WriteBuffer {
         drop(layers);
     }
 
-    /// Applies a batch to the active layer. Readers see it once it is complete.
-    fn apply(&self, _writer: &MutexGuard<'_, Spiller>, batch: &WriteBatch) {
+    /// Applies a batch to the active layer, and returns the memory that it takes there. Readers see
+    /// it once it is complete.
+    fn apply(&self, _writer: &MutexGuard<'_, Spiller>, batch: &WriteBatch) -> u64 {
         let mut active = self.layers.read().active.clone();
+        let before = active.memory_bytes();
         active.apply(batch);
+        let memory = active.memory_bytes() - before;
         self.publish(|layers| layers.active = active);
+        memory
     }
 
     /// Freezes the active layer, unless it is empty or there is a frozen one.
@@ -239,8 +244,8 @@ impl Engine for BufferedEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         let mut writer = self.shared.writer.lock();
         self.shared.latch.check()?;
-        self.shared.apply(&writer, batch);
-        self.make_room(&mut writer, batch.size())
+        let memory = self.shared.apply(&writer, batch);
+        self.make_room(&mut writer, batch.size(), memory)
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {

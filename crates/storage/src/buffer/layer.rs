@@ -111,7 +111,10 @@ impl Layer {
                 self.count(key.len(), change.map_or(0, <[u8]>::len));
                 ops.next();
             }
-            tables[index].rows.write().set_all(&group[..count], self.last);
+            let mut rows = tables[index].rows.write();
+            let before = keys_overhead(&rows);
+            rows.set_all(&group[..count], self.last);
+            self.overhead += keys_overhead(&rows) - before;
         }
     }
 
@@ -134,8 +137,7 @@ impl Layer {
     fn count(&mut self, key_len: usize, value_len: usize) {
         self.bound.records += 1;
         self.bound.bytes += (key_len + value_len) as u64;
-        // The order has a copy of the key.
-        self.overhead += key_len as u64 + ROW_OVERHEAD;
+        self.overhead += VERSION_OVERHEAD;
     }
 
     /// Returns `None` if the key is unchanged, and `Some(None)` if it is deleted.
@@ -218,8 +220,16 @@ impl Layer {
     }
 }
 
-/// The memory of a row besides its bytes: its version, and its entries in three lists.
-const ROW_OVERHEAD: u64 = 88;
+/// Returns the memory that it takes to find, sort and spill rows. The order has a copy of each key.
+fn keys_overhead(rows: &RowStore) -> u64 {
+    rows.keys_size() as u64 + u64::from(rows.len()) * KEY_OVERHEAD
+}
+
+/// The memory of a change besides its bytes.
+const VERSION_OVERHEAD: u64 = 36;
+
+/// The entries of a key in the index, in the order, and in the list of a spill.
+const KEY_OVERHEAD: u64 = 52 + size_of::<WriteOp<'_>>() as u64;
 
 /// A deleted range counts as this many bytes, so that a layer has only hundreds. Their list is
 /// copied for each new one, and RocksDB sorts them again for reads.

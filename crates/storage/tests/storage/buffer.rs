@@ -187,6 +187,27 @@ fn memory_is_bounded_while_a_spill_stalls() {
 }
 
 #[test]
+fn a_batch_of_many_short_rows_waits_for_a_spill() {
+    let (engine, sizes, permit) = gated();
+    (0..19).try_for_each(|key| put(&engine, key)).unwrap();
+    assert_eq!(sizes.recv(), Ok(10));
+    let mut batch = WriteBatch::new();
+    (0..200_u8).for_each(|key| batch.put(TABLES[0], [key], ""));
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| engine.write(&batch).and_then(|()| put(&engine, 19)));
+        while count(&engine) < 219 {
+            thread::yield_now();
+        }
+        // A writer that does not wait gets the time to add its next row to the same layer.
+        thread::sleep(std::time::Duration::from_millis(50));
+        drop(permit);
+        writer.join().unwrap().unwrap();
+    });
+    engine.flush().unwrap();
+    assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [209, 1]);
+}
+
+#[test]
 fn a_failed_spill_stops_the_engine() {
     let below = MemoryEngine::new(&TABLES);
     let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };
