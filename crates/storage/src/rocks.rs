@@ -24,6 +24,7 @@ mod remover;
 mod reopening;
 mod restore;
 mod row_cache;
+mod scan_cache;
 mod scrub;
 mod torn_end;
 mod view;

@@ -13,7 +13,7 @@ use crate::descriptors::WaitPolicy;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RocksOptions {
     /// The size of the cache for uncompressed blocks, indexes and filters in bytes, shared by all
-    /// tables. An eighth of it, up to 16 MiB, holds single rows.
+    /// tables. A quarter of it, up to 32 MiB, holds the rows of gets and scans.
     ///
     /// Default 64 MiB; 1 MiB (most reads go to the disk) to 1 TiB.
     pub block_cache_size: ByteSize,
@@ -91,7 +91,7 @@ pub(super) struct DbOptions {
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
     pub(super) waits: WaitPolicy,
-    /// The memory in bytes for the rows that the gets of a view have found.
+    /// The memory in bytes for the rows that the gets of a view have found, and again for scans.
     pub(super) row_cache_size: usize,
 }
 
@@ -101,7 +101,7 @@ impl DbOptions {
         let size = |size: ByteSize| usize::try_from(size.bytes()).unwrap_or(usize::MAX);
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         let row_cache_size = (size(options.block_cache_size) / 8).min(ROW_CACHE_SIZE_MAX);
-        let cache = Cache::new_lru_cache(size(options.block_cache_size) - row_cache_size);
+        let cache = Cache::new_lru_cache(size(options.block_cache_size) - 2 * row_cache_size);
         let write_buffer_size =
             if options.is_disk_full { WRITE_BUFFER_SIZE_MAX } else { options.write_buffer_size };
 

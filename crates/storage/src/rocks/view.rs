@@ -17,6 +17,7 @@ use self_cell::self_cell;
 use super::ends::TableEnds;
 use super::generation::{Generation, range_options};
 use super::row_cache::RowCache;
+use super::scan_cache::ScanCache;
 use crate::copier::RowCopier;
 use crate::ranges::{Ranges, following, is_empty};
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
@@ -37,6 +38,7 @@ pub(super) struct RocksView {
     /// Ranges of each table that are known to have no rows.
     empty: RwLock<BTreeMap<Table, Ranges>>,
     found: RowCache,
+    scanned: ScanCache,
 }
 
 /// Returns how many tombstones the scans of this thread have stepped over, at least since its first
@@ -51,7 +53,8 @@ impl RocksView {
         let snapshot = OwnedSnapshot::new(generation, |it| it.database().snapshot());
         let ends = snapshot.borrow_owner().ends();
         let found = RowCache::new(snapshot.borrow_owner().row_cache_size);
-        Self { snapshot, ends, empty: RwLock::default(), found }
+        let scanned = ScanCache::new(snapshot.borrow_owner().row_cache_size);
+        Self { snapshot, ends, empty: RwLock::default(), found, scanned }
     }
 
     fn generation(&self) -> &Generation {
@@ -94,7 +97,12 @@ impl View for RocksView {
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        Box::new(self.cursor(table, range, direction))
+        let _is_known = self.generation().family(table);
+        let open = move |range: &KeyRange| self.cursor(table, range, direction);
+        match direction {
+            Direction::Forward => Box::new(self.scanned.scan(table, range, open)),
+            Direction::Backward => Box::new(open(range)),
+        }
     }
 
     fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
