@@ -162,6 +162,10 @@ pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 pub const TABLES: &[Table] =
     &[LIVE, HISTORY, VERSIONS, SESSIONS, LEASES, LEASE_KEYS, NODES, NODE_EVENTS, NODE_TTLS, META];
 
+/// The tables that get a row for each change, in no order, and that only reads of the past need.
+#[doc(hidden)]
+pub const SELDOM_READ_TABLES: &[Table] = &[VERSIONS];
+
 pub(crate) const LIVE: Table = Table("live");
 pub(crate) const HISTORY: Table = Table("history");
 pub(crate) const VERSIONS: Table = Table("versions");

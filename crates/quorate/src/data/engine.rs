@@ -96,7 +96,7 @@ fn open_rocksdb(
     };
     let rocksdb = match config.is_shadow {
         true => RocksEngine::open_shadow(state, TABLES, options)?,
-        false => RocksEngine::open(state, TABLES, options)?,
+        false => RocksEngine::open_tuned(state, TABLES, quorate_mvcc::SELDOM_READ_TABLES, options)?,
     };
     let rocksdb = Arc::new(rocksdb.on_disk(disk.clone()));
     let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 2);

@@ -89,13 +89,28 @@ impl RocksEngine {
         tables: &[Table],
         options: RocksOptions,
     ) -> Result<Self, StorageError> {
-        let path = path.as_ref();
-        match Self::open_folder(path, tables, options.clone(), false) {
+        Self::open_tuned(path.as_ref(), tables, &[], options)
+    }
+
+    /// Does the same, but merges the files of the tables `seldom_read` less often. Applications
+    /// must not use it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    #[doc(hidden)]
+    pub fn open_tuned(
+        path: &Path,
+        tables: &[Table],
+        seldom_read: &[Table],
+        options: RocksOptions,
+    ) -> Result<Self, StorageError> {
+        match Self::open_folder(path, tables, seldom_read, options.clone(), false) {
             // RocksDB locks the folder before it writes, so no other process uses it.
             Err(StorageError::Io { cause, .. })
                 if cause.kind() == io::ErrorKind::StorageFull && remove_leftovers(path)? =>
             {
-                Self::open_folder(path, tables, options, false)
+                Self::open_folder(path, tables, seldom_read, options, false)
             }
             opened => opened,
         }
@@ -113,13 +128,14 @@ impl RocksEngine {
         tables: &[Table],
         options: RocksOptions,
     ) -> Result<Self, StorageError> {
-        Self::open_folder(path, tables, options, true)
+        Self::open_folder(path, tables, &[], options, true)
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M315))]
     fn open_folder(
         path: &Path,
         tables: &[Table],
+        seldom_read: &[Table],
         options: RocksOptions,
         has_links: bool,
     ) -> Result<Self, StorageError> {
@@ -129,7 +145,8 @@ impl RocksEngine {
         let data_id = options.data_id.or(pointer.and_then(|pointer| pointer.data_id));
         try_threads(path, options.background_jobs_max + OTHER_THREADS)?;
         let capacity = free_space(path).map_or(u64::MAX, |(_, capacity)| capacity);
-        let options = DbOptions { has_links, ..DbOptions::new(&options, capacity) };
+        let seldom_read = seldom_read.to_vec();
+        let options = DbOptions { has_links, seldom_read, ..DbOptions::new(&options, capacity) };
         let number = pointer.map_or(FIRST_GENERATION, |pointer| pointer.generation);
         let folder = generation_path(path, number);
         let (generation, repair) = match pointer {

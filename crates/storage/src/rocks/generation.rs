@@ -75,7 +75,7 @@ impl Generation {
         names.sort();
         names.dedup();
         let families =
-            names.into_iter().map(|name| ColumnFamilyDescriptor::new(name, options.table.clone()));
+            names.iter().map(|name| ColumnFamilyDescriptor::new(name, options.of_table(name)));
         let database = DB::open_cf_descriptors(&options.database, path, families)
             .map_err(|error| translate("open", path, &error))?;
         let generation = Self {

@@ -6,8 +6,8 @@ use rocksdb::{
     LogLevel, Options,
 };
 
-use crate::StorageError;
 use crate::descriptors::WaitPolicy;
+use crate::{StorageError, Table};
 
 /// Options of a [`RocksEngine`](super::RocksEngine).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -93,6 +93,8 @@ pub(super) struct DbOptions {
     pub(super) waits: WaitPolicy,
     /// The memory in bytes for the rows that the gets of a view have found, and again for scans.
     pub(super) row_cache_size: usize,
+    /// Tables that are written far more than read.
+    pub(super) seldom_read: Vec<Table>,
 }
 
 impl DbOptions {
@@ -156,7 +158,17 @@ impl DbOptions {
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
             row_cache_size,
+            seldom_read: Vec::new(),
         }
+    }
+
+    /// Returns the options of the table with this name.
+    pub(super) fn of_table(&self, name: &str) -> Options {
+        let mut options = self.table.clone();
+        if self.seldom_read.iter().any(|table| table.0 == name) {
+            options.set_level_zero_file_num_compaction_trigger(SELDOM_READ_FILES);
+        }
+        options
     }
 }
 
@@ -210,6 +222,8 @@ const RANGE_DELETIONS_MAX: u32 = 500;
 
 /// The most files in level 0. Every read examines each of them; compaction starts at four.
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
+/// Compaction starts at so many for a table that is seldom read. Each rewrites the next level.
+const SELDOM_READ_FILES: i32 = 10;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
 /// the ratio is one half.
 pub(super) const REMOVALS_RATIO: f64 = 0.75;
