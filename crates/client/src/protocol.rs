@@ -4,12 +4,14 @@
 mod codec;
 mod frames;
 mod messages;
+mod payload;
 
 pub use self::frames::{BACKLOG_SIZE_MAX, FrameError, FrameQueue, Lane, MessageReader};
 pub use self::messages::{
     ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, PROTOCOL_VERSION, Refusal,
     RequestHead, Welcome, WriteBody,
 };
+pub use self::payload::shared_payload;
 
 /// The default number of requests that a client may have in flight.
 pub const REQUESTS_MAX: u32 = 16_384;

@@ -14,6 +14,7 @@ use super::requests::{Body, Request, StatusSlot};
 use crate::client::backend::{Backend, WatchPermit};
 use crate::client::pending::Pending;
 use crate::client::status::{Consensus, Status};
+use crate::protocol::shared_payload;
 
 /// Keeps a dispatcher running.
 pub(super) struct Handle(Arc<Dispatcher>);
@@ -90,7 +91,7 @@ impl Backend for RemoteBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let body = match command {
             Command::LeaseKeepAlive(_) => Body::Renewal(command.to_payload()),
-            _ => Body::write(command.to_payload()),
+            _ => Body::write(shared_payload(&command, Caller::application(), None)),
         };
         self.start(body, Duration::ZERO, timeout)
     }

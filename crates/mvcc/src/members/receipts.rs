@@ -1,7 +1,7 @@
 //! The results of the writes for which remote clients still wait; see
 //! [`quorate_kv_api::receipts`] for the rules.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::CommandResponse;
@@ -42,8 +42,8 @@ struct ClientReceipts {
     last_index: u64,
     /// [`ReceiptTable::forgotten`] when this record was created.
     forgotten: u64,
-    /// The encoded results by sequence; empty for one that was too large.
-    results: BTreeMap<u64, Vec<u8>>,
+    /// The encoded results in the order of their sequences; empty for one that was too large.
+    results: VecDeque<(u64, Vec<u8>)>,
     results_size: usize,
 }
 
@@ -78,7 +78,7 @@ impl ReceiptTable {
     /// Returns the result of a tagged command that must not be executed.
     pub(crate) fn settled(&self, tag: &WriteTag) -> Option<CommandResult> {
         let client = self.clients.get(&tag.client());
-        if let Some(encoded) = client.and_then(|client| client.results.get(&tag.sequence)) {
+        if let Some(encoded) = client.and_then(|client| client.result(tag.sequence)) {
             let kept = Wire::take(&mut Bytes::copy_from_slice(encoded));
             return Some(kept.unwrap_or(Err(KvError::Receipt(ReceiptFault::NotKept))));
         }
@@ -104,9 +104,8 @@ impl ReceiptTable {
         if encoded.len() > RECEIPT_SIZE && client.results_size + encoded.len() > RESULTS_SIZE_MAX {
             encoded = Vec::new();
         }
-        client.results_size += encoded.len();
-        let earlier = client.results.insert(tag.sequence, encoded);
-        assert!(earlier.is_none(), "{tag:?} is executed once");
+        let is_new = client.add(tag.sequence, encoded);
+        assert!(is_new, "{tag:?} is executed once");
         self.size += client.size();
         if client.last_index != index {
             self.by_age.remove(&(client.last_index, id));
@@ -161,14 +160,36 @@ impl ClientReceipts {
         CLIENT_SIZE + self.results.len() * RECEIPT_SIZE + self.results_size
     }
 
+    /// Returns where a sequence is or belongs. Most follow all others.
+    fn position(&self, sequence: u64) -> Result<usize, usize> {
+        if self.results.back().is_none_or(|last| last.0 < sequence) {
+            return Err(self.results.len());
+        }
+        self.results.binary_search_by_key(&sequence, |(sequence, _)| *sequence)
+    }
+
+    fn result(&self, sequence: u64) -> Option<&[u8]> {
+        self.position(sequence).ok().map(|position| &self.results[position].1[..])
+    }
+
+    /// Adds a result, or returns false if its sequence has one.
+    fn add(&mut self, sequence: u64, result: Vec<u8>) -> bool {
+        let Err(position) = self.position(sequence) else { return false };
+        self.results_size += result.len();
+        self.results.insert(position, (sequence, result));
+        true
+    }
+
     fn raise_floor(&mut self, floor: u64, spare: &mut Vec<Vec<u8>>) {
         self.floor = self.floor.max(floor);
-        while let Some(first) = self.results.first_entry().filter(|first| *first.key() < floor) {
-            let result = first.remove();
+        while let Some((_, result)) = self.results.pop_front_if(|first| first.0 < floor) {
             self.results_size -= result.len();
             if result.capacity() == SPARE_SIZE && spare.len() < SPARE_COUNT_MAX {
                 spare.push(result);
             }
+        }
+        if self.results.capacity() > 4 * self.results.len().max(4) {
+            self.results.shrink_to(2 * self.results.len());
         }
     }
 
@@ -199,8 +220,7 @@ impl ClientReceipts {
             let sequence = record.floor.checked_add(decoder.varint()?);
             let size = usize::try_from(decoder.varint()?).map_err(|_| "result is too long")?;
             let result = decoder.take(size)?.to_vec();
-            record.results_size += size;
-            if record.results.insert(sequence.ok_or("sequence is too large")?, result).is_some() {
+            if !record.add(sequence.ok_or("sequence is too large")?, result) {
                 return Err("sequence is repeated");
             }
         }
@@ -288,7 +308,7 @@ mod tests {
 
     #[test]
     fn golden_receipts() {
-        let results = BTreeMap::from([(301, vec![8, 9]), (303, Vec::new())]);
+        let results = VecDeque::from([(301, vec![8, 9]), (303, Vec::new())]);
         let record =
             ClientReceipts { floor: 300, last_index: 7, forgotten: 5, results, results_size: 2 };
         let bytes = b"\x01\x05\x07\xac\x02\x02\x01\x02\x08\x09\x03\x00";

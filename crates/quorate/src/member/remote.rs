@@ -6,6 +6,7 @@ mod host;
 mod in_flight;
 mod local_member;
 mod reservations;
+mod slots;
 #[cfg(test)]
 mod tests;
 

@@ -148,6 +148,7 @@ impl ClientConnection {
         let is_leaving = self.host.is_leaving();
         let is_due = self.heartbeat_due.is_some_and(|at| at <= now);
         if is_pinged || is_due || is_leaving != self.has_announced_leaving {
+            in_flight.shrink();
             let heartbeat = self.host.heartbeat(&mut self.members, now);
             self.queue.push(Lane::Quick, &MemberMessage::Heartbeat(heartbeat));
             self.heartbeat_due = None;

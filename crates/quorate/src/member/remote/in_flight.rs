@@ -1,13 +1,12 @@
 //! The requests of one remote client.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_client::protocol::{
     ClientMessage, FrameError, FrameQueue, Lane, MemberMessage, RequestHead, WriteBody,
 };
@@ -17,6 +16,7 @@ use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
 
 use super::ClientHost;
 use super::reservations::Reservations;
+use super::slots::{RequestSlots, SlotNumber};
 use crate::client::Client;
 use crate::client::backend::{Backend, WatchPermit};
 use crate::client::pending::Pending;
@@ -30,11 +30,9 @@ pub(super) struct InFlight {
     client_id: u128,
     /// The constraints of the last restricted request, and the backend that has them.
     narrowed: Option<(Caller, Arc<dyn Backend>)>,
-    /// Boxed, because the map moves its values with each removal.
-    open: BTreeMap<u64, Box<OpenRequest>>,
-    woken: Arc<WokenRequests>,
+    open: RequestSlots<OpenRequest>,
     /// Queries that wait until the client has taken earlier replies.
-    postponed: VecDeque<u64>,
+    postponed: VecDeque<SlotNumber>,
     /// The number of open requests of each [`RequestClass`].
     counts: [u32; 3],
     size: usize,
@@ -46,7 +44,6 @@ struct OpenRequest {
     class: RequestClass,
     size: usize,
     is_postponed: bool,
-    waker: Waker,
     _permit: Option<WatchPermit>,
 }
 
@@ -73,24 +70,6 @@ enum RequestClass {
     LongPoll,
 }
 
-struct WokenRequests {
-    ids: Mutex<Vec<u64>>,
-    connection: Waker,
-}
-
-struct RequestWaker(u64, Arc<WokenRequests>);
-
-impl Wake for RequestWaker {
-    fn wake(self: Arc<Self>) {
-        let mut ids = self.1.ids.lock();
-        ids.push(self.0);
-        if ids.len() == 1 {
-            drop(ids);
-            self.1.connection.wake_by_ref();
-        }
-    }
-}
-
 impl InFlight {
     pub(super) fn new(
         host: Arc<ClientHost>,
@@ -103,8 +82,7 @@ impl InFlight {
             client,
             client_id,
             narrowed: None,
-            open: BTreeMap::new(),
-            woken: Arc::new(WokenRequests { ids: Mutex::default(), connection: waker }),
+            open: RequestSlots::new(waker),
             postponed: VecDeque::new(),
             counts: [0; 3],
             size: 0,
@@ -140,14 +118,15 @@ impl InFlight {
             ClientMessage::Status(id) => {
                 let admitted = self.admit(RequestClass::Ordinary, 0);
                 let stage = admitted.map(|()| RequestStage::Status(self.client.status().into()));
-                (id, stage.map(|stage| self.request(id, stage, RequestClass::Ordinary, 0)))
+                (id, stage.map(|stage| OpenRequest::new(stage, RequestClass::Ordinary, 0)))
             }
         };
         match started {
             Ok(mut request) => {
                 self.remove(id);
                 let may_go_on = request.may_go_on(queue);
-                if may_go_on && let Poll::Ready(reply) = request.poll(id, &self.host) {
+                let waker = self.open.next_waker();
+                if may_go_on && let Poll::Ready(reply) = request.poll(id, waker, &self.host) {
                     queue.push(Lane::BySize, &reply);
                     return Ok(());
                 }
@@ -157,8 +136,8 @@ impl InFlight {
                     self.host.requests.fetch_add(1, Ordering::SeqCst);
                 }
                 request.is_postponed = !may_go_on;
-                self.postponed.extend(request.is_postponed.then_some(id));
-                self.open.insert(id, Box::new(request));
+                let slot = self.open.insert(id, request);
+                self.postponed.extend((!may_go_on).then_some(slot));
             }
             Err(error) => queue.push(Lane::Quick, &MemberMessage::Reply(id, Err(error))),
         }
@@ -168,37 +147,43 @@ impl InFlight {
     /// Polls each request once that was woken, or that can go on after a pause.
     pub(super) fn poll(&mut self, queue: &mut FrameQueue) {
         while queue.backlog() < QUERY_BACKLOG_MAX
-            && let Some(id) = self.postponed.pop_front()
+            && let Some(slot) = self.postponed.pop_front()
         {
-            self.open.entry(id).and_modify(|request| request.is_postponed = false);
-            self.poll_one(id, queue);
+            if let Some((_, request, _)) = self.open.get_mut(slot) {
+                request.is_postponed = false;
+            }
+            self.poll_one(slot, queue);
         }
-        let woken = std::mem::take(&mut *self.woken.ids.lock());
-        woken.into_iter().for_each(|id| self.poll_one(id, queue));
+        self.open.take_woken().into_iter().for_each(|slot| self.poll_one(slot, queue));
     }
 
-    fn poll_one(&mut self, id: u64, queue: &mut FrameQueue) {
-        let Some(request) = self.open.get_mut(&id) else { return };
+    /// Frees memory that is kept for further requests.
+    pub(super) fn shrink(&mut self) {
+        self.open.shrink();
+    }
+
+    fn poll_one(&mut self, slot: SlotNumber, queue: &mut FrameQueue) {
+        let Some((id, request, waker)) = self.open.get_mut(slot) else { return };
         if !request.may_go_on(queue) {
             if !std::mem::replace(&mut request.is_postponed, true) {
-                self.postponed.push_back(id);
+                self.postponed.push_back(slot);
             }
             return;
         }
-        let Poll::Ready(reply) = request.poll(id, &self.host) else { return };
+        let Poll::Ready(reply) = request.poll(id, waker, &self.host) else { return };
         self.remove(id);
         queue.push(Lane::BySize, &reply);
     }
 
     fn remove(&mut self, id: u64) {
-        let Some(request) = self.open.remove(&id) else { return };
+        let Some((slot, request)) = self.open.remove(id) else { return };
         self.counts[request.class as usize] -= 1;
         self.size -= request.size;
         if request.class != RequestClass::LongPoll {
             self.host.requests.fetch_sub(1, Ordering::SeqCst);
         }
         if request.is_postponed {
-            self.postponed.retain(|other| *other != id);
+            self.postponed.retain(|other| *other != slot);
         }
     }
 
@@ -217,7 +202,7 @@ impl InFlight {
         });
         let timeout = head.timeout.min(TIMEOUT_MAX);
         let pending = self.host.writes.submit(backend.caller(), command, tag, timeout);
-        Ok(self.request(head.id, RequestStage::Write(pending), class, size))
+        Ok(OpenRequest::new(RequestStage::Write(pending), class, size))
     }
 
     fn query(
@@ -252,19 +237,8 @@ impl InFlight {
             let waiting = WaitingQuery { barrier, backend, query: Some(query), deadline };
             RequestStage::Waiting(Box::new(waiting))
         };
-        let request = self.request(head.id, stage, class, size);
+        let request = OpenRequest::new(stage, class, size);
         Ok(OpenRequest { _permit: permit, ..request })
-    }
-
-    fn request(
-        &self,
-        id: u64,
-        stage: RequestStage,
-        class: RequestClass,
-        size: usize,
-    ) -> OpenRequest {
-        let waker = Arc::new(RequestWaker(id, self.woken.clone())).into();
-        OpenRequest { stage, class, size, is_postponed: false, waker, _permit: None }
     }
 
     fn admit(&self, class: RequestClass, size: usize) -> Result<(), Error> {
@@ -304,19 +278,23 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let open = self.open.len() - self.counts[RequestClass::LongPoll as usize] as usize;
+        let open = self.open.count() - self.counts[RequestClass::LongPoll as usize] as usize;
         self.host.requests.fetch_sub(open, Ordering::SeqCst);
     }
 }
 
 impl OpenRequest {
+    fn new(stage: RequestStage, class: RequestClass, size: usize) -> Self {
+        Self { stage, class, size, is_postponed: false, _permit: None }
+    }
+
     /// A query takes memory only when it is polled. The response to a write exists anyway.
     fn may_go_on(&self, queue: &FrameQueue) -> bool {
         queue.backlog() < QUERY_BACKLOG_MAX || matches!(self.stage, RequestStage::Write(_))
     }
 
-    fn poll(&mut self, id: u64, host: &ClientHost) -> Poll<MemberMessage> {
-        let context = &mut Context::from_waker(&self.waker);
+    fn poll(&mut self, id: u64, waker: &Waker, host: &ClientHost) -> Poll<MemberMessage> {
+        let context = &mut Context::from_waker(waker);
         let mut poll = |pending: &mut Pending<Response>| {
             Pin::new(pending).poll(context).map_ok(|response| {
                 let revision = response.header().map_or(0, |header| header.revision);

@@ -1,12 +1,11 @@
 //! Commands on their way to consensus, and the limits that this member enforces for them.
 
-use std::cell::Cell;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use quorate_client::protocol::shared_payload;
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{AUTH_VERSION, Caller, KvError};
+use quorate_kv_api::{AUTH_VERSION, KvError};
 use quorate_mvcc::Operation;
 
 use super::MemberBackend;
@@ -30,7 +29,7 @@ impl MemberBackend {
             let counted = self.counted_write(&mut command)?;
             self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
         }
-        let payload = encode(&command, self.caller(), tag.as_ref());
+        let payload = shared_payload(&command, self.caller(), tag.as_ref());
         let proposed = self.member.driver.propose(command.name(), payload, timeout);
         Ok(self.pending(proposed, |member, response: CommandResult| {
             Ok(member.signed(response?.into()))
@@ -96,23 +95,3 @@ impl MemberBackend {
         Ok(self.member.admission.admit_write(&rates, self.now())?)
     }
 }
-
-/// Encodes a command. The short commands of one thread share their allocations.
-fn encode(command: &Command, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {
-    thread_local! {
-        static BLOCK: Cell<BytesMut> = Cell::default();
-    }
-    // Destructors of other thread-local values may get here after this one is gone.
-    let mut block = BLOCK.try_with(Cell::take).unwrap_or_default();
-    if block.capacity() < SHORT_SIZE_MAX {
-        block = BytesMut::with_capacity(BLOCK_SIZE);
-    }
-    let payload = command.to_payload_in(caller, tag, &mut block);
-    let _is_gone = BLOCK.try_with(|kept| kept.set(block));
-    payload
-}
-
-/// A block is freed with its last command.
-const BLOCK_SIZE: usize = 8 << 10;
-/// Commands up to this size always find room in a block.
-const SHORT_SIZE_MAX: usize = 512;
