@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::{self, RecvError, SendError, TryIter, TryRecvError};
+use crossbeam::channel::{self, RecvError, Select, SendError, TryIter, TryRecvError};
 use quorate_types::threads::scheduler;
 
 pub(in crate::driver) struct Sender<T>(channel::Sender<T>, WaitKey);
@@ -28,13 +28,23 @@ impl<T> Sender<T> {
 
 impl<T> Receiver<T> {
     pub(in crate::driver) fn recv(&self) -> Result<T, RecvError> {
-        let Some(scheduler) = scheduler() else { return self.0.recv() };
+        let Some(scheduler) = scheduler() else { return self.sleep_and_recv() };
         loop {
             match self.0.try_recv() {
                 Err(TryRecvError::Empty) => scheduler.block(self.1.address(), Duration::MAX),
                 result => return result.map_err(|_| RecvError),
             }
         }
+    }
+
+    /// A plain `recv` yields several times before it sleeps. On a busy processor the thread then
+    /// waits behind others, and the next value does not wake it.
+    fn sleep_and_recv(&self) -> Result<T, RecvError> {
+        self.0.try_recv().or_else(|_| {
+            let mut select = Select::new();
+            select.recv(&self.0);
+            select.select().recv(&self.0)
+        })
     }
 
     pub(in crate::driver) fn try_iter(&self) -> TryIter<'_, T> {
