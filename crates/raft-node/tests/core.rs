@@ -1,5 +1,7 @@
 //! Tests of the core without threads: all members run on one thread with one fake clock.
 
+#[path = "core/batches.rs"]
+mod batches;
 #[path = "core/bounds.rs"]
 mod bounds;
 #[path = "core/clock_reads.rs"]

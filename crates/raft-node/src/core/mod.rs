@@ -73,6 +73,7 @@ use self::membership::reconfiguration::Reconfiguration;
 use self::membership::rivals::Rivals;
 use self::opening::{first_hard_state, first_number, raft_config};
 use self::proposals::Proposals;
+use self::proposals::batching::BatchTimer;
 use self::proposals::early_responses::EarlyResponses;
 use self::proposals::forwarded::ForwardedSet;
 use self::proposals::pace::ProposalPacer;
@@ -113,6 +114,7 @@ pub struct Core<T, R> {
     forwarded: ForwardedSet,
     early: EarlyResponses<R>,
     pace: ProposalPacer,
+    batching: BatchTimer,
     /// The member that issued the last proposed command, urgent ones aside.
     last_turn: MemberId,
     /// When forwarded commands without a response are sent again.
@@ -197,6 +199,7 @@ impl<T, R> Core<T, R> {
             forwarded: ForwardedSet::default(),
             early: EarlyResponses::new(),
             pace: ProposalPacer::new(&tuning),
+            batching: BatchTimer::default(),
             last_turn: member,
             next_resend: now,
             reads: ReadQueue::new(first),

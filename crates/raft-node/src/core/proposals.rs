@@ -1,5 +1,6 @@
 //! Commands of this member's callers, from arrival to response.
 
+pub(super) mod batching;
 mod deadlines;
 pub(super) mod early_responses;
 pub(super) mod forwarded;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{CommandId, Instant, LoggedCommand, MemberId, SequenceMap};
 
+use self::batching::QueuedCommands;
 use self::deadlines::Deadlines;
 use super::config::Tuning;
 use super::outputs::ProposeError;
@@ -263,9 +265,11 @@ impl<T> Proposals<T> {
         !self.queue.is_empty()
     }
 
-    /// Returns the number of waiting commands that are not urgent.
-    pub(super) fn queued_count(&self) -> usize {
-        self.queue.len()
+    /// Returns the waiting commands. Urgent ones are not counted.
+    pub(super) fn queued(&self) -> QueuedCommands {
+        let count = self.queue.len();
+        let size = self.load.size / self.load.count.max(1) as u64 * count as u64;
+        QueuedCommands { count, size, has_urgent: !self.urgent_queue.is_empty() }
     }
 
     /// Whether a command was sent and has no response yet.

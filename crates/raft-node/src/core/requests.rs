@@ -22,7 +22,8 @@ impl<T, R> Core<T, R> {
             return self.forward_eligible(now);
         }
         if self.leads() {
-            if !self.is_log_busy(now) && self.raw.raft.lead_transferee.is_none() {
+            let may_propose = !self.is_log_busy(now) && self.raw.raft.lead_transferee.is_none();
+            if may_propose && !self.awaits_batch(now) {
                 self.propose(now);
             }
             return;
@@ -32,6 +33,9 @@ impl<T, R> Core<T, R> {
             self.next_resend = now + self.tuning.election_timeout / 2;
         }
         let Some(leader) = self.leader() else { return };
+        if self.awaits_batch(now) {
+            return;
+        }
         let mut commands = self.proposals.take_urgent(now);
         let sent_max = FORWARDED_SIZE_MAX.min(self.tuning.commands_pending_size_max.bytes());
         while self.proposals.sent_size() < sent_max
@@ -42,6 +46,18 @@ impl<T, R> Core<T, R> {
         for batch in split(commands, self.tuning.message_size_max.bytes()) {
             self.send(leader, PeerBody::Commands(batch));
         }
+    }
+
+    /// Returns whether the queued commands wait for further ones. Those of a lone voter gather only
+    /// while its log is written.
+    fn awaits_batch(&mut self, now: Instant) -> bool {
+        let own = self.proposals.queued();
+        let in_flight = match self.leads() {
+            true if self.decides_alone() => 0,
+            true => self.pace.in_flight(),
+            false => self.proposals.pending_count() - own.count,
+        };
+        self.batching.holds(own.and(self.forwarded.queued()), in_flight, now, &self.tuning)
     }
 
     /// While two appends wait for the disk, further commands are collected for the next one. But
@@ -72,7 +88,7 @@ impl<T, R> Core<T, R> {
         commands.extend(self.forwarded.take_urgent());
         let unapplied = self.raw.store().unapplied_size();
         let mut room = self.pace.room(unapplied, &self.tuning);
-        commands.reserve(self.proposals.queued_count().min(RESERVED_COUNT_MAX));
+        commands.reserve(self.proposals.queued().count.min(RESERVED_COUNT_MAX));
         while room > 0
             && let Some(command) = self.next_in_turn(now)
         {
@@ -91,6 +107,7 @@ impl<T, R> Core<T, R> {
         message.from = self.member.get();
         let entry =
             |batch: CommandBatch| Entry { data: batch.encode_to_vec().into(), ..Entry::default() };
+        let count = commands.len();
         let batches = split(commands, self.tuning.entry_size_max.bytes());
         let entries = registration.into_iter().chain(batches.into_iter().map(entry));
         let entries: Vec<Entry> = entries.collect();
@@ -100,7 +117,7 @@ impl<T, R> Core<T, R> {
             self.bootstrapped();
             let last = LogIndex::new(self.raw.raft.raft_log.last_index());
             self.forwarded.logged(ids, last);
-            self.pace.proposed(last, unapplied + size, now);
+            self.pace.proposed(count, last, unapplied + size, now);
         } else {
             // The proposal was dropped. Own commands are retried; followers send theirs again.
             self.proposals.take_back(now);

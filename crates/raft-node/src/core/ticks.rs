@@ -42,7 +42,7 @@ impl<T, R> Core<T, R> {
             [self.proposals.next_deadline(), self.reads.next_deadline(), self.copies.deadline()];
         deadline = others
             .into_iter()
-            .chain([self.repairs.deadline(), self.early.deadline(now)])
+            .chain([self.repairs.deadline(), self.early.deadline(now), self.batching.deadline(now)])
             .flatten()
             .fold(deadline, Instant::min);
         if !self.leads() && self.proposals.has_sent() {

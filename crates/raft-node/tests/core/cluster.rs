@@ -361,6 +361,12 @@ impl Cluster {
         self.members[member].state.applied.iter().map(|(_, command)| command.clone()).collect()
     }
 
+    /// Returns how long a member that has settled would sleep.
+    pub(crate) fn until_due(&mut self, member: usize) -> Duration {
+        let outputs = self.members[member].core.poll(self.now).expect("the member goes on");
+        outputs.deadline.expect("a timer runs").saturating_since(self.now)
+    }
+
     pub(crate) fn probe(&self, member: usize) -> Probe {
         self.members[member].core.probe()
     }

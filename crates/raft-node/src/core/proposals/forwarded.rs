@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_types::{CommandId, LogIndex, MemberId};
 
+use super::batching::QueuedCommands;
 use crate::core::proposals::IsUrgent;
 use crate::wire::{CommandBatch, WireCommand};
 
@@ -58,6 +59,15 @@ impl ForwardedSet {
     /// Returns the members that have waiting commands that are not urgent.
     pub(crate) fn origins(&self) -> impl Iterator<Item = MemberId> {
         self.waiting.keys().copied()
+    }
+
+    /// Returns the waiting commands. Urgent ones are not counted.
+    pub(crate) fn queued(&self) -> QueuedCommands {
+        QueuedCommands {
+            count: self.waiting.values().map(VecDeque::len).sum(),
+            size: self.sizes.values().sum(),
+            has_urgent: !self.urgent.is_empty(),
+        }
     }
 
     /// Takes all urgent commands. The caller must then report them by [`Self::logged`] or

@@ -18,6 +18,8 @@ pub(crate) struct ProposalPacer {
     window: u64,
     /// Proposals that are not applied yet.
     under_way: VecDeque<ProposedBatch>,
+    /// The number of their commands.
+    count: usize,
 }
 
 struct ProposedBatch {
@@ -26,11 +28,12 @@ struct ProposedBatch {
     at: Instant,
     /// The bytes that were unapplied at the proposal, its own included.
     ahead: u64,
+    count: usize,
 }
 
 impl ProposalPacer {
     pub(crate) fn new(tuning: &Tuning) -> Self {
-        Self { window: window_min(tuning), under_way: VecDeque::new() }
+        Self { window: window_min(tuning), under_way: VecDeque::new(), count: 0 }
     }
 
     /// Returns how many bytes may be proposed now, given the unapplied bytes.
@@ -40,14 +43,21 @@ impl ProposalPacer {
         self.window.min(most).saturating_sub(unapplied)
     }
 
-    /// Notes that entries up to `last` were proposed; with them, `ahead` bytes are unapplied.
-    pub(crate) fn proposed(&mut self, last: LogIndex, ahead: u64, now: Instant) {
-        self.under_way.push_back(ProposedBatch { last, at: now, ahead });
+    /// Notes `count` commands in entries up to `last`; with them, `ahead` bytes are unapplied.
+    pub(crate) fn proposed(&mut self, count: usize, last: LogIndex, ahead: u64, now: Instant) {
+        self.under_way.push_back(ProposedBatch { last, at: now, ahead, count });
+        self.count += count;
+    }
+
+    /// Returns the number of commands that are proposed but not applied.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.count
     }
 
     /// Notes that everything up to `index` is applied, and adjusts the limit.
     pub(crate) fn applied(&mut self, index: LogIndex, now: Instant, tuning: &Tuning) {
         while let Some(proposed) = self.under_way.pop_front_if(|first| first.last <= index) {
+            self.count -= proposed.count;
             let took = now.saturating_since(proposed.at).max(SHORTEST);
             let fits = u128::from(proposed.ahead) * time_max(tuning).as_nanos() / took.as_nanos();
             let fits = u64::try_from(fits).unwrap_or(u64::MAX);
@@ -59,6 +69,7 @@ impl ProposalPacer {
     /// Forgets all proposals, because this member no longer leads.
     pub(crate) fn clear(&mut self) {
         self.under_way.clear();
+        self.count = 0;
     }
 }
 
