@@ -5,6 +5,8 @@ mod operations;
 
 use std::fs::File;
 use std::io::Write as _;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use prost::Message;
@@ -39,15 +41,27 @@ pub(crate) enum StopReason {
 impl Remote {
     /// Connects to the first member that responds. The URLs are separated by commas.
     pub(crate) fn connect(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
-        let mut remote = Self::new(urls, access)?;
-        let mut connected = remote.log_in().and_then(|()| remote.check_quorum());
-        for _ in 1..remote.urls.len() {
-            if connected.as_ref().is_err_and(StopReason::is_temporary) {
-                connected = remote.reconnect();
+        let (sender, receiver) = mpsc::channel();
+        let mut urls: Vec<&str> = urls.split(',').collect();
+        let (mut asked, mut failed) = (0, 0);
+        loop {
+            if asked < urls.len() {
+                let mut remote = Self::new(&urls.join(","), access)?;
+                let sender = sender.clone();
+                thread::spawn(move || {
+                    let result = remote.log_in().and_then(|()| remote.check_quorum());
+                    let _unless_ended = sender.send((remote, result));
+                });
+                urls.rotate_left(1);
+                asked += 1;
+            }
+            let Ok((remote, result)) = receiver.recv_timeout(SILENCE_MAX) else { continue };
+            let Err(stop) = result else { return Ok(remote) };
+            failed += 1;
+            if failed == urls.len() || !stop.is_temporary() {
+                return Err(remote.failure(stop));
             }
         }
-        connected.map_err(|stop| remote.failure(stop))?;
-        Ok(remote)
     }
 
     /// Creates a client that has sent nothing yet.
@@ -233,6 +247,9 @@ fn timed_out<T>() -> Result<T, Status> {
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// If a member is silent for so long, the next one is asked, too.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// For calls that read the whole store. Pings detect a lost member much earlier.
 const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -1,5 +1,8 @@
 //! `status`, `history`, `diff` and `undo`.
 
+use std::io::{ErrorKind, Read as _};
+use std::net::TcpListener;
+
 use quorate::api::AlarmType;
 use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::hub::Hub;
@@ -140,6 +143,24 @@ fn a_difference_has_whole_values_and_takes_the_times_of_the_history() {
     ] {
         site.refuses(&format!("undo {url} {arguments} --yes"), status, &[word]);
     }
+    server.close();
+}
+
+#[test]
+fn the_next_member_is_asked_while_the_first_is_silent() {
+    let site = Site::new();
+    let server = TestServer::open(&site, "data");
+    server.node.put("key", "").wait().expect(WORKS);
+    let silent = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").expect(WORKS));
+    let [first, second] = silent.each_ref().map(|it| it.local_addr().expect(WORKS));
+    let mut command = site.quorate(&format!("history http://{first},http://{second}"));
+    let mut waiting = command.spawn().expect(WORKS);
+    let [mut call, _next] = silent.each_ref().map(|it| it.accept().expect(WORKS).0);
+    call.set_nonblocking(true).expect(WORKS);
+    let end = call.read_to_end(&mut Vec::new()).map_err(|it| it.kind());
+    waiting.kill().and_then(|()| waiting.wait()).expect(WORKS);
+    assert_eq!(end, Err(ErrorKind::WouldBlock), "the first call is still open");
+    assert_eq!(site.json_lines(&format!("history http://{first},{}", server.url())).len(), 1);
     server.close();
 }
 
