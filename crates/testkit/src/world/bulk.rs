@@ -260,13 +260,21 @@ impl World<'_> {
             }
             receiver.offers.insert(id, from);
             transfer.to_incarnation = Some(self.members[to].incarnation);
-            self.notice_broken(from, to);
+            self.break_older(from, to);
             let from = self.members[from].id;
             let head = transfer.head.clone();
             self.notify(to, Input::SnapshotOffered { id, from, head });
             return Ok(StreamStep::Offered);
         }
         self.carry_block(transfer)
+    }
+
+    /// Ends what a receiver still gets from a sender that opens a newer stream, as transports do.
+    fn break_older(&mut self, from: usize, to: usize) {
+        let is_older = |it: &Transfer| (it.from, it.to) == (from, to) && !it.has_ended;
+        let older: Vec<_> = self.transfers.extract_if(.., |_, it| is_older(it)).collect();
+        older.into_iter().for_each(|(id, transfer)| self.break_off(id, transfer));
+        self.notice_broken(from, to);
     }
 
     fn carry_block(&mut self, transfer: &mut Transfer) -> Result<StreamStep, Violation> {
