@@ -96,7 +96,7 @@ fn read(pem: &Pem) -> Result<Vec<u8>, ConfigError> {
     match pem {
         Pem::Text(text) => Ok(text.clone()),
         Pem::File(path) => std::fs::read(path)
-            .map_err(|error| invalid(format!("{}: {error}", path.display()), "a readable file")),
+            .map_err(|error| invalid(format!("{pem}: {error}"), "a readable file")),
     }
 }
 

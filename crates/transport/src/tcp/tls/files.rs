@@ -295,6 +295,9 @@ impl<P: Into<PathBuf>> From<P> for Pem {
 impl fmt::Display for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
+                f.write_str("a PEM text in place of a file name (see `Pem::Text`)")
+            }
             Self::File(path) => write!(f, "{}", path.display()),
             // The text may be a private key.
             Self::Text(text) => write!(f, "a text of {} bytes", text.len()),
@@ -328,3 +331,15 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a connection waits for that check before it uses the loaded certificates.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_is_taken_for_a_file_name_is_not_printed() {
+        let pem = Pem::from("-----BEGIN PRIVATE KEY-----\nsecret".to_owned());
+        let text = format!("{pem:?}: {}", pem.read().unwrap_err());
+        assert!(text.contains("Pem::Text") && !text.contains("secret"), "{text}");
+    }
+}
