@@ -5,6 +5,7 @@ mod greeting;
 mod host;
 mod in_flight;
 mod local_member;
+mod pacing;
 mod reservations;
 mod slots;
 #[cfg(test)]

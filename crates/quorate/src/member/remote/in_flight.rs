@@ -1,6 +1,5 @@
 //! The requests of one remote client.
 
-use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,6 +14,7 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
 
 use super::ClientHost;
+use super::pacing::{QueryPacer, ResponseGrowth, has_room};
 use super::reservations::Reservations;
 use super::slots::{RequestSlots, SlotNumber};
 use crate::client::Client;
@@ -31,8 +31,7 @@ pub(super) struct InFlight {
     /// The constraints of the last restricted request, and the backend that has them.
     narrowed: Option<(Caller, Arc<dyn Backend>)>,
     open: RequestSlots<OpenRequest>,
-    /// Queries that wait until the client has taken earlier replies.
-    postponed: VecDeque<SlotNumber>,
+    pacer: QueryPacer,
     /// The number of open requests of each [`RequestClass`].
     counts: [u32; 3],
     size: usize,
@@ -43,6 +42,7 @@ struct OpenRequest {
     stage: RequestStage,
     class: RequestClass,
     size: usize,
+    growth: ResponseGrowth,
     is_postponed: bool,
     _permit: Option<WatchPermit>,
 }
@@ -83,7 +83,7 @@ impl InFlight {
             client_id,
             narrowed: None,
             open: RequestSlots::new(waker),
-            postponed: VecDeque::new(),
+            pacer: QueryPacer::default(),
             counts: [0; 3],
             size: 0,
             reservations: Reservations::default(),
@@ -124,9 +124,10 @@ impl InFlight {
         match started {
             Ok(mut request) => {
                 self.remove(id);
-                let may_go_on = request.may_go_on(queue);
+                // Most gets end here.
+                let is_polled = request.growth == ResponseGrowth::AtOnce && has_room(queue);
                 let waker = self.open.next_waker();
-                if may_go_on && let Poll::Ready(reply) = request.poll(id, waker, &self.host) {
+                if is_polled && let Poll::Ready(reply) = request.poll(id, waker, &self.host) {
                     queue.push(Lane::BySize, &reply);
                     return Ok(());
                 }
@@ -135,9 +136,10 @@ impl InFlight {
                 if request.class != RequestClass::LongPoll {
                     self.host.requests.fetch_add(1, Ordering::SeqCst);
                 }
-                request.is_postponed = !may_go_on;
                 let slot = self.open.insert(id, request);
-                self.postponed.extend((!may_go_on).then_some(slot));
+                if !is_polled {
+                    self.poll_or_postpone(slot, queue);
+                }
             }
             Err(error) => queue.push(Lane::Quick, &MemberMessage::Reply(id, Err(error))),
         }
@@ -146,15 +148,15 @@ impl InFlight {
 
     /// Polls each request once that was woken, or that can go on after a pause.
     pub(super) fn poll(&mut self, queue: &mut FrameQueue) {
-        while queue.backlog() < QUERY_BACKLOG_MAX
-            && let Some(slot) = self.postponed.pop_front()
-        {
-            if let Some((_, request, _)) = self.open.get_mut(slot) {
-                request.is_postponed = false;
-            }
+        self.resume(queue);
+        self.open.take_woken().into_iter().for_each(|slot| self.poll_or_postpone(slot, queue));
+        self.resume(queue);
+    }
+
+    fn resume(&mut self, queue: &mut FrameQueue) {
+        while let Some(slot) = self.pacer.resume(queue) {
             self.poll_one(slot, queue);
         }
-        self.open.take_woken().into_iter().for_each(|slot| self.poll_one(slot, queue));
     }
 
     /// Frees memory that is kept for further requests.
@@ -162,15 +164,26 @@ impl InFlight {
         self.open.shrink();
     }
 
+    fn poll_or_postpone(&mut self, slot: SlotNumber, queue: &mut FrameQueue) {
+        let open = self.open.get_mut(slot).map(|(_, request, _)| request);
+        let Some(request) = open.filter(|request| !request.is_postponed) else { return };
+        if self.pacer.admits(slot, request.growth, queue) {
+            return self.poll_one(slot, queue);
+        }
+        request.is_postponed = true;
+        self.pacer.postpone(slot, request.growth);
+    }
+
     fn poll_one(&mut self, slot: SlotNumber, queue: &mut FrameQueue) {
         let Some((id, request, waker)) = self.open.get_mut(slot) else { return };
-        if !request.may_go_on(queue) {
-            if !std::mem::replace(&mut request.is_postponed, true) {
-                self.postponed.push_back(slot);
+        request.is_postponed = false;
+        let Poll::Ready(reply) = request.poll(id, waker, &self.host) else {
+            if request.growth == ResponseGrowth::InSteps {
+                // A read wakes itself after each step.
+                self.pacer.set_working(slot, self.open.is_woken(slot));
             }
             return;
-        }
-        let Poll::Ready(reply) = request.poll(id, waker, &self.host) else { return };
+        };
         self.remove(id);
         queue.push(Lane::BySize, &reply);
     }
@@ -182,8 +195,9 @@ impl InFlight {
         if request.class != RequestClass::LongPoll {
             self.host.requests.fetch_sub(1, Ordering::SeqCst);
         }
+        self.pacer.set_working(slot, false);
         if request.is_postponed {
-            self.postponed.retain(|other| *other != slot);
+            self.pacer.cancel(slot);
         }
     }
 
@@ -230,7 +244,8 @@ impl InFlight {
             let read = Read { at_least: Some(revision), ..range.into() };
             self.host.client.backend().query(Query::Range(read), timeout)
         });
-        let stage = if barrier.is_none() && queue.backlog() < QUERY_BACKLOG_MAX {
+        let growth = ResponseGrowth::of(&query);
+        let stage = if barrier.is_none() && has_room(queue) {
             RequestStage::Query(backend.query(query, timeout))
         } else {
             let deadline = self.client.now() + timeout;
@@ -238,7 +253,7 @@ impl InFlight {
             RequestStage::Waiting(Box::new(waiting))
         };
         let request = OpenRequest::new(stage, class, size);
-        Ok(OpenRequest { _permit: permit, ..request })
+        Ok(OpenRequest { growth, _permit: permit, ..request })
     }
 
     fn admit(&self, class: RequestClass, size: usize) -> Result<(), Error> {
@@ -285,12 +300,9 @@ impl Drop for InFlight {
 
 impl OpenRequest {
     fn new(stage: RequestStage, class: RequestClass, size: usize) -> Self {
-        Self { stage, class, size, is_postponed: false, _permit: None }
-    }
-
-    /// A query takes memory only when it is polled. The response to a write exists anyway.
-    fn may_go_on(&self, queue: &FrameQueue) -> bool {
-        queue.backlog() < QUERY_BACKLOG_MAX || matches!(self.stage, RequestStage::Write(_))
+        let is_write = matches!(stage, RequestStage::Write(_));
+        let growth = if is_write { ResponseGrowth::Anyway } else { ResponseGrowth::AtOnce };
+        Self { stage, class, size, growth, is_postponed: false, _permit: None }
     }
 
     fn poll(&mut self, id: u64, waker: &Waker, host: &ClientHost) -> Poll<MemberMessage> {
@@ -373,9 +385,6 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::ForgetClients(_) => false,
     }
 }
-
-/// Beyond these unsent replies, queries wait.
-const QUERY_BACKLOG_MAX: usize = 4 << 20;
 
 /// A client has at most four renewals in flight for each of its leases.
 const RENEWALS_MAX: u32 = 65_536;

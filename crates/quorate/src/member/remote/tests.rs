@@ -193,6 +193,23 @@ fn requests_watches_and_connections_have_limits() {
 }
 
 #[test]
+fn few_large_ranges_are_read_at_once_and_a_get_passes_the_others() {
+    let mut network = Network::new(ClientLimits::default());
+    for key in 0..4 {
+        network.node.put(format!("large/{key}"), vec![0; 600 << 10]).wait().unwrap();
+    }
+    let large = || network.client.range(crate::Range::prefix("large/"));
+    let ranges: Vec<_> = std::iter::repeat_with(large).take(30).collect();
+    network.step();
+    assert_eq!(network.finish(network.client.get("absent")).unwrap(), None);
+    let revision = network.node.put("later", "").wait().unwrap().header.revision;
+    let found = ranges.into_iter().map(|range| network.finish(range).unwrap());
+    let found = found.inspect(|range| assert_eq!(range.kvs.len(), 4));
+    let begun = found.filter(|range| range.header.revision < revision).count();
+    assert!((1..20).contains(&begun), "{begun} ranges had begun");
+}
+
+#[test]
 fn a_cluster_that_was_created_again_ends_the_client() {
     let config = || Config::in_memory(&MemoryData::new());
     for config in [config(), config().named("with-another-id")] {
