@@ -6,12 +6,22 @@ use quorate_raft_node::core::Tuning;
 
 use crate::cluster::Cluster;
 
+const BURST: usize = 128;
+
 /// Returns a cluster in which a member has `count` commands in flight, that member, and another
 /// follower. The first of them applies no entries.
 fn busy(at_leader: bool, count: usize) -> (Cluster, usize, usize) {
+    after_burst(at_leader, Duration::ZERO, count)
+}
+
+/// Does the same, with a pause after the [`BURST`] that makes the rate high.
+fn after_burst(at_leader: bool, pause: Duration, count: usize) -> (Cluster, usize, usize) {
     let mut cluster = Cluster::with(3, Tuning::default());
     let leader = cluster.elect();
     let origin = if at_leader { leader } else { (leader + 1) % 3 };
+    (0..BURST).for_each(|_| cluster.propose(origin, "earlier"));
+    cluster.settle();
+    cluster.run_for(pause);
     cluster.hold_apply(origin);
     for number in 0..count {
         cluster.propose(origin, &number.to_string());
@@ -25,9 +35,17 @@ fn commands_wait_for_half_as_many_as_are_in_flight() {
     for at_leader in [true, false] {
         let sent = [32, 33, 47, 48, 71, 72].map(|count| {
             let (cluster, _, witness) = busy(at_leader, count);
-            cluster.applied(witness).len()
+            cluster.applied(witness).len() - BURST
         });
         assert_eq!(sent, [32, 32, 32, 48, 48, 72]);
+    }
+}
+
+#[test]
+fn no_command_waits_at_a_low_rate() {
+    for at_leader in [true, false] {
+        let (cluster, _, witness) = after_burst(at_leader, Duration::from_millis(40), 71);
+        assert_eq!(cluster.applied(witness).len(), BURST + 71);
     }
 }
 
