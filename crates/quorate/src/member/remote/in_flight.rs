@@ -307,9 +307,11 @@ impl OpenRequest {
 
     fn poll(&mut self, id: u64, waker: &Waker, host: &ClientHost) -> Poll<MemberMessage> {
         let context = &mut Context::from_waker(waker);
+        // Another member may respond to a renewal, with a revision that this one has not reached.
+        let is_own = self.class != RequestClass::Renewal;
         let mut poll = |pending: &mut Pending<Response>| {
             Pin::new(pending).poll(context).map_ok(|response| {
-                let revision = response.header().map_or(0, |header| header.revision);
+                let revision = response.header().filter(|_| is_own).map_or(0, |it| it.revision);
                 host.revision.fetch_max(revision, Ordering::Relaxed);
                 response
             })
