@@ -5,16 +5,17 @@
 //! change is made in place.
 
 mod content;
+mod group;
 mod keys;
 mod rows;
 mod value;
 
-use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 pub(crate) use self::content::Content;
+use self::group::PathHint;
 use self::keys::PackedKeys;
 use self::value::LeafValue;
 use crate::KeyRange;
@@ -73,20 +74,25 @@ impl BTree {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.find(key).map(|value| value.to_bytes(&mut Copier::default()))
+    }
+
+    fn find(&self, key: &[u8]) -> Option<&LeafValue> {
         let mut node = &self.root.node;
         loop {
             match &**node {
                 BTreeNode::Branch(branch) => node = &branch.children[branch.child_of(key)].node,
-                BTreeNode::Leaf(leaf) => {
-                    let index = leaf.index_of(key)?;
-                    return Some(leaf.values[index].to_bytes(&mut Copier::default()));
-                }
+                BTreeNode::Leaf(leaf) => return Some(&leaf.values[leaf.index_of(key)?]),
             }
         }
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
-        let Some(split) = self.root.put(key, value) else { return };
+    fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.put_near(key, value, PathHint::END);
+    }
+
+    fn put_near(&mut self, key: &[u8], value: &[u8], hint: PathHint) {
+        let Some(split) = self.root.put(key, value, hint) else { return };
         // The tree grows by a root above both halves.
         let left = std::mem::replace(&mut self.root, Child::empty());
         let mut bounds = PackedKeys::default();
@@ -98,17 +104,29 @@ impl BTree {
 
     /// Sets a value behind all others. Returns false if its key does not sort after them.
     pub(crate) fn append(&mut self, key: &[u8], value: &[u8]) -> bool {
-        let last = self.rows_backward(0..u64::MAX).next();
-        if last.is_some_and(|(last, _)| last >= key) {
+        if !self.ends_before(key) {
             return false;
         }
         self.put(key, value);
         true
     }
 
+    /// Returns whether all keys sort before `key`.
+    fn ends_before(&self, key: &[u8]) -> bool {
+        let mut node = &self.root.node;
+        loop {
+            match &**node {
+                BTreeNode::Branch(Branch { children, .. }) => {
+                    node = &children[children.len() - 1].node;
+                }
+                BTreeNode::Leaf(leaf) => return leaf.keys.lower_bound(key) == leaf.keys.len(),
+            }
+        }
+    }
+
     pub(crate) fn delete(&mut self, key: &[u8]) {
         // Without a look first, deleting an absent key would copy nodes that views share.
-        if self.contains(key) {
+        if self.find(key).is_some() {
             self.root.delete(key);
             self.lower_root();
         }
@@ -121,11 +139,6 @@ impl BTree {
         }
         self.root.delete_range(&range.start, range.end.as_deref());
         self.lower_root();
-    }
-
-    fn contains(&self, key: &[u8]) -> bool {
-        let rank = self.rank(key);
-        self.rows(rank..rank + 1).next().is_some_and(|(found, _)| found == key)
     }
 
     /// Returns how many keys sort before `key`.
@@ -182,13 +195,11 @@ impl Child {
     }
 
     /// Sets a value. Returns what was split off if the node became too large.
-    fn put(&mut self, key: &[u8], value: &[u8]) -> Option<Split> {
+    fn put(&mut self, key: &[u8], value: &[u8], hint: PathHint) -> Option<Split> {
         let split = match Arc::make_mut(&mut self.node) {
             BTreeNode::Leaf(leaf) => {
-                leaf.keys.preload();
-                leaf.values.iter().step_by(4).for_each(|value| _ = black_box(value.len()));
                 let row_size = (key.len() + value.len()) as u64;
-                let index = leaf.keys.lower_bound(key);
+                let index = leaf.keys.lower_bound_near(key, hint.index());
                 if index < leaf.keys.len() && leaf.keys.get(index) == key {
                     self.size.bytes -= (key.len() + leaf.values[index].len()) as u64;
                     leaf.values[index].set(value);
@@ -204,11 +215,10 @@ impl Child {
                 leaf.split(index)
             }
             BTreeNode::Branch(branch) => {
-                branch.bounds.preload();
-                let index = branch.child_of(key);
+                let index = branch.child_near(key, hint.index());
                 let child = &mut branch.children[index];
                 self.size.take(child.size);
-                let split = child.put(key, value);
+                let split = child.put(key, value, hint.below());
                 self.size.add(child.size);
                 let split = split?;
                 self.size.add(split.child.size);
@@ -324,7 +334,12 @@ impl Leaf {
 impl Branch {
     /// Returns the index of the child that has `key`, if any has it.
     fn child_of(&self, key: &[u8]) -> usize {
-        self.bounds.upper_bound(key).saturating_sub(1)
+        self.child_near(key, ENTRIES_MAX)
+    }
+
+    /// Does the same, and tries the index `likely` first.
+    fn child_near(&self, key: &[u8], likely: usize) -> usize {
+        self.bounds.upper_bound_near(key, likely + 1).saturating_sub(1)
     }
 
     fn size(&self) -> NodeSize {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::BTree;
+use super::group::GROUP_MAX;
 use crate::copier::RowCopier;
 use crate::{
     ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch,
@@ -71,10 +72,20 @@ impl Content {
         };
         let indexes: Vec<usize> = batch.ops().map(index_of).collect();
         let tables = Arc::make_mut(&mut self.tables);
-        for (op, index) in batch.ops().zip(indexes) {
+        let mut group = Vec::with_capacity(GROUP_MAX);
+        let mut ops = batch.ops().zip(indexes).peekable();
+        while let Some((op, index)) = ops.next() {
             let btree = &mut tables[index].1;
             match op {
-                WriteOp::Put { key, value, .. } => btree.put(key, value),
+                WriteOp::Put { key, value, .. } => {
+                    group.push((key, value));
+                    let continues =
+                        matches!(ops.peek(), Some((WriteOp::Put { .. }, it)) if *it == index);
+                    if !continues || group.len() == GROUP_MAX {
+                        btree.put_all(&group);
+                        group.clear();
+                    }
+                }
                 WriteOp::Delete { key, .. } => btree.delete(key),
                 WriteOp::DeleteRange { range, .. } => btree.delete_range(range),
             }

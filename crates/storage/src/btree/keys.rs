@@ -15,7 +15,7 @@ pub(super) struct PackedKeys {
 /// Room for longer keys is allocated when they arrive.
 const RESERVED_SIZE_MAX: usize = 2 << 10;
 
-const CACHE_LINE_SIZE: usize = 64;
+pub(super) const CACHE_LINE_SIZE: usize = 64;
 
 impl PackedKeys {
     pub(super) fn len(&self) -> usize {
@@ -33,19 +33,25 @@ impl PackedKeys {
 
     /// Returns how many keys sort before `key`.
     pub(super) fn lower_bound(&self, key: &[u8]) -> usize {
-        self.partition_point(|other| compare(other, key).is_lt())
+        self.lower_bound_near(key, self.len())
     }
 
-    /// Returns how many keys sort before `key` or equal it.
-    pub(super) fn upper_bound(&self, key: &[u8]) -> usize {
-        self.partition_point(|other| compare(other, key).is_le())
+    /// Does the same, and tries the result `likely` first.
+    pub(super) fn lower_bound_near(&self, key: &[u8], likely: usize) -> usize {
+        self.partition_point(likely, |other| compare(other, key).is_lt())
+    }
+
+    /// Returns how many keys sort before `key` or equal it. Tries the result `likely` first.
+    pub(super) fn upper_bound_near(&self, key: &[u8], likely: usize) -> usize {
+        self.partition_point(likely, |other| compare(other, key).is_le())
     }
 
     /// Loads short keys into the processor's cache at once. A search would wait for one part after
     /// the other.
     pub(super) fn preload(&self) {
         let lines = self.bytes.iter().step_by(CACHE_LINE_SIZE).take(self.len());
-        black_box((self.ends.first().copied(), lines.fold(0, |all, byte| all | byte)));
+        let ends = [self.ends.first(), self.ends.last()].map(Option::<&u32>::copied);
+        black_box((ends, lines.fold(0, |all, byte| all | byte)));
     }
 
     pub(super) fn insert(&mut self, index: usize, key: &[u8]) {
@@ -101,12 +107,14 @@ impl PackedKeys {
         index.checked_sub(1).map_or(0, |before| self.ends[before] as usize)
     }
 
-    fn partition_point(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
+    fn partition_point(&self, likely: usize, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let mut first = 0;
         let mut end = self.len();
-        // Revisions are added in ascending order.
-        if end == 0 || is_before(self.get(end - 1)) {
-            return end;
+        let likely = likely.min(end);
+        if (likely == 0 || is_before(self.get(likely - 1)))
+            && (likely == end || !is_before(self.get(likely)))
+        {
+            return likely;
         }
         while first < end {
             let middle = usize::midpoint(first, end);
@@ -156,8 +164,11 @@ mod tests {
         all.insert(0, b"");
         all.insert(2, b"cc");
         assert_eq!(text(&all), " b cc ddd f");
-        assert_eq!((all.lower_bound(b"cc"), all.upper_bound(b"cc")), (2, 3));
-        assert_eq!((all.lower_bound(b"z"), all.upper_bound(b"")), (5, 1));
+        for likely in 0..7 {
+            let bounds =
+                |key| (all.lower_bound_near(key, likely), all.upper_bound_near(key, likely));
+            assert_eq!([&b""[..], b"cc", b"z"].map(bounds), [(0, 1), (2, 3), (5, 5)]);
+        }
         all.remove(1, 3);
         assert_eq!(text(&all), " ddd f");
         all.replace_first(b"aa");

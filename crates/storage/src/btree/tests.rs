@@ -11,6 +11,8 @@ enum Step {
     Put(u16, u8),
     /// Many keys in ascending order.
     Fill(u16, u16),
+    /// Keys in any order, some of them twice.
+    Group(Vec<u16>),
     Delete(u16),
     DeleteRange(u16, Option<u16>),
     /// A copy that must not change any more.
@@ -22,6 +24,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => (key.clone(), any::<u8>()).prop_map(|(key, value)| Step::Put(key, value)),
         2 => (key.clone(), 1..500_u16).prop_map(|(key, count)| Step::Fill(key, count)),
+        4 => (key.clone(), prop::collection::vec(0..99_u16, 0..200))
+            .prop_map(|(first, all)| Step::Group(all.iter().map(|it| first + it).collect())),
         4 => key.clone().prop_map(Step::Delete),
         2 => (key.clone(), prop::option::of(key))
             .prop_map(|(start, end)| Step::DeleteRange(start, end)),
@@ -72,6 +76,13 @@ impl BTree {
     }
 }
 
+fn put_all(btree: &mut BTree, model: &mut Model, numbers: impl Iterator<Item = u16>) {
+    let rows: Vec<_> = numbers.map(key).zip((0..).map(key)).collect();
+    let slices: Vec<_> = rows.iter().map(|(key, value)| (&key[..], &value[..])).collect();
+    slices.chunks(group::GROUP_MAX).for_each(|rows| btree.put_all(rows));
+    model.extend(rows);
+}
+
 fn run(steps: &[Step]) {
     let mut btree = BTree::default();
     let mut model = Model::new();
@@ -83,12 +94,8 @@ fn run(steps: &[Step]) {
                 btree.put(&key(*number), &value);
                 model.insert(key(*number), value);
             }
-            Step::Fill(first, count) => {
-                for number in *first..first + count {
-                    btree.put(&key(number), b"filled");
-                    model.insert(key(number), b"filled".to_vec());
-                }
-            }
+            Step::Fill(first, count) => put_all(&mut btree, &mut model, *first..first + count),
+            Step::Group(numbers) => put_all(&mut btree, &mut model, numbers.iter().copied()),
             Step::Delete(number) => {
                 btree.delete(&key(*number));
                 model.remove(&key(*number));
@@ -135,9 +142,8 @@ proptest! {
 #[test]
 fn ascending_keys_fill_their_nodes() {
     let mut btree = BTree::default();
-    for number in 0..10_000_u32 {
-        btree.put(&number.to_be_bytes(), b"");
-    }
+    (10_000..15_000).for_each(|number| btree.put(&key(number), b""));
+    put_all(&mut btree, &mut Model::new(), 15_000..20_000);
     btree.check();
     let leaves = |child: &Child| -> usize {
         fn count(child: &Child) -> usize {

@@ -1,10 +1,12 @@
 //! The value of a row.
 
+use std::hint::black_box;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::keys::CACHE_LINE_SIZE;
 use crate::copier::Copier;
 
 /// A value that is cheap to clone.
@@ -32,6 +34,12 @@ impl LeafValue {
             return old.copy_from_slice(value);
         }
         *self = Self::new(value);
+    }
+
+    /// Loads the beginning of the value into the processor's cache.
+    pub(super) fn preload(&self) {
+        let lines = self[..self.len().min(COPIED_MAX)].iter().step_by(CACHE_LINE_SIZE);
+        black_box(lines.fold(0, |all, byte| all | byte));
     }
 
     /// Returns the value for a reader: a short one is copied, a long one shared.
