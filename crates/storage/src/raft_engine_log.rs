@@ -34,6 +34,7 @@ mod salvage;
 mod scrub;
 mod store;
 mod tail_check;
+mod zeroing;
 
 pub use disk::{DiskHook, DiskOperation};
 pub use options::RaftEngineLogOptions;

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 
 use super::file::{FileCursor, LogFile};
+use super::zeroing::UnwrittenSpace;
 use crate::StorageError;
 use crate::descriptors::{SpareFiles, WaitPolicy};
 use crate::latch::FailureLatch;
@@ -90,6 +91,7 @@ pub(super) struct GuardedReader {
 
 pub(super) struct GuardedWriter {
     cursor: FileCursor,
+    unwritten: UnwrittenSpace,
     path: Arc<Path>,
     guard: WriteGuard,
 }
@@ -218,7 +220,7 @@ impl FileSystem for GuardedFileSystem {
         let cursor = FileCursor::new(Arc::clone(&handle.file));
         let path = Arc::clone(&handle.path);
         let guard = handle.guard.clone();
-        Ok(GuardedWriter { cursor, path, guard })
+        Ok(GuardedWriter { cursor, unwritten: UnwrittenSpace::default(), path, guard })
     }
 }
 
@@ -259,11 +261,15 @@ impl Write for GuardedWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let cursor = &mut self.cursor;
         let size = buffer.len() as u64;
-        let operation = DiskOperation::Write { offset: cursor.offset, size };
-        self.guard.run("write", &self.path, operation, || match cursor.write(buffer) {
-            Ok(0) if !buffer.is_empty() => Err(io::ErrorKind::WriteZero.into()),
-            result => result,
-        })
+        let offset = cursor.offset;
+        let operation = DiskOperation::Write { offset, size };
+        let written =
+            self.guard.run("write", &self.path, operation, || match cursor.write(buffer) {
+                Ok(0) if !buffer.is_empty() => Err(io::ErrorKind::WriteZero.into()),
+                result => result,
+            })?;
+        self.unwritten.zero_after(offset..cursor.offset, cursor.file());
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -284,6 +290,7 @@ impl WriteExt for GuardedWriter {
         let operation = DiskOperation::Truncate { size };
         self.guard.run("truncate", &self.path, operation, || cursor.file().truncate(size))?;
         cursor.offset = size;
+        self.unwritten = UnwrittenSpace::default();
         Ok(())
     }
 
@@ -293,7 +300,11 @@ impl WriteExt for GuardedWriter {
         if free_space(&self.path).is_ok_and(|(free, _)| !fits(size as u64, free)) {
             return Ok(());
         }
-        self.cursor.file().allocate(offset as u64, size as u64)
+        self.cursor.file().allocate(offset as u64, size as u64)?;
+        if self.cursor.file().overwrites_in_place() {
+            self.unwritten.add(offset as u64..(offset + size) as u64);
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft_engine::env::Permission;
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate, fstatfs};
 use rustix::io::Errno;
 
 use crate::files::options;
@@ -34,6 +34,17 @@ impl LogFile {
 
     pub(super) fn truncate(&self, size: u64) -> io::Result<()> {
         self.0.set_len(size)
+    }
+
+    pub(super) fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        self.0.write_at(bytes, offset)
+    }
+
+    /// Returns whether the file system is known to write a block again in the same place.
+    pub(super) fn overwrites_in_place(&self) -> bool {
+        const EXT4: i128 = 0xef53;
+        const XFS: i128 = 0x5846_5342;
+        fstatfs(&self.0).is_ok_and(|system| matches!(system.f_type.into(), EXT4 | XFS))
     }
 
     /// Makes the written bytes and the size durable.
@@ -73,7 +84,7 @@ impl FileCursor {
 
     pub(super) fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         loop {
-            match self.file.0.write_at(buffer, self.offset) {
+            match self.file.write_at(buffer, self.offset) {
                 // A signal interrupted the call; nothing was written.
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 result => {
