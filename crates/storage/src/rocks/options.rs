@@ -88,6 +88,8 @@ pub(super) struct DbOptions {
     pub(super) unflushed_size_max: usize,
     /// The size in bytes that a compaction usually writes at most, before it removes its input.
     pub(super) merge_size_max: u64,
+    /// The size in bytes at which a compaction begins another file.
+    pub(super) file_size: u64,
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
     pub(super) waits: WaitPolicy,
@@ -155,6 +157,7 @@ impl DbOptions {
             has_links: false,
             unflushed_size_max: size(write_buffer_size),
             merge_size_max: FILES_PER_MERGE * file_size,
+            file_size,
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
             row_cache_size,
@@ -167,6 +170,9 @@ impl DbOptions {
         let mut options = self.table.clone();
         if self.seldom_read.iter().any(|table| table.0 == name) {
             options.set_level_zero_file_num_compaction_trigger(SELDOM_READ_FILES);
+            options.set_max_bytes_for_level_base(SELDOM_READ_LEVEL_SIZE.min(4 * self.file_size));
+            options.set_max_bytes_for_level_multiplier(SELDOM_READ_LEVEL_GROWTH);
+            options.set_target_file_size_base(SELDOM_READ_LEVEL_SIZE.min(self.file_size));
         }
         options
     }
@@ -224,6 +230,10 @@ const RANGE_DELETIONS_MAX: u32 = 500;
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
 /// Compaction starts at so many for a table that is seldom read. Each rewrites the next level.
 const SELDOM_READ_FILES: i32 = 10;
+/// So that level is about as large as those files together. With short rows, one of the usual size
+/// would hold the whole table, and the cost of a row would grow with their number.
+const SELDOM_READ_LEVEL_SIZE: u64 = ByteSize::mib(8).bytes();
+const SELDOM_READ_LEVEL_GROWTH: f64 = 5.0;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
 /// the ratio is one half.
 pub(super) const REMOVALS_RATIO: f64 = 0.75;

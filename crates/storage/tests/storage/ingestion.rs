@@ -129,3 +129,28 @@ fn an_interrupted_ingestion_without_one_of_its_files_is_corruption() {
     assert!(matches!(error, StorageError::Corrupt { .. }), "{error:?}");
     assert!(error.to_string().contains("expected 2 table files, found 1"), "{error}");
 }
+
+#[test]
+fn a_table_that_is_seldom_read_is_merged_later() {
+    let files_count = |seldom_read: &[Table], ingestions: usize| {
+        let folder = tempfile::tempdir().unwrap();
+        let options = RocksOptions::default();
+        let engine =
+            RocksEngine::open_tuned(folder.path(), &[FIRST], seldom_read, options).unwrap();
+        let begun = Instant::now();
+        for _ in 0..ingestions {
+            engine.write_sorted(&OPS[1..2]).unwrap();
+            while engine.is_reclaiming() {
+                assert!(begun.elapsed() < Duration::from_secs(60));
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+        drop(engine);
+        let files = fs::read_dir(folder.path().join("generation-0000000000000001")).unwrap();
+        files.filter(|it| it.as_ref().unwrap().path().extension() == Some("sst".as_ref())).count()
+    };
+    assert_eq!(
+        [files_count(&[], 9), files_count(&[FIRST], 9), files_count(&[FIRST], 11)],
+        [1, 9, 1]
+    );
+}
