@@ -10,7 +10,7 @@ use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Lim
 use quorate_types::Instant;
 
 use super::{Route, Switch};
-use crate::client::backend::{Backend, Runtime as _, WatchPermit};
+use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
 use crate::client::status::{Consensus, Status};
@@ -157,6 +157,10 @@ impl RoutedRequest {
         let Some((query, deadline)) = &mut self.query else {
             return Some(if is_stopped { Err(Error::OutcomeUnknown) } else { result });
         };
+        // Unlike a range, a local transaction cannot ask for a revision.
+        let is_stale = matches!(query, Query::ReadTxn(txn) if is_local_txn(txn))
+            && result.iter().filter_map(Response::header).any(|it| it.revision < self.seen);
+        let result = if is_stale { Err(Error::TimedOut) } else { result };
         match (&mut *query, &result) {
             (Query::Watch(watch), Ok(Response::Watch(it))) if it.batch.events.is_empty() => {
                 watch.from = watch.from.max(it.batch.next);
@@ -165,7 +169,7 @@ impl RoutedRequest {
                 wait.index = it.next;
             }
             (Query::Watch(_) | Query::V2Wait(_), Err(Error::TimedOut)) => {}
-            _ if is_stopped => {}
+            _ if is_stopped || is_stale => {}
             _ => return Some(result),
         }
         let left = deadline.saturating_since(switch.runtime.now());

@@ -11,7 +11,9 @@ use quorate_client::error::RemoteError;
 use quorate_client::protocol::{FrameQueue, Lane, MemberMessage};
 use quorate_client::remote::switch::{Route, Switch};
 use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{KvError, PrefixLimits, ResponseHeader, VersionRequest};
+use quorate_kv_api::{
+    KvError, PrefixLimits, RangeRequest, ResponseHeader, TxnRequest, VersionRequest,
+};
 
 use super::{ClientConnection, ClientHost, ClientIdentity, ClientLimits};
 use crate::client::Client;
@@ -238,6 +240,26 @@ fn a_switch_ends_when_its_cluster_goes_back_in_time() {
     switch.set_route(route(&nodes[1]));
     let result = client.get("k").wait();
     assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+}
+
+#[test]
+fn local_reads_of_a_switch_wait_for_a_route_that_is_behind() {
+    let nodes = [open(), open()];
+    let route = |node: &Node| Some(Route { cluster: node.cluster_id(), client: node.client() });
+    let switch = Switch::start(Default::default()).unwrap();
+    let client = switch.client(Duration::from_secs(60));
+    switch.set_route(route(&nodes[0]));
+    let revision = client.put("k", "v").wait().unwrap().header.revision;
+    switch.set_route(route(&nodes[1]));
+    let range = RangeRequest { serializable: true, ..RangeRequest::key("k") };
+    let txn = TxnRequest { success: vec![range.clone().into()], ..TxnRequest::default() };
+    let mut txn = client.txn_with(txn);
+    let mut range = client.range(range);
+    assert!(range.wait_timeout(Duration::from_millis(50)).is_none());
+    assert!(txn.wait_timeout(Duration::from_millis(50)).is_none());
+    nodes[1].put("k", "v").wait().unwrap();
+    assert_eq!(range.wait().unwrap().header.revision, revision);
+    assert_eq!(txn.wait().unwrap().header.revision, revision);
 }
 
 #[test]
