@@ -10,7 +10,6 @@ pub use quorate_types::status::SnapshotProgress;
 use quorate_types::{ByteSize, MemberId};
 
 use super::durations::{Durations, Histogram};
-use super::striped_counter::StripedCounter;
 use super::traffic::{PeerMetrics, Traffic};
 
 /// Metrics of a member's threads since it was opened.
@@ -55,9 +54,7 @@ pub(super) struct LiveMetrics {
     pub(super) commands: CachePadded<Histogram>,
     pub(super) reads: Histogram,
     /// The lease reads that callers have confirmed themselves.
-    pub(super) lease_reads: StripedCounter,
-    /// The other such reads, of a lone voter. Neither kind is in `reads` or `successes`.
-    pub(super) lone_reads: StripedCounter,
+    pub(super) lease_reads: AtomicU64,
     successes: [(OnceLock<&'static str>, AtomicU64); KINDS_MAX],
     pub(super) requests_failed: AtomicU64,
     pub(super) leader_changes: AtomicU64,
@@ -106,21 +103,13 @@ impl LiveMetrics {
         let successes = |(kind, number): &(OnceLock<&'static str>, AtomicU64)| {
             Some((*kind.get()?, count(number)))
         };
-        let at_once = self.lease_reads.sum() + self.lone_reads.sum();
-        let mut reads = self.reads.read();
-        reads.buckets[0].1 += at_once;
-        let mut by_name: Vec<_> = self.successes.iter().filter_map(successes).collect();
-        match by_name.iter_mut().find(|(what, _)| *what == READ) {
-            Some((_, count)) => *count += at_once,
-            None => by_name.extend((at_once > 0).then_some((READ, at_once))),
-        }
         DriverMetrics {
             log_syncs: self.log_syncs.read(),
             log_written: ByteSize::new(count(&self.log_written)),
             applies: self.applies.read(),
             commands: self.commands.read(),
-            reads,
-            answered: by_name,
+            reads: self.reads.read(),
+            answered: self.successes.iter().filter_map(successes).collect(),
             requests_failed: count(&self.requests_failed),
             callers: 0,
             callers_size: ByteSize::new(0),
@@ -131,9 +120,6 @@ impl LiveMetrics {
         }
     }
 }
-
-/// The name of a linearizable read.
-pub(super) const READ: &str = "read";
 
 /// The number of request names that are counted separately; more than there are.
 const KINDS_MAX: usize = 32;
@@ -181,21 +167,6 @@ impl Drop for TransferMeter {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_that_did_not_wait_are_counted_with_the_others() {
-        let metrics = LiveMetrics::default();
-        std::thread::scope(|scope| {
-            for counter in [&metrics.lease_reads, &metrics.lone_reads].repeat(10) {
-                scope.spawn(|| counter.increment());
-            }
-        });
-        assert_eq!(metrics.read().answered, [(READ, 20)]);
-        metrics.count_success(READ);
-        metrics.reads.add(std::time::Duration::from_secs(1));
-        assert_eq!(metrics.read().answered, [(READ, 21)]);
-        assert_eq!(metrics.read().reads.count(), 21);
-    }
 
     #[test]
     fn requests_are_counted_by_name_and_not_by_address() {

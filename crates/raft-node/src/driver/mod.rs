@@ -40,7 +40,6 @@ mod signal;
 mod snapshot;
 mod start;
 mod stop;
-mod striped_counter;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -76,7 +75,6 @@ pub use crate::compat::Receptionist;
 
 use self::admission::{CallPermit, CallerLimit};
 use self::mailbox::{CoreEvent, Mailbox, Ticket};
-use self::metrics::READ;
 use self::monitor::{CallStart, Monitor};
 use self::stop::StopSignal;
 use self::sync::JoinHandle;
@@ -168,31 +166,20 @@ impl<R: Send + 'static> Driver<R> {
         timeout: Duration,
         by_clock: bool,
     ) -> Option<Completion<Result<(), ProposeError>>> {
-        if self.permits_read(by_clock) {
+        let lease_end = self.monitor.lease_end.load(Ordering::SeqCst);
+        let begun = CallStart { what: "read", at: self.clock.now(), span: Default::default() };
+        let has_lease = by_clock && begun.at.as_nanos() < lease_end;
+        let is_current = has_lease || self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
+        if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {
+            if has_lease {
+                self.monitor.metrics.lease_reads.fetch_add(1, Ordering::Relaxed);
+            }
+            self.monitor.read_permitted(&begun, begun.at);
             return None;
         }
-        let begun = CallStart { what: READ, at: self.clock.now(), span: Default::default() };
         let deadline = begun.at + timeout;
         let event = |ticket| CoreEvent::Input(Input::Read { ticket, deadline, by_clock });
         Some(self.submit(begun, self.callers.enter(0), event, Ticket::read))
-    }
-
-    /// Returns whether the published state of consensus permits a read, and then counts it.
-    fn permits_read(&self, by_clock: bool) -> bool {
-        let Monitor { lease_end, serves_reads_at_once, metrics, .. } = &self.monitor;
-        if self.on_callers == Some(false) || self.signal.cause().is_some() {
-            return false;
-        }
-        // The clock is read after the lease.
-        let lease_end = lease_end.load(Ordering::SeqCst);
-        if by_clock && self.clock.now().as_nanos() < lease_end {
-            metrics.lease_reads.increment();
-        } else if serves_reads_at_once.load(Ordering::SeqCst) {
-            metrics.lone_reads.increment();
-        } else {
-            return false;
-        }
-        true
     }
 
     fn submit<A>(
@@ -235,7 +222,7 @@ impl<R: Send + 'static> Driver<R> {
     /// While consensus is delayed, the status is that before the delay. Never blocks.
     pub fn probe(&self) -> Probe {
         let mut probe = self.published.lock().clone();
-        probe.counters.reads_by_clock += self.monitor.metrics.lease_reads.sum();
+        probe.counters.reads_by_clock += self.monitor.metrics.lease_reads.load(Ordering::Relaxed);
         probe
     }
 
