@@ -340,5 +340,5 @@ const KIND_END: u8 = 3;
 /// A block ends once it has so many bytes.
 const BLOCK_SIZE: usize = 64 << 10;
 /// After so many bytes the file is synced: the log on the same disk must not wait for a long sync.
-const SYNC_SIZE: u64 = 2 << 20;
+const SYNC_SIZE: u64 = 8 << 20;
 const READ_SIZE: usize = 256 << 10;
