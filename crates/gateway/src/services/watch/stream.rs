@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate::api::{Event, ResponseHeader};
+use quorate::api::ResponseHeader;
 use quorate::error::KvError;
 use quorate::{ByteSize, Client, Error, Watch};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -238,18 +238,13 @@ impl WatchStream {
         self.fragmented = received.fragment.then_some(watch_id);
         let quorate::api::WatchResponse { header, events, fragment } = received;
         if is_split {
-            let mut rest = events.into_iter();
-            while let Some(revision) = rest.as_slice().first().map(Event::revision) {
-                let part = rest.as_slice().iter().take_while(|it| it.revision() == revision);
-                let count = part.count();
-                self.responses.push_back(WatchResponse {
-                    header: Some(ResponseHeader { revision, ..header }),
-                    watch_id,
-                    events: rest.by_ref().take(count).collect(),
-                    ..Default::default()
-                });
-            }
-            return;
+            let parts = events.chunk_by(|one, next| one.revision() == next.revision());
+            return self.responses.extend(parts.map(|part| WatchResponse {
+                header: Some(ResponseHeader { revision: part[0].revision(), ..header }),
+                watch_id,
+                events: part.to_vec(),
+                ..Default::default()
+            }));
         }
         let header = Some(header);
         let received = WatchResponse { header, watch_id, events, fragment, ..Default::default() };
