@@ -424,7 +424,7 @@ impl Engine for RocksEngine {
     fn space_needs(&self) -> SpaceNeeds {
         let current = Arc::clone(&self.shared.current.read());
         let size = current.size_bytes();
-        let spare = size.min(self.shared.options.merge_size_max) + current.deletion_size(size);
+        let spare = size.min(self.shared.options.merge_size_max()) + current.deletion_size(size);
         let flush = current.unflushed_size();
         SpaceNeeds { flush, total: flush + spare }
     }

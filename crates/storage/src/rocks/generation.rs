@@ -70,7 +70,7 @@ impl Generation {
             let present = DB::list_cf(&options.database, path);
             names.extend(present.map_err(|error| translate("open", path, &error))?);
         }
-        let merges = options.may_merge && has_room_to_merge(path, options.merge_size_max);
+        let merges = options.may_merge && has_room_to_merge(path, options.merge_size_max());
         options.table.set_disable_auto_compactions(!merges);
         names.sort();
         names.dedup();
@@ -126,7 +126,7 @@ impl Generation {
     /// Allows compactions only while the disk has room for one: otherwise it would take the last
     /// space from the log.
     pub(super) fn allow_merges(&self, options: &DbOptions) {
-        let size = self.size_bytes().min(options.merge_size_max);
+        let size = self.size_bytes().min(options.merge_size_max());
         let merges = options.may_merge && has_room_to_merge(&self.path, size);
         if self.merges.swap(merges, Ordering::Relaxed) != merges {
             let option = [("disable_auto_compactions", if merges { "false" } else { "true" })];

@@ -86,8 +86,6 @@ pub(super) struct DbOptions {
     pub(super) has_links: bool,
     /// Unflushed changes of this size in bytes are flushed.
     pub(super) unflushed_size_max: usize,
-    /// The size in bytes that a compaction usually writes at most, before it removes its input.
-    pub(super) merge_size_max: u64,
     /// The size in bytes at which a compaction begins another file.
     pub(super) file_size: u64,
     /// Whether compactions may ever run.
@@ -156,13 +154,17 @@ impl DbOptions {
             ingested_size_min: size(write_buffer_size) / INGESTED_SHARE,
             has_links: false,
             unflushed_size_max: size(write_buffer_size),
-            merge_size_max: FILES_PER_MERGE * file_size,
             file_size,
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
             row_cache_size,
             seldom_read: Vec::new(),
         }
+    }
+
+    /// Returns the bytes that a compaction usually writes at most, before it removes its input.
+    pub(super) fn merge_size_max(&self) -> u64 {
+        FILES_PER_MERGE * self.file_size
     }
 
     /// Returns the options of the table with this name.
@@ -230,8 +232,8 @@ const RANGE_DELETIONS_MAX: u32 = 500;
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
 /// Compaction starts at so many for a table that is seldom read. Each rewrites the next level.
 const SELDOM_READ_FILES: i32 = 10;
-/// So that level is about as large as those files together. With short rows, one of the usual size
-/// would hold the whole table, and the cost of a row would grow with their number.
+/// The size of the level below those files. One of the usual size would hold a whole table of short
+/// rows, and each compaction would rewrite them all.
 const SELDOM_READ_LEVEL_SIZE: u64 = ByteSize::mib(8).bytes();
 const SELDOM_READ_LEVEL_GROWTH: f64 = 5.0;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
