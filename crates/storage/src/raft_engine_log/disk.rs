@@ -18,7 +18,7 @@ use crate::scrub::reading::unreadable;
 use crate::space::fits;
 
 /// Is called before every change of the disk, and may make it fail: for tests of failing disks and
-/// power failures.
+/// power failures. It is not called when space is preallocated or filled with zeros.
 pub trait DiskHook: Send + Sync {
     /// Called before `operation` on the file or folder `path`.
     ///
@@ -301,7 +301,7 @@ impl WriteExt for GuardedWriter {
             return Ok(());
         }
         self.cursor.file().allocate(offset as u64, size as u64)?;
-        if self.cursor.file().overwrites_in_place() {
+        if self.cursor.file().overwrites_blocks() {
             self.unwritten.add(offset as u64..(offset + size) as u64);
         }
         Ok(())

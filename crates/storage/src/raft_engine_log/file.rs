@@ -41,7 +41,7 @@ impl LogFile {
     }
 
     /// Returns whether the file system is known to write a block again in the same place.
-    pub(super) fn overwrites_in_place(&self) -> bool {
+    pub(super) fn overwrites_blocks(&self) -> bool {
         const EXT4: i128 = 0xef53;
         const XFS: i128 = 0x5846_5342;
         fstatfs(&self.0).is_ok_and(|system| matches!(system.f_type.into(), EXT4 | XFS))

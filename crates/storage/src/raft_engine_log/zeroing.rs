@@ -23,9 +23,9 @@ impl UnwrittenSpace {
     pub(super) fn zero_after(&mut self, record: Range<u64>, file: &LogFile) {
         let zeroed = self.take_after(record);
         if !zeroed.is_empty() {
-            let zeros = vec![0; (zeroed.end - zeroed.start) as usize];
+            let zeros = &ZEROS[..(zeroed.end - zeroed.start) as usize];
             // No record needs them. If the disk fails, so does the next write or sync.
-            let _optional = file.write_at(&zeros, zeroed.start);
+            let _optional = file.write_at(zeros, zeroed.start);
         }
     }
 
@@ -39,6 +39,8 @@ impl UnwrittenSpace {
         record.end..self.0.start
     }
 }
+
+static ZEROS: [u8; STEP_SIZE as usize] = [0; STEP_SIZE as usize];
 
 /// More would delay the sync that writes them.
 const STEP_SIZE: u64 = 256 << 10;
