@@ -339,6 +339,7 @@ impl Branch {
 
     /// Does the same, and tries the index `likely` first.
     fn child_near(&self, key: &[u8], likely: usize) -> usize {
+        // The hint is never 0, because the first bound may be out of order.
         self.bounds.upper_bound_near(key, likely + 1).saturating_sub(1)
     }
 
