@@ -7,6 +7,7 @@ use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
+use super::watch::SplitCounts;
 use crate::login::{Authenticator, ClientLogin, require};
 use crate::refusal;
 use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
@@ -20,6 +21,7 @@ pub(crate) struct MemberAccess {
     pub(super) authenticator: Arc<Authenticator>,
     limits: ClientLimits,
     pub(super) learners_max: usize,
+    pub(super) splits: Arc<SplitCounts>,
 }
 
 impl MemberAccess {
@@ -29,7 +31,7 @@ impl MemberAccess {
         limits: ClientLimits,
         learners_max: usize,
     ) -> Self {
-        Self { operator, authenticator, limits, learners_max }
+        Self { operator, authenticator, limits, learners_max, splits: Arc::new(SplitCounts::new()) }
     }
 
     /// Returns the settings for a stream of watches. If the application runs the server itself, the

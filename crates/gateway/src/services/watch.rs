@@ -1,6 +1,7 @@
 //! The service `Watch`: many watches in one stream.
 
 mod round;
+mod splits;
 mod stream;
 mod watches;
 
@@ -11,6 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::proto::etcdserverpb::watch_server::Watch;
 use crate::proto::etcdserverpb::{WatchRequest, WatchResponse};
 use crate::services::access::MemberAccess;
+pub(super) use splits::SplitCounts;
 use stream::WatchStream;
 
 #[tonic::async_trait]
@@ -24,7 +26,7 @@ impl Watch for MemberAccess {
         let settings = self.watch_settings(request.extensions());
         // As in etcd, each watch is refused, and not the stream.
         let (caller, requests) = self.identify(request).await?;
-        let watching = WatchStream::new(caller.client, requests, settings);
+        let watching = WatchStream::new(caller.client, requests, settings, self.splits.clone());
         // The next response is created only when the client has received the last one. A slow
         // client therefore has one response in memory and does not delay others.
         let responses = unfold(watching, |mut watching| async move {

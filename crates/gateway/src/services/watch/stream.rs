@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Status, Streaming};
 
 use super::round::{ProgressRound, RoundResult};
+use super::splits::SplitCounts;
 use super::watches::{WatchSet, WatchUpdate};
 use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::etcdserverpb::watch_request::RequestUnion;
@@ -25,6 +26,7 @@ pub(super) struct WatchStream {
     requests: Option<Streaming<WatchRequest>>,
     watches: WatchSet,
     settings: WatchSettings,
+    splits: Arc<SplitCounts>,
     /// The next id to assign.
     next_id: i64,
     /// The responses to be sent.
@@ -53,12 +55,14 @@ impl WatchStream {
         client: Client,
         requests: Streaming<WatchRequest>,
         settings: WatchSettings,
+        splits: Arc<SplitCounts>,
     ) -> Self {
         Self {
             client,
             requests: Some(requests),
             watches: WatchSet::default(),
             settings,
+            splits,
             next_id: 0,
             responses: VecDeque::new(),
             fragmented: None,
@@ -234,11 +238,11 @@ impl WatchStream {
                 return;
             }
         }
-        let is_split = self.splits(&received);
+        let may_split = self.may_split(&received);
         self.fragmented = received.fragment.then_some(watch_id);
         let quorate::api::WatchResponse { header, events, fragment } = received;
-        if is_split {
-            let parts = events.chunk_by(|one, next| one.revision() == next.revision());
+        let parts = events.chunk_by(|one, next| one.revision() == next.revision());
+        if may_split && self.splits.try_add(parts.clone().map(|part| part[0].revision())) {
             return self.responses.extend(parts.map(|part| WatchResponse {
                 header: Some(ResponseHeader { revision: part[0].revision(), ..header }),
                 watch_id,
@@ -251,13 +255,12 @@ impl WatchStream {
         self.responses.push_back(received);
     }
 
-    /// Returns whether each revision gets a response of its own, as in etcd while a watch keeps up.
+    /// Returns whether each revision may get its own response, as in etcd while a watch keeps up.
     /// The API server of Kubernetes closes its own watchers if a burst arrives in groups.
-    fn splits(&self, received: &quorate::api::WatchResponse) -> bool {
+    fn may_split(&self, received: &quorate::api::WatchResponse) -> bool {
         let [first, .., last] = &received.events[..] else { return false };
         (self.last_start + 1..last.revision()).contains(&first.revision())
             && received.events.len() <= SPLIT_EVENTS_MAX
-            && self.watches.count() <= SPLIT_WATCHES_MAX
             && !received.fragment
             && self.fragmented.is_none()
     }
@@ -332,6 +335,3 @@ const FRAGMENT_SIZE: ByteSize = ByteSize::mib(2);
 
 /// A watch with more waiting events is behind, and catches up sooner with few responses.
 const SPLIT_EVENTS_MAX: usize = 256;
-
-/// On a stream with more watches, a message for each revision and watch would cost too much.
-const SPLIT_WATCHES_MAX: usize = 4;

@@ -62,10 +62,6 @@ impl WatchSet {
         self.running.contains_key(&id)
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.running.len()
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.running.is_empty()
     }
