@@ -79,6 +79,17 @@ mod tests {
     }
 
     #[test]
+    fn zeros_begin_behind_the_record_and_end_with_the_step() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut content = vec![1; 2 * ZEROS.len()];
+        std::fs::write(&file, &content).unwrap();
+        let mut space = UnwrittenSpace(0..2 * STEP_SIZE);
+        space.zero_after(10..100, &LogFile::create(file.path()).unwrap());
+        content[100..ZEROS.len()].fill(0);
+        assert!(std::fs::read(&file).unwrap() == content);
+    }
+
+    #[test]
     fn only_unwritten_space_behind_short_records_is_zeroed() {
         assert_eq!(zeroings_count(|| 512), 32);
         assert_eq!(zeroings_count(|| RECORD_SIZE_MAX + 1), 0);
