@@ -12,6 +12,7 @@
 //!
 //! `docs/disk_format.md` describes the folder.
 
+mod cache_share;
 mod ends;
 mod engine;
 mod error;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -42,6 +42,8 @@ pub(super) struct Generation {
     ends: Mutex<Arc<TableEnds>>,
     pub(super) waits: WaitPolicy,
     pub(super) row_cache_size: usize,
+    /// The bytes in the caches of its views.
+    pub(super) cached_size: Arc<AtomicUsize>,
 }
 
 impl Generation {
@@ -86,6 +88,7 @@ impl Generation {
             merges: AtomicBool::new(merges),
             keys_size: Mutex::default(),
             ends: Mutex::default(),
+            cached_size: Arc::default(),
             waits: options.waits.clone(),
             row_cache_size: options.row_cache_size,
         };
@@ -382,15 +385,15 @@ impl Generation {
         self.sum(&["rocksdb.cur-size-all-mem-tables"])
     }
 
-    /// Returns the size in bytes of memtables, of indexes outside the block cache, and of that
-    /// cache, which all tables share.
+    /// Returns the size in bytes of memtables, of indexes outside the block cache, of that cache,
+    /// which all tables share, and of the caches of views.
     pub(super) fn memory_bytes(&self) -> u64 {
         let names = ["rocksdb.cur-size-all-mem-tables", "rocksdb.estimate-table-readers-mem"];
         let cache = self
             .tables
             .first()
             .map_or(0, |first| self.property(*first, "rocksdb.block-cache-usage"));
-        self.sum(&names) + cache
+        self.sum(&names) + cache + self.cached_size.load(Ordering::Relaxed) as u64
     }
 
     /// Returns the sum of properties over all tables.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::cache_share::CacheShare;
 use crate::{KeyIndex, Table};
 
 /// Keeps the first rows that fit, and starts again after many more misses than it has rows. So it
@@ -13,6 +14,7 @@ use crate::{KeyIndex, Table};
 pub(super) struct RowCache {
     content: RwLock<CachedRows>,
     size_max: usize,
+    share: CacheShare,
 }
 
 #[derive(Default)]
@@ -32,8 +34,8 @@ struct CachedRow {
 }
 
 impl RowCache {
-    pub(super) fn new(size_max: usize) -> Self {
-        Self { content: RwLock::default(), size_max }
+    pub(super) fn new(size_max: usize, share: CacheShare) -> Self {
+        Self { content: RwLock::default(), size_max, share }
     }
 
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Bytes> {
@@ -54,13 +56,16 @@ impl RowCache {
         }
         let Some(mut content) = self.content.try_write() else { return };
         let CachedRows { index, rows, bytes, misses } = &mut *content;
-        if bytes.len() + size + (rows.len() + 1) * ROW_OVERHEAD > self.size_max {
+        let memory = bytes.len() + size + (rows.len() + 1) * ROW_OVERHEAD;
+        if memory > self.size_max {
             *misses += 1;
             if *misses >= rows.len() * MISSES_PER_ROW {
                 *content = CachedRows::default();
+                self.share.set(0);
             }
             return;
         }
+        self.share.set(memory);
         index.insert(index.hash(key), rows.len() as u32);
         rows.push(CachedRow {
             table,
@@ -86,7 +91,7 @@ mod tests {
 
     #[test]
     fn rows_of_different_tables_are_kept_apart() {
-        let cache = RowCache::new(1000);
+        let cache = RowCache::new(1000, CacheShare::default());
         cache.offer(Table("a"), b"k", b"first");
         assert_eq!(cache.get(Table("b"), b"k"), None);
         cache.offer(Table("b"), b"k", b"");
@@ -96,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_follows_the_keys_in_use() {
-        let cache = RowCache::new(10 * (ROW_OVERHEAD + 2));
+        let cache = RowCache::new(10 * (ROW_OVERHEAD + 2), CacheShare::default());
         let hits = |keys: Range<u8>| {
             let is_hit = |key: &u8| {
                 let found = cache.get(Table("a"), &[*key]).inspect(|it| assert_eq!(it[..], [!key]));

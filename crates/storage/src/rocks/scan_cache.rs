@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::cache_share::CacheShare;
 use crate::ranges::{Ranges, following, is_empty};
 use crate::{KeyRange, StorageError, Table};
 
@@ -18,6 +19,7 @@ type Row = (Bytes, Bytes);
 pub(super) struct ScanCache {
     content: RwLock<CachedPages>,
     size_max: usize,
+    share: CacheShare,
 }
 
 #[derive(Default)]
@@ -42,8 +44,8 @@ struct RowPage {
 }
 
 impl ScanCache {
-    pub(super) fn new(size_max: usize) -> Self {
-        Self { content: RwLock::default(), size_max }
+    pub(super) fn new(size_max: usize, share: CacheShare) -> Self {
+        Self { content: RwLock::default(), size_max, share }
     }
 
     /// Scans `range`, and reads with `open` what no page has.
@@ -72,10 +74,12 @@ impl ScanCache {
         let bounds = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
         *offered += PAGE_OVERHEAD + bounds + rows.iter().map(row_size).sum::<usize>();
         if *offered <= self.size_max {
+            self.share.set(*offered);
             rows.shrink_to_fit();
             known.pages.insert(range.start.clone(), Arc::new(RowPage { range, rows }));
         } else if *offered / OFFERED_FACTOR > self.size_max {
             *content = CachedPages::default();
+            self.share.set(0);
         }
     }
 }
@@ -265,7 +269,7 @@ mod tests {
 
     #[test]
     fn rows_are_kept_by_their_second_long_scan() {
-        let cache = ScanCache::new(1 << 20);
+        let cache = ScanCache::new(1 << 20, CacheShare::default());
         let limits = [10, 10, 10, 100, 100, 100, 200, 200, 200];
         let found = limits.map(|limit| reads(&cache, &KeyRange::all(), limit));
         assert_eq!(found, [10, 10, 10, 100, 100, 0, 100, 100, 0]);
@@ -273,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_follows_the_ranges_in_use() {
-        let cache = ScanCache::new(200_000);
+        let cache = ScanCache::new(200_000, CacheShare::default());
         let found = [0; 3].map(|_| reads(&cache, &range(0, 500), usize::MAX));
         assert!((200..400).contains(&found[2]), "{found:?}");
         assert!((0..20).any(|_| reads(&cache, &range(700, 800), usize::MAX) == 0));
@@ -288,7 +292,7 @@ mod tests {
             scans in vec((0..2_usize, 0..1_000_u16, 0..1_500_u16, 0..4_000_u16), 30),
             turns in vec((0..4_usize, 0..200_usize, any::<bool>()), 80),
         ) {
-            let cache = ScanCache::new(size);
+            let cache = ScanCache::new(size, CacheShare::default());
             let begin = |(table, first, end, damaged): (usize, u16, u16, u16)| {
                 let (table, range) = (TABLES[table], range(first, end));
                 let error = || StorageError::Locked { path: "table".into() };

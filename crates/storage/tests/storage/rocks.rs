@@ -353,3 +353,22 @@ fn bulk_reads_leave_the_cache_to_others() {
     assert_eq!(view.scan(TABLES[0], &KeyRange::all(), Direction::Forward).count(), 2_000);
     assert!(engine.memory_bytes() > before + (4 << 20));
 }
+
+#[test]
+fn the_caches_of_a_view_count_as_memory_until_it_is_dropped() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path()).unwrap();
+    let keys = (0..1_000).map(|key| key.to_string());
+    keys.clone().for_each(|key| put(&engine, &key, vec![1; 1_000]));
+    let view = engine.view().unwrap();
+    let before = engine.memory_bytes();
+    let megabytes = || engine.memory_bytes().saturating_sub(before) / 1_000_000;
+    keys.for_each(|key| drop(view.get(TABLES[0], key.as_bytes()).unwrap()));
+    assert_eq!(megabytes(), 1);
+    for _ in 0..2 {
+        assert_eq!(view.scan(TABLES[0], &KeyRange::all(), Direction::Forward).count(), 1_000);
+    }
+    assert_eq!(megabytes(), 2);
+    drop(view);
+    assert_eq!(megabytes(), 0);
+}
