@@ -14,7 +14,8 @@ use crate::client::error::Error;
 ///
 /// The request was sent when this handle was created. Dropping the handle does not cancel the
 /// request: a write may still take place. Awaiting a read may read from the disk for a moment
-/// inside `poll`.
+/// inside `poll`. A read that needs no other member may be ready at once, so a loop of such reads
+/// does not yield to other tasks.
 ///
 /// # Errors
 ///
