@@ -70,7 +70,8 @@ pub struct HealthReport {
 pub struct MemberReport {
     /// The member.
     pub member: MemberId,
-    /// The last index up to which it has the leader's log durably.
+    /// The last index up to which it has the leader's log durably; 0 for a learner that needs a
+    /// snapshot.
     pub matched: LogIndex,
     /// How long the leader had received nothing from it.
     pub silent: Duration,

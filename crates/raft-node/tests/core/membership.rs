@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_raft_node::core::{CoreError, Role};
+use quorate_raft_node::core::{CoreError, Role, Tuning};
 use quorate_types::MemberId;
 
 use crate::cluster::{Cluster, LONG};
@@ -375,4 +375,24 @@ fn a_voter_that_becomes_the_only_one_waits_for_its_disk_before_it_leads() {
     cluster.run_for(LONG);
     assert_eq!(cluster.role(0), Role::Leader);
     assert_eq!(cluster.applied(learner), cluster.applied(0));
+}
+
+#[test]
+fn a_learner_that_needs_a_snapshot_is_reported_without_entries() {
+    let tuning = Tuning { log_keep_entries: 5, flush_after_entries: 20, ..Tuning::default() };
+    let mut cluster = Cluster::with(1, tuning);
+    cluster.elect();
+    let learner = cluster.join();
+    let matched = |cluster: &mut Cluster| {
+        cluster.run_for(LONG);
+        cluster.probe(0).survey.expect("it leads").members[learner].matched.get()
+    };
+    cluster.propose(0, "members 1 | 2");
+    assert!(matched(&mut cluster) > 0);
+    cluster.cut(learner);
+    cluster.run_for(LONG);
+    (0..100).for_each(|number| cluster.propose(0, &number.to_string()));
+    assert_eq!(matched(&mut cluster), 0);
+    cluster.heal();
+    assert!(matched(&mut cluster) > 100);
 }

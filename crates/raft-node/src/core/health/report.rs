@@ -34,6 +34,9 @@ impl<T, R> Core<T, R> {
                 false => self.peers.silence(member, now)?,
             };
             let matched = self.raw.raft.prs().get(member.get())?.matched;
+            // However few entries it lacks, it must not be promoted before it has the state.
+            let is_learner = self.membership().learners().any(|learner| learner == member);
+            let matched = if is_learner && self.needs_snapshot(member) { 0 } else { matched };
             Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
         });
         let known_change = Some(self.known_change.known());

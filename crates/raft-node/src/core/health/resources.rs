@@ -110,7 +110,7 @@ impl<T, R> Core<T, R> {
     }
 
     /// Returns whether a follower of this leader cannot go on from the log.
-    fn needs_snapshot(&self, member: MemberId) -> bool {
+    pub(super) fn needs_snapshot(&self, member: MemberId) -> bool {
         let raft = &self.raw.raft;
         let progress = raft.prs().get(member.get()).filter(|_| member != self.member);
         progress.is_some_and(|it| it.matched + 1 < raft.raft_log.first_index())
