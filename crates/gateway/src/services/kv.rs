@@ -7,12 +7,14 @@ use quorate::api::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
+use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
 use crate::refusal;
 use crate::services::access::MemberAccess;
+use crate::services::maintenance::long_timeout;
 
 #[tonic::async_trait]
 impl Kv for MemberAccess {
@@ -77,8 +79,13 @@ impl Kv for MemberAccess {
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        let (client, request) = self.admit(request).await?;
-        response(client.compact_with(request)).await
+        let timeout = long_timeout(&request);
+        let (client, CompactionRequest { revision, physical }) = self.admit(request).await?;
+        let compacted = response(client.compact(revision)).await?;
+        if physical {
+            response(client.backend().query(Query::GarbageCollection(revision), timeout)).await?;
+        }
+        Ok(compacted)
     }
 }
 

@@ -129,11 +129,16 @@ impl MemberAccess {
     /// Admits a call that may take until the deadline of its client, which also says how long it
     /// may yield to writes.
     async fn admit_long<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
-        let given = request.metadata().get("grpc-timeout");
-        let timeout = given.and_then(|it| parse_timeout(it.to_str().ok()?));
+        let timeout = long_timeout(&request);
         let (client, message) = self.admit(request).await?;
-        Ok((client.with_timeout(timeout.unwrap_or(LONG_WORK_TIMEOUT)), message))
+        Ok((client.with_timeout(timeout), message))
     }
+}
+
+/// Returns the time for work on the whole store.
+pub(super) fn long_timeout<T>(request: &Request<T>) -> Duration {
+    let given = request.metadata().get("grpc-timeout");
+    given.and_then(|it| parse_timeout(it.to_str().ok()?)).unwrap_or(LONG_WORK_TIMEOUT)
 }
 
 async fn status(operator: &Operator) -> Result<StatusResponse, Status> {

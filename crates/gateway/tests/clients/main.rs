@@ -1,6 +1,7 @@
 //! Tests of the gateway with independent clients and an in-memory member.
 
 mod bootstrap;
+mod compaction;
 mod console;
 mod etcdctl;
 mod go;
