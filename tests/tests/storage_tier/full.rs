@@ -31,7 +31,7 @@ fn a_full_disk_loses_nothing_with_the_checkpoint_engine() {
 fn check_full_disk(name: &str) {
     if is_child(name) {
         return match planned("PART").as_str() {
-            "member" => solo::live(),
+            "member" => solo::live_with(|| Ballast::wait(Path::new(&planned("FOLDER")))),
             _ => fill_again_and_again(&PathBuf::from(planned("FOLDER"))),
         };
     }
@@ -178,14 +178,22 @@ struct Ballast(PathBuf);
 impl Ballast {
     /// Uses all space except for `free` KiB.
     fn leaving(disk: &Path, free: u64) -> Self {
-        let path = disk.join("ballast");
-        let mut file = File::create(&path).expect("an empty file takes no space");
+        let path = disk.join(BALLAST);
+        let mut file = File::create(disk.join(GROWING)).expect("an empty file takes no space");
         let mut size = 0;
         while let Ok(written) = file.write(&[1; 4096]) {
             size += written as u64;
         }
         file.set_len(size.saturating_sub(free * 1024)).expect("a file can be cut");
+        fs::rename(disk.join(GROWING), &path).expect("a name takes no space");
         Self(path)
+    }
+
+    /// Waits until it is complete. Before that, a short write may fit after a long one was refused.
+    fn wait(disk: &Path) {
+        while !disk.join(BALLAST).exists() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 }
 
@@ -198,6 +206,8 @@ impl Drop for Ballast {
 const NAME: &str = "storage_tier::full::a_full_disk_stops_writers_and_loses_nothing_acknowledged";
 const NAME_FOR_CHECKPOINTS: &str =
     "storage_tier::full::a_full_disk_loses_nothing_with_the_checkpoint_engine";
+const BALLAST: &str = "ballast";
+const GROWING: &str = "ballast.part";
 const SEED: u64 = 0xf011;
 const DISK_SIZE: &str = "48m";
 const ROUNDS: usize = 4;

@@ -62,6 +62,11 @@ impl KnownState {
 /// Runs the child: opens the member, which may be new, and writes numbers one after the other, each
 /// with the note that it is the last one. It reports a failure and ends.
 pub(crate) fn live() {
+    live_with(|| {});
+}
+
+/// Does the same, and calls `after_failure` before it tries one more write.
+pub(crate) fn live_with(after_failure: impl FnOnce()) {
     end_after(RUN_TIME_MAX);
     say("");
     let node = match Node::open(config(&PathBuf::from(planned("FOLDER")))) {
@@ -73,6 +78,7 @@ pub(crate) fn live() {
     let count = planned("COUNT").parse::<u64>().expect("a number");
     if let Err(error) = write(&node, first..first + count) {
         say(&format!("failed {error:?}"));
+        after_failure();
         match node.put("after", "a failure").wait() {
             Err(Error::Stopped(_)) => {}
             Err(Error::Refused(_)) if matches!(error, Error::Refused(_)) => {}
