@@ -66,6 +66,8 @@ fn watches(side: &mut Side) {
     side.run("set w/b 2");
     watch.until("2\n");
     side.end(watch);
+    // The server may still count the watcher that has just ended.
+    side.until_watched(0);
     let mut watch = side.start("exec-watch --recursive w -- printenv ETCD_WATCH_KEY", "");
     side.until_watched(1);
     side.run("set w/c 3");
