@@ -8,8 +8,6 @@ mod bounds;
 mod clock_reads;
 #[path = "core/cluster.rs"]
 mod cluster;
-#[path = "core/commit_notices.rs"]
-mod commit_notices;
 #[path = "core/follower_reads.rs"]
 mod follower_reads;
 #[path = "core/hostile.rs"]

@@ -1,7 +1,6 @@
 //! The log: appends, replication to followers, and how much of it is kept.
 
 pub(super) mod appends;
-mod commit_notices;
 pub(super) mod fetches;
 pub(super) mod flushes;
 mod in_flight;

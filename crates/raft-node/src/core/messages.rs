@@ -133,7 +133,6 @@ impl<T, R> Core<T, R> {
                 if kind == MessageType::MsgHeartbeat {
                     message.commit = check::proven_commit(&message, &self.raw);
                 }
-                let is_commit_notice = self.is_commit_notice(&message);
                 self.note_probe_response(&message);
                 self.skip_known_entries(&mut message);
                 self.postpone_entries(&mut message);
@@ -143,8 +142,6 @@ impl<T, R> Core<T, R> {
                 // members.
                 if self.step_within_limit(message, now).is_err() {
                     self.refuse("response from an unknown member");
-                } else if is_commit_notice {
-                    self.omit_acknowledgement();
                 }
                 // The crate ignores heartbeats of older terms, so these renew no guarantee.
                 if kind == MessageType::MsgHeartbeat && term == self.raw.raft.term {
