@@ -52,6 +52,7 @@ impl<'a> Liveness<'a> {
     }
 
     /// Returns how many log entries a member lacks; `None` if the leader has never heard from it.
+    /// A learner that needs a snapshot counts as lacking all entries.
     pub fn behind(&self, member: MemberId) -> Option<u64> {
         let matched = self.health_report.get(member)?.matched.get();
         Some(self.health_report.last.get().saturating_sub(matched))

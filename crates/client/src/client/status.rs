@@ -144,7 +144,8 @@ pub struct MemberHealth {
     pub is_alive: bool,
     /// The time since the leader last heard from it; `None` if it never has.
     pub silent: Option<Duration>,
-    /// The number of log entries that it lacks compared to the leader; `None` if unknown.
+    /// The number of log entries that it lacks compared to the leader; `None` if unknown. A learner
+    /// that needs a snapshot counts as lacking all entries.
     pub behind: Option<u64>,
     /// The active alarms of the member.
     pub alarms: Vec<AlarmType>,
