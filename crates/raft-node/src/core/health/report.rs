@@ -28,14 +28,15 @@ impl<T, R> Core<T, R> {
             return;
         }
         let last = LogIndex::new(self.raw.raft.raft_log.last_index());
-        let reported = self.membership().members().into_iter().filter_map(|member| {
+        let membership = self.membership();
+        let reported = membership.members().into_iter().filter_map(|member| {
             let (silent, version) = match member == self.member {
                 true => (Duration::ZERO, self.peers.sender()?.version),
                 false => self.peers.silence(member, now)?,
             };
             let matched = self.raw.raft.prs().get(member.get())?.matched;
-            // However few entries it lacks, it must not be promoted before it has the state.
-            let is_learner = self.membership().learners().any(|learner| learner == member);
+            // A snapshot replaces the log, so such a learner must not count as caught up.
+            let is_learner = membership.learners().any(|learner| learner == member);
             let matched = if is_learner && self.needs_snapshot(member) { 0 } else { matched };
             Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
         });
