@@ -81,6 +81,8 @@ impl Kv for MemberAccess {
     ) -> Result<Response<CompactionResponse>, Status> {
         let timeout = long_timeout(&request);
         let (client, CompactionRequest { revision, physical }) = self.admit(request).await?;
+        // `compact_with` has one timeout for both steps. Without a quorum, the command must still
+        // fail soon, so only the garbage collection gets the long one.
         let compacted = response(client.compact(revision)).await?;
         if physical {
             response(client.backend().query(Query::GarbageCollection(revision), timeout)).await?;
