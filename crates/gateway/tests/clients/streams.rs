@@ -89,6 +89,38 @@ fn a_burst_has_a_response_for_each_revision_and_history_shares_one() {
 }
 
 #[test]
+fn revisions_of_a_burst_share_responses_only_beyond_seven_watches() {
+    let served = TestServer::new();
+    let watch = |_| {
+        let mut socket = websocket(&served, "http://a").unwrap();
+        socket.send(Message::text(WATCH_A)).unwrap();
+        next(&mut socket);
+        socket
+    };
+    let responses_of_burst = |sockets: &mut [WebSocket<TcpStream>]| {
+        let sent = [(); 100].map(|()| served.node.put("a", ""));
+        let written = sent.map(|put| Value::from(put.wait().unwrap().header.revision.to_string()));
+        let mut responses: usize = 0;
+        for socket in sockets {
+            let mut seen: Vec<Value> = Vec::new();
+            while seen.len() < written.len() {
+                let response = next(socket);
+                let events = response["events"].as_array().unwrap();
+                seen.extend(events.iter().map(|event| event["kv"]["mod_revision"].clone()));
+                responses += 1;
+            }
+            assert_eq!(seen, written);
+        }
+        responses
+    };
+    let mut sockets: Vec<_> = (0..7).map(watch).collect();
+    assert_eq!(responses_of_burst(&mut sockets), 700);
+    sockets.push(watch(7));
+    // Only revisions that wait together can share a response.
+    assert!((0..100).any(|_| responses_of_burst(&mut sockets) < 800));
+}
+
+#[test]
 fn requested_progress_is_exact_while_events_arrive_all_the_time() {
     let served = TestServer::new();
     let mut socket = websocket(&served, "http://a").unwrap();

@@ -5,25 +5,37 @@ use parking_lot::Mutex;
 /// Counts the single responses of recent revisions, for all streams of a gateway.
 #[derive(Debug)]
 pub(crate) struct SplitCounts {
-    /// A revision and its count, at the remainder of the revision.
-    slots: Mutex<Vec<(i64, u8)>>,
+    /// A ring, indexed by the revision modulo [`SLOTS`].
+    slots: Mutex<Vec<SplitCount>>,
+}
+
+/// How many watches got a revision in a response of its own.
+#[derive(Clone, Copy, Debug, Default)]
+struct SplitCount {
+    revision: i64,
+    watches: u8,
 }
 
 impl SplitCounts {
     pub(crate) fn new() -> Self {
-        Self { slots: Mutex::new(vec![(0, 0); SLOTS]) }
+        Self { slots: Mutex::new(vec![SplitCount::default(); SLOTS]) }
     }
 
     /// Counts a response for each of the revisions, unless one of them is at its limit or too old.
     pub(super) fn try_add(&self, revisions: impl Iterator<Item = i64> + Clone) -> bool {
         let index_of = |revision: i64| revision as usize % SLOTS;
         let mut slots = self.slots.lock();
-        if revisions.clone().any(|it| slots[index_of(it)] >= (it, WATCHES_MAX)) {
+        let is_refused = |revision: i64| {
+            let slot = slots[index_of(revision)];
+            slot.revision > revision || slot.revision == revision && slot.watches == WATCHES_MAX
+        };
+        if revisions.clone().any(is_refused) {
             return false;
         }
         for revision in revisions {
             let slot = &mut slots[index_of(revision)];
-            *slot = (revision, if slot.0 == revision { slot.1 + 1 } else { 1 });
+            let watches = if slot.revision == revision { slot.watches + 1 } else { 1 };
+            *slot = SplitCount { revision, watches };
         }
         true
     }
@@ -33,7 +45,7 @@ impl SplitCounts {
 /// responses for all would cost a third of the rate.
 const WATCHES_MAX: u8 = 7;
 
-/// A watch that is more revisions behind does not keep up.
+/// How many recent revisions are counted. A watch that is further behind gets shared responses.
 const SLOTS: usize = 4096;
 
 #[cfg(test)]
