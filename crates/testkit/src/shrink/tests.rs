@@ -15,6 +15,11 @@ fn plan() -> Plan {
     Plan::from_seed(3, &Options { members: Some(3), duration, ..Options::default() })
 }
 
+/// Returns a budget with which a slow machine finds the same plan.
+fn untimed() -> Budget {
+    Budget { time_max: Duration::MAX, ..Budget::default() }
+}
+
 fn report() -> Report {
     crate::runner::run_plan(
         &Plan { faults: Vec::new(), operations: Vec::new(), ..plan() },
@@ -49,7 +54,7 @@ fn unnecessary_parts_are_removed() {
         None => Ok(quiet.clone()),
     };
     let first = runner(&plan).expect_err("it fails");
-    let shrunk = shrink(&plan, first.clone(), &runner, Budget::default());
+    let shrunk = shrink(&plan, first.clone(), &runner, untimed());
     assert_eq!((shrunk.plan.faults.len(), shrunk.plan.operations.len()), (1, 1));
     assert_eq!(shrunk.plan.members, 1);
     let zero = Fault::TransferLeader { asked: 0, to: 0 };
@@ -59,8 +64,8 @@ fn unnecessary_parts_are_removed() {
     assert_eq!(shrunk.failure.violation.checker, "invented");
     assert!(shrunk.runs < 1_000 && shrunk.steps < shrunk.runs, "{} runs", shrunk.runs);
     // The same search has the same result, and a second one finds nothing to remove.
-    assert_eq!(shrink(&plan, first, &runner, Budget::default()), shrunk);
-    let again = shrink(&shrunk.plan, shrunk.failure.clone(), &runner, Budget::default());
+    assert_eq!(shrink(&plan, first, &runner, untimed()), shrunk);
+    let again = shrink(&shrunk.plan, shrunk.failure.clone(), &runner, untimed());
     assert_eq!((again.plan, again.steps), (shrunk.plan, 0));
 }
 
@@ -73,8 +78,7 @@ fn a_plan_with_other_noise_keeps_its_origin() {
         true => Ok(quiet.clone()),
         false => Err(failure("invented", "", VirtualTime::MAX)),
     };
-    let shrunk =
-        shrink(&plan, failure("invented", "", VirtualTime::MAX), &runner, Budget::default());
+    let shrunk = shrink(&plan, failure("invented", "", VirtualTime::MAX), &runner, untimed());
     assert!(shrunk.plan.operations.is_empty());
     assert_eq!((shrunk.plan.seed, shrunk.plan.origin()), (101, 100));
     assert_eq!(Plan::from_json(&shrunk.plan.to_json()), Ok(shrunk.plan));
@@ -88,7 +92,7 @@ fn another_violation_does_not_count_as_the_same() {
         Err(failure(checker, "", VirtualTime::MAX))
     };
     let first = runner(&plan).expect_err("it always fails");
-    let shrunk = shrink(&plan, first, &runner, Budget::default());
+    let shrunk = shrink(&plan, first, &runner, untimed());
     assert_eq!(shrunk.plan.operations.len(), whole);
     assert!(shrunk.plan.faults.is_empty());
 }
@@ -116,7 +120,7 @@ fn shrinking_continues_while_it_makes_progress() {
         }
     };
     let shrink = |budget| shrink(&plan, failure("invented", "", VirtualTime::MAX), &runner, budget);
-    let generous = Budget { time_max: Duration::from_secs(600), ..Budget::default() };
+    let generous = untimed();
     let shrunk = shrink(generous);
     assert_eq!(shrunk.plan.operations.len(), needed.len());
     assert!(shrunk.runs > generous.idle_runs_max, "{} runs", shrunk.runs);
@@ -130,11 +134,11 @@ fn the_budget_limits_the_runs() {
     let runner = |_: &Plan| Err(failure("always", "", VirtualTime::MAX));
     let first = || failure("always", "", VirtualTime::MAX);
     let runs = |runs_max| {
-        let budget = Budget { runs_max, ..Budget::default() };
+        let budget = Budget { runs_max, ..untimed() };
         shrink(&plan, first(), &runner, budget)
     };
     assert_eq!(runs(5).runs, 5);
     assert_eq!((runs(0).runs, runs(0).plan), (0, plan.clone()));
-    let late = Budget { time_max: Duration::ZERO, ..Budget::default() };
+    let late = Budget { time_max: Duration::ZERO, ..untimed() };
     assert_eq!(shrink(&plan, first(), &runner, late).runs, 0);
 }

@@ -35,6 +35,7 @@ fn invalid_command_lines_are_reported() {
     check_refused(&["run", "--members", "3..9"], "--members cannot be 3..9");
     check_refused(&["run", "--time", "soon"], "--time cannot be soon");
     check_refused(&["run", "--threads", "0"], "--threads cannot be 0");
+    check_refused(&["run", "--shrink-runs", "0"], "--shrink-runs cannot be 0");
     check_refused(&["run", "--sabotage", "Everything"], "--sabotage cannot be Everything");
     check_refused(&["run", "--workload", "all"], "--workload cannot be all");
     let unknown = "--faults: storms in swarm,storms is unknown";
@@ -110,10 +111,14 @@ fn find_bug() -> (TempDir, String) {
     let folder = TempDir::new().expect("a folder");
     let out = folder.path().display().to_string();
     let bug = ["--sabotage", "ReadAsLeader"];
-    let output = simulate(&[&["run", "--seeds", "0..200", "--out", &out], &bug[..]].concat());
+    let words = ["run", "--seeds", "0..200", "--out", &out, "--shrink-runs", SHRINK_RUNS];
+    let output = simulate(&[&words, &bug[..]].concat());
     assert_eq!(output.status.code(), Some(1));
     (folder, text(&output.stdout))
 }
+
+/// Enough to remove faults and operations from the plan of that seed.
+const SHRINK_RUNS: &str = "100";
 
 fn read_plan(file: &Path) -> Plan {
     Plan::from_json(&std::fs::read_to_string(file).expect("it was written")).expect("a plan")
@@ -166,7 +171,6 @@ fn check_report_and_replay(folder: &TempDir, reported: &str) {
     let sound = simulate(&["replay", &plan, "--trace", "--html", &page_name]);
     assert_eq!(sound.status.code(), Some(0));
     let reported = text(&sound.stdout);
-    // Shrinking has a time limit, so the leader of the plan depends on the speed of the machine.
     let has_message = |from: usize| reported.contains(&format!("message {from} -> 2: "));
     assert!(reported.contains("no promise was broken: "), "{reported}");
     assert!((1..=small.members).any(has_message), "{reported}");
@@ -200,14 +204,15 @@ fn check_shrinking(folder: &TempDir) {
     let full = folder.path().join("plan-full.json").display().to_string();
     let small = folder.path().join("small.json").display().to_string();
     let bug = ["--sabotage", "ReadAsLeader"];
-    let words = ["shrink", &full, "--out", &small, "--runs", "200"];
+    let words = ["shrink", &full, "--out", &small, "--runs", SHRINK_RUNS];
     let output = simulate(&[&words, &bug[..]].concat());
     let reported = text(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{reported}");
-    assert!(reported.contains(" were left after 200 runs, in "), "{reported}");
+    assert!(reported.contains(&format!(" were left after {SHRINK_RUNS} runs, in ")), "{reported}");
     let full = read_plan(full.as_ref());
     let small = read_plan(small.as_ref());
     assert!(small.operations.len() + small.faults.len() < full.operations.len());
+    assert!(small == read_plan(&folder.path().join("plan.json")), "the commands shrink alike");
     // A plan that does not fail cannot be shrunk.
     let sound = folder.path().join("plan.json").display().to_string();
     assert_eq!(simulate(&["shrink", &sound]).status.code(), Some(1));

@@ -70,6 +70,7 @@ pub(crate) const UNUSABLE: u8 = 2;
 const USAGE: &str = "\
 simulate run --seeds 0..200 [--members 3..5] [--time 60s] [--threads N] [--sabotage NAME]
              [--faults LIST] [--workload mixed|operations|features|steady] [--trace] [--out DIR]
+             [--shrink-runs N]
 simulate replay PLAN.json [--sabotage NAME] [--trace] [--html FILE]
 simulate shrink PLAN.json [--sabotage NAME] [--runs N] [--out FILE]
 simulate determinism --seeds 0..20 [--members 3..5] [--time 60s]

@@ -14,7 +14,7 @@ use quorate_testkit::{Counts, Failure, MembersRange, Options};
 use crate::arguments::{self, ArgList};
 use crate::progress::{ProgressFigures, ProgressView};
 use crate::say;
-use crate::shrink::shrink_quietly;
+use crate::shrink::{parse_budget, shrink_quietly};
 use crate::workload::{WorkloadArg, run_plan};
 
 struct RunArgs {
@@ -24,6 +24,7 @@ struct RunArgs {
     threads: usize,
     trace: bool,
     out: Option<PathBuf>,
+    shrink_budget: Budget,
     options: Options,
 }
 
@@ -49,6 +50,7 @@ fn parse(mut words: ArgList) -> Result<RunArgs, String> {
         threads: 1,
         trace: false,
         out: None,
+        shrink_budget: Budget::default(),
         options: Options::default(),
     };
     while let Some(word) = words.next() {
@@ -61,6 +63,7 @@ fn parse(mut words: ArgList) -> Result<RunArgs, String> {
             "--time" => request.options.duration = Some(words.parse(&word, arguments::time)?),
             "--threads" => request.threads = words.parse(&word, arguments::positive)?,
             "--out" => request.out = Some(words.value(&word)?.into()),
+            "--shrink-runs" => request.shrink_budget = words.parse(&word, parse_budget)?,
             "--sabotage" => {
                 request.options.sabotage = Some(words.parse(&word, arguments::sabotage)?);
             }
@@ -179,7 +182,7 @@ fn present(request: &RunArgs, failure: Box<Failure>) -> io::Result<()> {
     say(&format!("Run again with {}\n", replay("plan-full.json")))?;
     let options = Options { lines_max: 0, timeline: true, ..request.options.clone() };
     let begun = Instant::now();
-    let shrunk = shrink_quietly(&full, failure, &options, Budget::default());
+    let shrunk = shrink_quietly(&full, failure, &options, request.shrink_budget);
     say(&format!(
         "shrunk in {} runs and {:.1} s from {} faults and {} operations to {} and {}\n",
         shrunk.runs,

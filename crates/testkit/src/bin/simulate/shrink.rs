@@ -33,11 +33,7 @@ fn parse(mut words: ArgList) -> Result<ShrinkArgs, String> {
     let mut out = None;
     while let Some(word) = words.next() {
         match word.as_str() {
-            "--runs" => {
-                budget.runs_max = words.parse(&word, arguments::positive)?;
-                // The result must not depend on the speed of the machine then.
-                budget.time_max = std::time::Duration::MAX;
-            }
+            "--runs" => budget = words.parse(&word, parse_budget)?,
             "--out" => out = Some(words.value(&word)?.into()),
             "--sabotage" => options.sabotage = Some(words.parse(&word, arguments::sabotage)?),
             _ => only_file(&mut plan, word)?,
@@ -46,6 +42,12 @@ fn parse(mut words: ArgList) -> Result<ShrinkArgs, String> {
     let plan: PathBuf = plan.ok_or_else(|| "shrink needs the file of a plan".to_owned())?.into();
     let out = out.unwrap_or_else(|| plan.with_extension("small.json"));
     Ok(ShrinkArgs { plan, out, budget, options })
+}
+
+/// Parses a number of runs. Their budget has no time limit, so every machine finds the same plan.
+pub(crate) fn parse_budget(text: &str) -> Option<Budget> {
+    let runs_max = arguments::positive(text)?;
+    Some(Budget { runs_max, time_max: std::time::Duration::MAX, ..Budget::default() })
 }
 
 fn shrink_file(request: &ShrinkArgs) -> io::Result<ExitCode> {
