@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate::api::{PutRequest, RequestOp};
 use quorate::settings::Engine;
-use quorate::{ByteSize, Config, Error, KeyValue, Node, Range};
+use quorate::{ByteSize, Config, Error, KeyValue, Node, Pending, Range};
 
 use super::disk::{Change, Recording};
 use super::process::{end_after, planned, say};
@@ -122,7 +122,14 @@ fn write(node: &Node, numbers: std::ops::Range<u64>) -> Result<(), Error> {
         let number_put = PutRequest::new(key(number), value(number));
         let last_put = PutRequest::new(LAST, number.to_string());
         let txn = node.txn().then(RequestOp::from(number_put)).then(RequestOp::from(last_put));
-        waiting.push_back((number, txn.commit()));
+        let mut txn = txn.commit();
+        let result = txn.wait_timeout(Duration::ZERO);
+        let has_failed = matches!(result, Some(Err(_)));
+        waiting.push_back((number, result.map_or(txn, Pending::ready)));
+        // Writes in flight count against the room. The next one may fit, and would leave a gap.
+        if has_failed {
+            break;
+        }
         if waiting.len() == WAITING_MAX {
             let (number, txn) = waiting.pop_front().expect("some wait");
             let revision = txn.wait()?.header.revision;
