@@ -3,6 +3,8 @@
 
 mod names;
 
+use std::collections::BTreeSet;
+
 use syn::{ImplItem, Item, Type, Visibility};
 
 use self::names::{RootNames, paths_from_root};
@@ -45,7 +47,10 @@ pub fn part_order(project: &Project) -> Vec<Violation> {
             let modules = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/');
             let modules: Vec<&str> = modules.collect();
             match order.iter().position(|part| *part == modules[0]) {
-                Some(rank) => members.push(PartFile { file, rank, depth: modules.len() }),
+                Some(rank) => {
+                    let words = file.tokens.iter().map(|token| token.text.as_str()).collect();
+                    members.push(PartFile { file, rank, depth: modules.len(), words });
+                }
                 None if path == "lib.rs" => root_names.add(&file.syntax),
                 None => violations.push(file.violation(1, "this part has no rank in `ORDERS`")),
             }
@@ -70,6 +75,8 @@ struct PartFile<'a> {
     rank: usize,
     /// The number of modules from the root of the crate to the file.
     depth: usize,
+    /// The texts of its tokens, so that a search can skip the file.
+    words: BTreeSet<&'a str>,
 }
 
 impl PartFile<'_> {
@@ -101,13 +108,14 @@ impl PartFile<'_> {
         for (owner, method) in self.shared_methods() {
             let homes = all.iter().filter(|it| it.rank <= self.rank && it.defines(&owner));
             let Some(home) = homes.map(|it| it.rank).max() else { continue };
-            for caller in all.iter().filter(|it| (home..self.rank).contains(&it.rank)) {
+            let naming = all.iter().filter(|it| it.words.contains(method.as_str()));
+            for caller in naming.clone().filter(|it| (home..self.rank).contains(&it.rank)) {
                 let (earlier, later) = (order[caller.rank], order[self.rank]);
                 let rule = format!("`{earlier}` may not call `{owner}::{method}` of `{later}`");
                 let tokens = &caller.file.tokens;
                 let mut lines = Pattern::new(&format!("{owner}::{method}")).lines_in(tokens);
                 let definition = Pattern::new(&format!("fn {method}"));
-                let mut visible = all.iter().filter(|it| it.rank <= caller.rank);
+                let mut visible = naming.clone().filter(|it| it.rank <= caller.rank);
                 if visible.all(|it| definition.lines_in(&it.file.tokens).is_empty()) {
                     lines.extend(caller.untyped_calls(&method));
                 }

@@ -111,7 +111,7 @@ impl Recording {
         }
         for (node, size) in sizes.into_iter().enumerate() {
             if let Some(size) = size {
-                files.bytes_mut(node).resize(size, 0);
+                resize(files.bytes_mut(node), size);
             }
         }
         files
@@ -202,7 +202,7 @@ impl<'a> Disk<'a> {
     fn write(&self, index: usize, node: Node, file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         if file.len() < end {
-            file.resize(end, 0);
+            resize(file, end);
         }
         if self.is_synced(index, node) {
             file[offset..end].copy_from_slice(bytes);
@@ -253,6 +253,12 @@ impl<'a> Disk<'a> {
         }
         SplitMix64::new(seed)
     }
+}
+
+/// Cuts a file or appends zeros. Without optimization, `Vec::resize` writes them one by one.
+fn resize(file: &mut Vec<u8>, size: usize) {
+    file.truncate(size);
+    file.extend_from_slice(&vec![0; size - file.len()]);
 }
 
 const RECENT: usize = 60;
