@@ -128,6 +128,23 @@ fn a_claim_that_is_no_longer_polled_holds_no_other_up() {
 }
 
 #[test]
+fn a_claim_that_was_passed_over_and_the_next_one_count_a_job_once() {
+    let node = open();
+    let jobs = Jobs::new(&node, "jobs");
+    let mut claims = [jobs.claim(), jobs.claim()];
+    assert!(claims[0].wait_timeout(BRIEF).is_none());
+    assert!(claims[1].wait_timeout(Duration::from_secs(1)).is_none());
+    jobs.enqueue(&"".into()).wait().unwrap();
+    // Both take each step together, so each reads the queue before the other has claimed.
+    let job = eventually(|| {
+        std::thread::sleep(BRIEF * 2);
+        claims.each_mut().map(|it| it.wait_timeout(Duration::ZERO)).into_iter().flatten().next()
+    });
+    job.unwrap().acknowledge().wait().unwrap();
+    assert_eq!(node.metrics().successes("Job"), 1);
+}
+
+#[test]
 fn a_queue_leaves_one_alone_that_is_named_like_its_keys() {
     let node = open();
     let [outer, inner] = ["jobs", "jobs/ready"].map(|name| Jobs::new(&node, name));

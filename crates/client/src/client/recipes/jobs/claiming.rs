@@ -39,17 +39,33 @@ pub(crate) struct WorkerPool {
     state: Mutex<PoolState>,
 }
 
+#[derive(Clone, Copy)]
 struct PoolState {
     /// The ready jobs that were seen, and for which no claim was sent.
     unclaimed: usize,
     in_flight: usize,
+    /// The number of all permits so far.
+    granted: u64,
     /// The longest pause between a new job and the look at the queue.
     spread: Duration,
 }
 
 impl Default for PoolState {
     fn default() -> Self {
-        Self { unclaimed: 0, in_flight: 0, spread: SPREAD_FIRST }
+        Self { unclaimed: 0, in_flight: 0, granted: 0, spread: SPREAD_FIRST }
+    }
+}
+
+impl WorkerPool {
+    /// Notes the jobs of a look that began in the state `before`. Returns whether any is unclaimed.
+    fn note_ready(&self, count: usize, before: PoolState) -> bool {
+        let mut state = self.state.lock();
+        // A worker that was passed over looks beside the first one, and may have claimed since.
+        let claims = before.in_flight + (state.granted - before.granted) as usize;
+        if count > claims {
+            state.unclaimed = count - claims;
+        }
+        count > claims
     }
 }
 
@@ -148,13 +164,12 @@ impl JobQueue {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
                 return Ok(permit);
             }
-            let in_flight = self.pool.state.lock().in_flight;
-            let found = self.client.range(self.ready(in_flight + LOOK_AHEAD).local()).await?;
-            if found.kvs.len() > in_flight {
-                self.pool.state.lock().unclaimed = found.kvs.len() - in_flight;
-            } else if found.kvs.is_empty() {
+            let before = *self.pool.state.lock();
+            let ready = self.ready(before.in_flight + LOOK_AHEAD).local();
+            let found = self.client.range(ready).await?;
+            if found.kvs.is_empty() {
                 self.next_job(found.header.revision).await?;
-            } else {
+            } else if !self.pool.note_ready(found.kvs.len(), before) {
                 // The claims in flight may get these jobs, or may have got others.
                 self.client.after(pause).await?;
                 pause = PAUSE_MAX.min(pause * 2);
@@ -200,6 +215,7 @@ impl ClaimPermit {
         let mut state = pool.state.lock();
         state.unclaimed = state.unclaimed.checked_sub(1)?;
         state.in_flight += 1;
+        state.granted += 1;
         Some(Self(pool.clone()))
     }
 
