@@ -1,6 +1,6 @@
 //! The things that commands read: folders and files of Quorate and of etcd.
 
-use std::fs::{File, Permissions, TryLockError};
+use std::fs::{File, Permissions};
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,8 @@ use quorate::repair::{Inspection, RepairError};
 use quorate::{ByteSize, Config, OpenError};
 use quorate_etcd_files::{START_SIZE, is_database};
 use quorate_storage::StorageError;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use tempfile::TempDir;
 
 use crate::failure::{Failure, STOP_IT};
@@ -133,7 +135,7 @@ pub(crate) fn open_etcd(
     let database = folder.as_ref().map_or(path.to_owned(), |folder| folder.join(DATABASE));
     let file = progress::open(&database)?;
     // etcd locks its database while it runs. This lock keeps it from starting.
-    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+    if flock(&file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK) {
         let failure = Failure::new(format!("an etcd is running on {}", database.display()));
         return Err(failure.advice("Stop it, or give its URL instead of its folder."));
     }

@@ -5,7 +5,10 @@
 //!
 //! # Features
 //!
-//! - `tls` (on by default): encryption between a client and the members.
+//! - `tls` (on by default): encryption between a client and the members, with `ring`.
+//! - `tls-aws-lc-rs`: the same with the default provider of rustls. Take it instead of `tls` if the
+//!   program uses that provider: with both compiled in, rustls cannot choose one, and panics.
+//! - `tls-no-provider`: the same with the provider that the process has installed.
 //! - `serde`: values of your own types.
 //! - `cron`: schedules by cron expressions, with time zones.
 

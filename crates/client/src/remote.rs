@@ -6,12 +6,12 @@ mod dial;
 mod event_loop;
 mod promise;
 mod runtime;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub mod secret;
 pub mod simulated;
 pub mod switch;
 mod tasks;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
 mod wakers;
 

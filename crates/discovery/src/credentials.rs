@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_pki::{Trust, certified_key, provider, read_bundle};
+use quorate_pki::{Trust, certified_key, crypto_provider, read_bundle};
 use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::PrivateKeyDer;
@@ -50,17 +50,18 @@ impl Credentials {
     pub(crate) fn tls(&self) -> Result<ClientConfig, SetupError> {
         let read =
             |file: &Path| std::fs::read(file).map_err(|it| SetupError::Read(file.into(), it));
+        let provider = crypto_provider().map_err(|error| invalid("TLS", error))?;
         let verifier: Arc<dyn ServerCertVerifier> = match &self.authorities {
             Some(file) => {
                 let trust = Trust::new(read_bundle(&read(file)?));
                 Arc::new(trust.map_err(|error| invalid(file.display(), error))?)
             }
             None => {
-                let trust = rustls_platform_verifier::Verifier::new(provider());
+                let trust = rustls_platform_verifier::Verifier::new(provider.clone());
                 Arc::new(trust.map_err(|error| invalid("the machine's authorities", error))?)
             }
         };
-        let config = ClientConfig::builder_with_provider(provider())
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider supports them")
             .dangerous()

@@ -56,15 +56,15 @@ pub(crate) fn agent(proxy: Option<&str>) -> Result<Agent, DiscoveryError> {
         expected: "the URL of an HTTP proxy",
     };
     let proxy = proxy.map(|url| ureq::Proxy::new(url).map_err(|_| invalid(url))).transpose()?;
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::PlatformVerifier)
-        .unversioned_rustls_crypto_provider(quorate_pki::provider())
-        .build();
+    let mut tls = TlsConfig::builder().root_certs(RootCerts::PlatformVerifier);
+    if let Ok(provider) = quorate_pki::crypto_provider() {
+        tls = tls.unversioned_rustls_crypto_provider(provider);
+    }
     let config = Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(proxy)
-        .tls_config(tls)
+        .tls_config(tls.build())
         .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
         .build();
     Ok(config.new_agent())
@@ -95,6 +95,11 @@ fn send_once(agent: &Agent, request: &HttpCall) -> Result<HttpStep, HttpFailure>
     let broken =
         |error: &dyn std::fmt::Display| HttpFailure::Broken(format!("{}: {error}", request.url));
     let mut http = HttpRequest::builder().method(request.method).uri(&request.url);
+    let mut hops = http.uri_ref().into_iter().chain(agent.config().proxy().map(ureq::Proxy::uri));
+    if hops.any(|uri| uri.scheme_str() == Some("https")) {
+        // Without a provider, `ureq` would panic.
+        quorate_pki::crypto_provider().map_err(|error| broken(&error))?;
+    }
     for (name, value) in &request.headers {
         http = http.header(*name, value);
     }

@@ -15,6 +15,7 @@ use quorate::{Client, Error, Operator};
 use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{Api, AuthError, AuthQuery, Constraint, Credentials, Login, ROOT, Secret};
 use quorate_types::Throttle;
+use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
@@ -140,7 +141,7 @@ impl Authenticator {
             });
         }
         let mut random = [0; 24];
-        let drawn = quorate_pki::provider().secure_random.fill(&mut random);
+        let drawn = SystemRandom::new().fill(&mut random);
         drawn.map_err(|_| Status::internal("cannot get random numbers for a token"))?;
         let token = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(random), verified.revision);
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);

@@ -187,7 +187,7 @@ impl Server {
         };
         let handshake = credentials.acceptor().accept(io);
         let secured = tokio::time::timeout(limits.handshake_timeout, handshake).await;
-        let secured = secured.map_err(io::Error::from).flatten();
+        let secured = secured.unwrap_or_else(|elapsed| Err(elapsed.into()));
         match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|tls| (io, tls))) {
             Ok((io, tls)) => {
                 connection::serve(io, Some(tls), loopback, permit, offered, limits, closing).await

@@ -100,11 +100,12 @@ impl Limits {
     pub const HELD_REVISIONS_MAX: u64 = 10_000_000;
 }
 
-/// The nesting depth of messages at which `prost` stops decoding.
-const DECODER_DEPTH_MAX: u32 = 100;
-
 // The command, its nested transactions and the innermost operation must all be decodable.
-const _: () = assert!(1 + 2 * (Limits::TXN_DEPTH_MAX - 1) + 2 <= DECODER_DEPTH_MAX);
+const _: () = {
+    // The nesting depth of messages at which `prost` stops decoding.
+    let decoder_depth_max: u32 = 100;
+    assert!(1 + 2 * (Limits::TXN_DEPTH_MAX - 1) + 2 <= decoder_depth_max);
+};
 
 impl Default for Limits {
     fn default() -> Self {

@@ -33,7 +33,8 @@ impl SelfSignedCert {
             rcgen::generate_simple_self_signed(self.hosts.clone()).map_err(io::Error::other)?;
         fs::create_dir_all(&self.folder)?;
         write(&self.key, &made.signing_key.serialize_pem(), 0o600)?;
-        write(&self.certificate, &made.cert.pem(), 0o644)
+        write(&self.certificate, &made.cert.pem(), 0o644)?;
+        File::open(&self.folder)?.sync_all()
     }
 }
 

@@ -104,7 +104,7 @@ pub fn certified_key(
     key: PrivateKeyDer<'static>,
 ) -> Result<Arc<SingleCertAndKey>, Error> {
     let unsupported = |_| Error::General(format!("unsupported private key: {SUPPORTED_KEYS}"));
-    let key = crate::provider().key_provider.load_private_key(key).map_err(unsupported)?;
+    let key = crate::crypto_provider()?.key_provider.load_private_key(key).map_err(unsupported)?;
     let own = Certificate::parse(chain.first().ok_or(Error::NoCertificatesPresented)?)?;
     if key.public_key().is_some_and(|public| public != own.public_key()) {
         return Err(InconsistentKeys::KeyMismatch.into());

@@ -20,14 +20,20 @@ mod trust;
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 
 pub use certificate::{Certificate, certified_key, read_bundle};
+#[doc(hidden)]
+pub use quorate_streams::crypto_provider;
 pub use token_key::TokenKey;
 pub use trust::Trust;
 
-/// Returns the algorithms of `ring`. None of them is post-quantum, and P-521 is missing.
-#[expect(deprecated, reason = "what rustls advises builds a large library of C")]
+/// Returns the algorithms that Quorate uses for TLS. By default they are those of `ring`: none of
+/// them is post-quantum, and P-521 is missing.
+///
+/// # Panics
+///
+/// If no feature selects a provider, and the process has installed none.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    crypto_provider().expect("a feature or the process has selected a provider")
 }

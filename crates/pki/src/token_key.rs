@@ -41,7 +41,7 @@ impl TokenKey {
         if let Some(pem) = private {
             let key = PrivateKeyDer::from_pem_slice(pem);
             let key = key.map_err(|_| wrong("the private key is not PEM"))?;
-            let key = crate::provider().key_provider.load_private_key(key)?;
+            let key = crate::crypto_provider()?.key_provider.load_private_key(key)?;
             let own = key.public_key().and_then(|info| key_of_info(&info));
             if public.is_some() && public != own {
                 return Err(wrong("the public key does not belong to the private key"));

@@ -46,7 +46,7 @@ impl Trust {
         if authorities.is_empty() {
             return Err(Error::General("no readable authority".to_owned()));
         }
-        let algorithms = crate::provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider()?.signature_verification_algorithms;
         Ok(Self {
             authorities,
             subjects,

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(feature = "discovery")]
+#[cfg(feature = "discovery-no-provider")]
 use quorate_discovery::Discovery;
 use quorate_kv_api::Limits;
 use quorate_mvcc::V2History;
@@ -59,7 +59,7 @@ pub struct Config {
     pub(crate) members_at: Option<Cluster>,
     pub(crate) join: Option<JoinSettings>,
     pub(crate) replica: Option<ReplicaLink>,
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     pub(crate) discovery: Option<Discovery>,
     pub(crate) address: Option<String>,
     pub(crate) client_urls: Vec<String>,
@@ -155,7 +155,7 @@ impl Config {
             members_at: None,
             join: None,
             replica: None,
-            #[cfg(feature = "discovery")]
+            #[cfg(feature = "discovery-no-provider")]
             discovery: None,
             address: None,
             client_urls: Vec::new(),
@@ -312,7 +312,7 @@ impl Config {
     /// let error = Node::open(config.discover(discovery)).unwrap_err();
     /// assert_eq!(error.to_string(), "discovery timed out with 0 of 0 members");
     /// ```
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     #[must_use]
     pub fn discover(mut self, discovery: Discovery) -> Self {
         self.discovery = Some(discovery);
@@ -429,7 +429,7 @@ impl Config {
         }
         self.validate_joining()?;
         self.validate_remote_clients()?;
-        #[cfg(feature = "discovery")]
+        #[cfg(feature = "discovery-no-provider")]
         self.validate_discovery()?;
         self.validate_client_urls()?;
         let millisecond = Duration::from_millis(1);

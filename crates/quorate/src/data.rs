@@ -2,7 +2,7 @@
 
 pub(crate) mod contact;
 pub mod descriptors;
-#[cfg(feature = "discovery")]
+#[cfg(feature = "discovery-no-provider")]
 mod discover;
 #[cfg(feature = "durable")]
 mod engine;
@@ -78,7 +78,7 @@ impl HeldData {
     }
 
     /// Discovers the other members of the cluster to bootstrap, if discovery is configured.
-    #[cfg(not(feature = "discovery"))]
+    #[cfg(not(feature = "discovery-no-provider"))]
     pub(crate) fn discover(&self, _config: &Config) -> Result<Option<Identity>, OpenError> {
         Ok(None)
     }

@@ -112,7 +112,7 @@ pub enum OpenError {
         cause: TransportError,
     },
     /// Discovery did not find the other members. No cluster was bootstrapped.
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     #[error(transparent)]
     Discovery(#[from] quorate_discovery::DiscoveryError),
     /// The recovery of the log or the start of the member's threads failed.
@@ -129,7 +129,7 @@ impl OpenError {
     /// assert!(!error.is_retryable());
     /// ```
     pub fn is_retryable(&self) -> bool {
-        #[cfg(feature = "discovery")]
+        #[cfg(feature = "discovery-no-provider")]
         if let Self::Discovery(cause) = self {
             return cause.is_retryable();
         }

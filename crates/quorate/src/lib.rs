@@ -65,11 +65,16 @@
 //!   state, takes long to compile and needs `libclang` and a C++ compiler.
 //! - `durable`: durable members without RocksDB, for small data; see [`settings::Engine`]. Without
 //!   both features, members keep their data in memory; see [`MemoryData`].
-//! - `tls` (on by default): encryption between members.
+//! - `tls` (on by default): encryption between members and for workers, with `ring`.
+//! - `tls-aws-lc-rs`: the same with the default provider of rustls. Take it instead of `tls` if the
+//!   program uses that provider: with both compiled in, rustls cannot choose one, and panics.
+//! - `tls-no-provider`: the same with the provider that the process has installed. All three
+//!   features offer the items that are marked with this one.
 //! - `serde`: [values of your own types](typed), and a [`Config`] that is read from a file.
 //! - `cron`: [schedules](recipes::Schedule) by cron expressions, with time zones.
 //! - `discovery`: members find each other through a discovery URL, a token in the keys of an etcd
-//!   cluster, or DNS. It adds an HTTP client with TLS.
+//!   cluster, or DNS. It adds an HTTP client with TLS on `ring`; `discovery-no-provider` leaves the
+//!   provider to the features above.
 
 #![warn(missing_debug_implementations)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -115,7 +120,7 @@ pub use quorate_client::{
     connect, create_revision, delete, delete_prefix, history, lease, limits, members, mod_revision,
     nested, put, put_next, put_with_ttl, range, recipes, v2, value, version,
 };
-#[cfg(feature = "discovery")]
+#[cfg(feature = "discovery-no-provider")]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
 pub use quorate_streams::{Dialer, Socket};
@@ -171,7 +176,7 @@ pub mod settings {
 pub mod security {
     pub use quorate_transport::TlsFault;
     pub use quorate_transport::tcp::Security;
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub use quorate_transport::tcp::{Pem, SharedSecret, Tls, TlsConfig};
 }
 

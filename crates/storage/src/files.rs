@@ -3,13 +3,17 @@
 //!
 //! RocksDB and raft-engine create their own files, with permissions that let everyone read them.
 //! They are in folders that are created here, which only their owner can enter.
+//!
+//! Sync only with the methods of [`File`]. On macOS they use `F_FULLFSYNC`, while `fsync` leaves
+//! the bytes in the cache of the drive.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::OFlags;
+use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::io::Errno;
 
 use crate::StorageError;
 #[doc(hidden)]
@@ -40,13 +44,22 @@ pub fn sync_ancestors(path: &Path) -> Result<(), StorageError> {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
             Err(error) => return Err(StorageError::io("open", folder, error)),
             Ok(open) => match open.sync_all() {
-                // Some read-only or virtual file systems do not support sync.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                Err(error) if lacks_sync(&error) => {}
                 result => result.map_err(|error| StorageError::io("sync", folder, error))?,
             },
         }
     }
     Ok(())
+}
+
+/// Returns whether the error is that of a read-only or virtual file system, which has nothing to
+/// sync. The root of macOS is read-only, and its file systems refuse `F_FULLFSYNC` in several ways.
+fn lacks_sync(error: &io::Error) -> bool {
+    match Errno::from_io_error(error) {
+        Some(Errno::INVAL) => true,
+        Some(Errno::NOTSUP | Errno::NOTTY | Errno::ROFS) => cfg!(target_vendor = "apple"),
+        _ => false,
+    }
 }
 
 /// Creates a folder and its missing parents, durably and accessible for their owner only.
@@ -106,7 +119,7 @@ pub(crate) fn options() -> OpenOptions {
 pub fn lock_file(path: &Path) -> Result<File, StorageError> {
     let file = options().create(true).append(true).open(path);
     let file = file.map_err(|error| StorageError::io("open", path, error))?;
-    lock(file, path, File::try_lock)
+    lock(file, path, FlockOperation::NonBlockingLockExclusive)
 }
 
 /// Locks the file `path` against [`lock_file`] without writing to it; `None` if it is missing.
@@ -118,22 +131,18 @@ pub fn lock_file(path: &Path) -> Result<File, StorageError> {
 #[doc(hidden)]
 pub fn lock_file_shared(path: &Path) -> Result<Option<File>, StorageError> {
     match options().read(true).open(path) {
-        Ok(file) => lock(file, path, File::try_lock_shared).map(Some),
+        Ok(file) => lock(file, path, FlockOperation::NonBlockingLockShared).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StorageError::io("open", path, error)),
     }
 }
 
-fn lock(
-    file: File,
-    path: &Path,
-    try_lock: fn(&File) -> Result<(), TryLockError>,
-) -> Result<File, StorageError> {
+fn lock(file: File, path: &Path, operation: FlockOperation) -> Result<File, StorageError> {
     for _ in 0..LOCK_ATTEMPTS {
-        match try_lock(&file) {
+        match flock(&file, operation) {
             Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY_INTERVAL),
-            Err(TryLockError::Error(error)) => return Err(StorageError::io("lock", path, error)),
+            Err(Errno::WOULDBLOCK) => std::thread::sleep(LOCK_RETRY_INTERVAL),
+            Err(error) => return Err(StorageError::io("lock", path, error.into())),
         }
     }
     Err(StorageError::Locked { path: path.parent().unwrap_or(path).into() })

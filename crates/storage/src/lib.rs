@@ -15,6 +15,8 @@
 
 #![warn(missing_debug_implementations)]
 
+#[cfg(feature = "durable")]
+mod allocation;
 mod batch;
 #[cfg(feature = "durable")]
 mod bit_flip;

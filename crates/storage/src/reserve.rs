@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_types::ByteSize;
-use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
-use rustix::io::Errno;
+use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 
 use crate::StorageError;
+use crate::allocation::{exceeds_quota, occupy};
 use crate::files::options;
 use crate::space::{Disk, fits};
 
@@ -107,13 +107,9 @@ impl Reserve {
         self.path.parent().unwrap_or(Path::new("."))
     }
 
-    /// Returns whether a disk quota leaves less than the size of the reserve. The free space does
-    /// not show that, so a file without a name is allocated and dropped.
+    /// Returns whether a disk quota leaves less than the size of the reserve.
     fn exceeds_quota(&self, folder: &Path) -> bool {
-        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-        let size = file_size_max().min(self.size.bytes());
-        let allocate = |file| fallocate(file, FallocateFlags::empty(), 0, size);
-        open(folder, flags, Mode::empty()).and_then(allocate) == Err(Errno::DQUOT)
+        exceeds_quota(folder, file_size_max().min(self.size.bytes()))
     }
 
     fn set_aside(&self, size: u64) -> io::Result<()> {
@@ -121,7 +117,7 @@ impl Reserve {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let file = options().create(true).write(true).open(&self.path)?;
-        Ok(fallocate(&file, FallocateFlags::empty(), 0, size)?)
+        occupy(&file, size)
     }
 }
 

@@ -7,6 +7,9 @@
 
 mod address;
 mod dialer;
+#[cfg(feature = "rustls")]
+mod provider;
+#[cfg(unix)]
 mod relay;
 mod socket;
 mod upgrade;
@@ -14,6 +17,9 @@ mod upgrade;
 #[doc(hidden)]
 pub use address::{HttpAddress, host_and_port, host_of};
 pub use dialer::Dialer;
+#[cfg(feature = "rustls")]
+#[doc(hidden)]
+pub use provider::crypto_provider;
 pub use socket::Socket;
 #[doc(hidden)]
 pub use upgrade::{UPGRADE_PATH, UPGRADE_PROTOCOL};

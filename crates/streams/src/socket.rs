@@ -2,18 +2,24 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// A connection to a member or from a caller. Create it from a [`TcpStream`] or a [`UnixStream`],
-/// or [relay](Socket::relay) any other stream.
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+/// A connection to a member or from a caller. Create it from a [`TcpStream`]. On Unix it can also
+/// be a `UnixStream`, or [relay](Socket::relay) any other stream.
 #[derive(Debug)]
 pub struct Socket {
     /// Also holds a Unix socket: the calls that are used here are the same for both, and
     /// `UnixStream` cannot peek.
     stream: TcpStream,
     address: String,
+    /// A copy of the stream, once it is registered.
+    #[cfg(windows)]
+    polled: std::sync::OnceLock<mio::net::TcpStream>,
 }
 
 impl From<TcpStream> for Socket {
@@ -26,17 +32,20 @@ impl From<TcpStream> for Socket {
             address.set_ip(address.ip().to_canonical());
             address.to_string()
         });
-        Self { stream, address: address.unwrap_or_else(|_| UNKNOWN_ADDRESS.to_owned()) }
-    }
-}
-
-impl From<UnixStream> for Socket {
-    fn from(stream: UnixStream) -> Self {
-        Self { stream: OwnedFd::from(stream).into(), address: UNKNOWN_ADDRESS.to_owned() }
+        Self::new(stream, address.unwrap_or_else(|_| UNKNOWN_ADDRESS.to_owned()))
     }
 }
 
 impl Socket {
+    fn new(stream: TcpStream, address: String) -> Self {
+        Self {
+            stream,
+            address,
+            #[cfg(windows)]
+            polled: std::sync::OnceLock::new(),
+        }
+    }
+
     /// Returns the other end's address, as logs and errors show it.
     pub fn address(&self) -> &str {
         &self.address
@@ -70,27 +79,27 @@ impl Socket {
     }
 
     pub fn peek(&self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.peek(bytes)
+        self.transfer(|stream| stream.peek(bytes))
     }
 
     pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self { stream: self.stream.try_clone()?, address: self.address.clone() })
+        Ok(Self::new(self.stream.try_clone()?, self.address.clone()))
     }
 }
 
 impl Read for &Socket {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        (&self.stream).read(bytes)
+        self.transfer(|mut stream| stream.read(bytes))
     }
 }
 
 impl Write for &Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        (&self.stream).write(bytes)
+        self.transfer(|mut stream| stream.write(bytes))
     }
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        (&self.stream).write_vectored(parts)
+        self.transfer(|mut stream| stream.write_vectored(parts))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -100,33 +109,21 @@ impl Write for &Socket {
 
 impl Read for Socket {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.read(bytes)
+        (&*self).read(bytes)
     }
 }
 
 impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.write(bytes)
+        (&*self).write(bytes)
     }
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.stream.write_vectored(parts)
+        (&*self).write_vectored(parts)
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl AsFd for Socket {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
-    }
-}
-
-impl AsRawFd for Socket {
-    fn as_raw_fd(&self) -> RawFd {
-        self.stream.as_raw_fd()
     }
 }
 

@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn acknowledgements_after_lost_disks_hold() {
-        for seed in 0..200 {
+        for seed in crate::sampling::seeds(0..200) {
             run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
         }
     }

@@ -47,6 +47,9 @@ mod response;
 pub mod rng;
 mod runner;
 mod sabotage;
+#[cfg(test)]
+#[path = "../../../tests/common/sampling.rs"]
+mod sampling;
 #[cfg(feature = "tokio")]
 pub mod service;
 pub mod shrink;

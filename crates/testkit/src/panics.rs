@@ -35,11 +35,17 @@ fn install() {
         panic::set_hook(Box::new(move |info| match RECEIVER.get() {
             Some(receiver) => {
                 let location = info.location().map(ToString::to_string).unwrap_or_default();
-                let message = info.payload_as_str().unwrap_or("no message");
+                let message = text_of(info.payload());
                 receiver(format!("panics: {message}\nat {location}"));
             }
             None if QUIET_COUNT.load(Ordering::Relaxed) == 0 => former(info),
             None => {}
         }));
     });
+}
+
+/// Returns the message of a panic.
+pub(crate) fn text_of(payload: &(dyn std::any::Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("without a text")
 }

@@ -8,7 +8,7 @@ use quorate_types::Instant;
 
 use crate::actors::cast::ActorSet;
 use crate::actors::record::RunHistory;
-use crate::actors::script::{Script, panic_text};
+use crate::actors::script::Script;
 use crate::check::Checker;
 use crate::early_loss;
 use crate::plan::{Faults, Plan};
@@ -130,7 +130,7 @@ fn run_world(
     let violation = match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(violation),
-        Err(panic) => Some(Violation::new("panic", panic_text(&*panic))),
+        Err(panic) => Some(Violation::new("panic", crate::panics::text_of(&*panic))),
     };
     let seed = plan.origin();
     let lines = world.trace.take_lines();

@@ -4,6 +4,14 @@
 //! No code here does I/O or reads a clock. Time is a number that the caller passes in: see
 //! [`Instant`].
 
+#[cfg(all(feature = "unix", not(unix)))]
+compile_error!(
+    "members of Quorate need Linux or macOS. On this system, depend only on `quorate-client` and \
+     connect to members that run elsewhere, or build in WSL"
+);
+
+#[doc(hidden)]
+pub mod backports;
 #[doc(hidden)]
 pub mod codec;
 mod command;

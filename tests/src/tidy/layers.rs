@@ -169,8 +169,8 @@ const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-
 
 /// Lower layers first; the rows of one layer do not import each other.
 const LAYERS: [Layer; 18] = [
-    Layer { folder: "pki", package: "quorate-pki", may_import: &[] },
     Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
+    Layer { folder: "pki", package: "quorate-pki", may_import: &["quorate-streams"] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },

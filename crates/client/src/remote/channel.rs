@@ -1,13 +1,11 @@
 //! A socket with or without TLS, for both sides of a client's connection.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
 
-use mio::unix::SourceFd;
-use mio::{Interest, Registry, Token};
+use mio::{Registry, Token};
 use quorate_streams::Socket;
 
 /// The byte that each side sends after the preface.
@@ -31,7 +29,7 @@ pub struct Channel {
     /// The connection.
     pub socket: Socket,
     /// Its encryption.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub tls: Option<Box<rustls::Connection>>,
 }
 
@@ -40,25 +38,9 @@ impl Channel {
     pub fn plain(socket: Socket) -> Self {
         Self {
             socket,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: None,
         }
-    }
-
-    /// Makes the socket non-blocking, and has its events reported with `token`.
-    ///
-    /// # Errors
-    ///
-    /// Those of the system.
-    pub fn register(&self, registry: &Registry, token: Token) -> io::Result<()> {
-        self.socket.set_nonblocking(true)?;
-        let interests = Interest::READABLE | Interest::WRITABLE;
-        registry.register(&mut SourceFd(&self.socket.as_raw_fd()), token, interests)
-    }
-
-    /// Ends the events of the socket. The application may hold a copy of its descriptor.
-    pub fn deregister(&self, registry: &Registry) {
-        let _unknown = registry.deregister(&mut SourceFd(&self.socket.as_raw_fd()));
     }
 
     /// Reads some bytes; returns 0 if none are available now.
@@ -67,7 +49,7 @@ impl Channel {
     ///
     /// Those of the socket and of TLS; `UnexpectedEof` if the other side has closed.
     pub fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Some(tls) = &mut self.tls {
             loop {
                 let size = progress(|| tls.reader().read(bytes))?;
@@ -103,7 +85,7 @@ impl Channel {
     ///
     /// Those of the socket.
     pub fn flush(&mut self) -> io::Result<bool> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Some(tls) = &mut self.tls {
             while tls.wants_write() {
                 if progress(|| tls.write_tls(&mut &self.socket))? == 0 {
@@ -122,7 +104,7 @@ impl Channel {
     /// As [`Self::read`]. The other side was notified, if possible.
     pub fn shake_hands(&mut self) -> io::Result<Option<bool>> {
         self.flush()?;
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Some(tls) = self.tls.as_mut().filter(|tls| tls.is_handshaking()) {
             if progress(|| tls.read_tls(&mut &self.socket))? == 0 {
                 return Ok(None);
@@ -137,7 +119,7 @@ impl Channel {
     }
 
     fn write_some(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Some(tls) = &mut self.tls {
             return tls.writer().write(bytes);
         }

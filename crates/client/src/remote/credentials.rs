@@ -16,9 +16,9 @@ pub struct ClientCredentials {
 #[derive(Clone)]
 pub(super) enum Proof {
     None,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Secret(Vec<u8>),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         authority: Vec<u8>,
         certificate_and_key: Option<(Vec<u8>, Vec<u8>)>,
@@ -34,14 +34,14 @@ impl ClientCredentials {
 
     /// Returns credentials for TLS in which both sides prove that they know the client secret. It
     /// has at least 16 bytes, and must be random: `openssl rand -hex 32`.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn secret(secret: impl Into<Vec<u8>>) -> Self {
         Self { proof: Proof::Secret(secret.into()), login: None }
     }
 
     /// Returns credentials for TLS with members whose certificates name their hosts and are signed
     /// by `authority`, a text in PEM. The client also needs [`Self::user`].
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn tls(authority: impl Into<Vec<u8>>) -> Self {
         let proof = Proof::Tls { authority: authority.into(), certificate_and_key: None };
         Self { proof, login: None }
@@ -49,7 +49,7 @@ impl ClientCredentials {
 
     /// Returns credentials as [`Self::tls`] does, with a certificate whose common name is the user.
     /// All three are texts in PEM.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn certificate(
         authority: impl Into<Vec<u8>>,
         certificate: impl Into<Vec<u8>>,
@@ -68,9 +68,9 @@ impl ClientCredentials {
     pub(super) fn protection(&self) -> Protection {
         match self.proof {
             Proof::None => Protection::None,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Proof::Secret(_) => Protection::Secret,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Proof::Tls { .. } => Protection::Certificate,
         }
     }

@@ -15,7 +15,7 @@ pub(super) struct Dialing {
     dialer: Dialer,
     protection: Protection,
     /// Invalid credentials refuse every attempt.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     tls: Result<Option<std::sync::Arc<rustls::ClientConfig>>, String>,
 }
 
@@ -24,7 +24,7 @@ impl Dialing {
         Self {
             dialer,
             protection: credentials.protection(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: super::tls::config(&credentials.proof),
         }
     }
@@ -36,7 +36,7 @@ impl Dialing {
         addresses: &str,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Channel, LinkFailure> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         self.tls.clone().map_err(LinkFailure::Refused)?;
         let mut failed = None;
         let mut note = |cause| {
@@ -59,7 +59,10 @@ impl Dialing {
         Err(failed.unwrap_or_else(|| LinkFailure::Broken("the name has no address".to_owned())))
     }
 
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS asks"))]
+    #[cfg_attr(
+        not(feature = "tls-no-provider"),
+        expect(unused_variables, reason = "only TLS asks")
+    )]
     fn open_record(&self, address: &str, record: &str) -> Result<Channel, LinkFailure> {
         let socket = self.dialer.dial(record, DIAL_TIMEOUT).map_err(failure)?;
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
@@ -72,7 +75,7 @@ impl Dialing {
         if other != own {
             return Err(LinkFailure::Refused(mismatch(own, other)));
         }
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-no-provider")]
         if let Ok(Some(config)) = &self.tls {
             let begun = super::tls::begin(config, address).map_err(io::Error::other);
             channel.tls = Some(begun.map_err(failure)?);
@@ -113,7 +116,7 @@ fn mismatch(own: u8, other: u8) -> String {
 }
 
 fn failure(error: io::Error) -> LinkFailure {
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     if let Some(error) = error.get_ref().and_then(|cause| cause.downcast_ref()) {
         return LinkFailure::Refused(super::tls::in_words(error));
     }

@@ -131,7 +131,7 @@ impl EventLoop {
                 continue;
             }
             let registered = result.and_then(|channel| {
-                let result = channel.register(self.poll.registry(), Token(link.0 as usize));
+                let result = channel.socket.register(self.poll.registry(), Token(link.0 as usize));
                 result.map(|()| channel).map_err(|error| LinkFailure::Broken(error.to_string()))
             });
             match registered {
@@ -182,7 +182,7 @@ impl EventLoop {
             let result = work(&self.dispatcher, *id, link);
             has_news |= !matches!(result, Ok(false));
             let Err(error) = result else { return true };
-            link.channel.deregister(self.poll.registry());
+            link.channel.socket.deregister(self.poll.registry());
             self.dispatcher.closed(*id, LinkFailure::Broken(error.to_string()));
             false
         });
@@ -193,7 +193,7 @@ impl EventLoop {
         self.attempts.remove(&link);
         if let Some(mut link) = self.links.remove(&link) {
             let _broken = link.channel.write(&link.output);
-            link.channel.deregister(self.poll.registry());
+            link.channel.socket.deregister(self.poll.registry());
         }
     }
 }

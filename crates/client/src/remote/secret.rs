@@ -6,28 +6,27 @@ use std::sync::Arc;
 use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
-use rustls::crypto::ring::sign::any_eddsa_type;
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::AlwaysResolvesServerRawPublicKeys;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup,
+    ServerConfig, SignatureScheme,
 };
 
 /// Returns the settings of a member.
 ///
 /// # Errors
 ///
-/// If the secret is too short.
+/// If the secret is too short, or there is no suitable crypto provider.
 pub fn server_config(secret: &[u8]) -> Result<ServerConfig, Error> {
     let (key, verifier) = derive(secret)?;
-    Ok(ServerConfig::builder_with_provider(Arc::new(provider()))
+    Ok(ServerConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key))))
@@ -35,7 +34,7 @@ pub fn server_config(secret: &[u8]) -> Result<ServerConfig, Error> {
 
 pub(super) fn client_config(secret: &[u8]) -> Result<ClientConfig, Error> {
     let (key, verifier) = derive(secret)?;
-    let mut config = ClientConfig::builder_with_provider(Arc::new(provider()))
+    let mut config = ClientConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
@@ -44,12 +43,12 @@ pub(super) fn client_config(secret: &[u8]) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// Returns the algorithms of `ring`, with X25519 as the key exchange. P-384, which `rustls`
-/// prefers, takes most of the time of a handshake, and all clients of a member reconnect together.
-#[expect(deprecated, reason = "the other provider builds a whole library of C")]
-pub(super) fn provider() -> CryptoProvider {
-    let kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
-    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
+/// Returns the algorithms, with P-384 as the last key exchange. `rustls` prefers it, but it takes
+/// most of the time of a handshake, and all clients of a member reconnect together.
+pub(super) fn provider() -> Result<Arc<CryptoProvider>, Error> {
+    let mut provider = quorate_streams::crypto_provider()?;
+    Arc::make_mut(&mut provider).kx_groups.sort_by_key(|it| it.name() == NamedGroup::secp384r1);
+    Ok(provider)
 }
 
 fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
@@ -62,9 +61,12 @@ fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
         .expand(&[b"key of clients, version 1"], HKDF_SHA256)
         .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
         .expect("HKDF yields 32 bytes");
-    let key = any_eddsa_type(&key.into())?;
-    let public = key.public_key().expect("a key of Ed25519 has a public part").to_vec();
-    let algorithms = provider().signature_verification_algorithms;
+    let provider = provider()?;
+    let unsupported = || Error::General("a secret needs a crypto provider with Ed25519".into());
+    let key = provider.key_provider.load_private_key(PrivateKeyDer::Pkcs8(key.into()));
+    let key = key.map_err(|_| unsupported())?;
+    let public = key.public_key().ok_or_else(unsupported)?.to_vec();
+    let algorithms = provider.signature_verification_algorithms;
     let key = CertifiedKey::new(vec![public.clone().into()], key);
     Ok((Arc::new(key), Arc::new(SameKey { public, algorithms })))
 }
@@ -171,7 +173,7 @@ impl ClientCertVerifier for SameKey {
 }
 
 /// 128 bits, if they are random.
-const SECRET_SIZE_MIN: usize = 16;
+pub const SECRET_SIZE_MIN: usize = 16;
 
 /// What precedes the seed in PKCS #8.
 const ED25519_KEY_HEAD: &[u8] = &[

@@ -28,10 +28,11 @@ pub(super) fn config(proof: &Proof) -> Result<Option<Arc<ClientConfig>>, String>
     if roots.is_empty() {
         return Err("the authority contains no certificate in PEM".to_owned());
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
-        .with_protocol_versions(&[&TLS13])
-        .expect("the provider has TLS 1.3")
-        .with_root_certificates(roots);
+    let builder =
+        ClientConfig::builder_with_provider(provider().map_err(|error| in_words(&error))?)
+            .with_protocol_versions(&[&TLS13])
+            .expect("the provider has TLS 1.3")
+            .with_root_certificates(roots);
     let Some((certificate, key)) = own else {
         return Ok(Some(Arc::new(builder.with_no_client_auth())));
     };

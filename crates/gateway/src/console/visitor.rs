@@ -10,6 +10,7 @@ use http::request::Parts;
 use quorate::Client;
 use quorate::auth::{Access, Permission, Realm};
 use quorate_kv_api::{Api, Constraint, Credentials, ROOT};
+use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -101,7 +102,7 @@ impl Console {
         let verified = self.gateway.authenticator.credentials(user, password, &request.extensions);
         let credentials = verified.await.map_err(|status| Failure::of_login(&status))?;
         let mut random = [0; 32];
-        let drawn = quorate_pki::provider().secure_random.fill(&mut random);
+        let drawn = SystemRandom::new().fill(&mut random);
         drawn.map_err(|_| Failure::unavailable("cannot get random numbers for a session"))?;
         let secret = BASE64_URL_SAFE_NO_PAD.encode(random);
         self.sessions.open(&secret, credentials, Instant::now());

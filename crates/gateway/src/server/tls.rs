@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use quorate_pki::{Certificate, Trust, certified_key, provider, read_bundle};
+use quorate_pki::{Certificate, Trust, certified_key, crypto_provider, read_bundle};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::NoServerSessionStorage;
@@ -92,9 +92,10 @@ impl Tls {
         let chain = certificates(&self.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|it| wrong(&self.key, it))?;
         let versions: &[_] = if self.allows_tls12 { &[&TLS13, &TLS12] } else { &[&TLS13] };
-        let config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(versions)
-            .map_err(io::Error::other)?;
+        let config =
+            ServerConfig::builder_with_provider(crypto_provider().map_err(io::Error::other)?)
+                .with_protocol_versions(versions)
+                .map_err(io::Error::other)?;
         let config = match &self.client_authority {
             None => config.with_no_client_auth(),
             Some(file) => config.with_client_cert_verifier(Arc::new(self.trust(file)?)),

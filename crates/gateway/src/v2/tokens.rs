@@ -9,6 +9,7 @@ use http::{Method, StatusCode};
 use quorate::Error;
 use quorate::error::KvError;
 use quorate::v2::{V2Action, V2ErrorKind, V2Request};
+use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::form::Form;
 use super::{V2Handler, wrong_method};
@@ -42,7 +43,7 @@ impl V2Handler {
         let client = self.client(request).await.ok()?;
         for _ in 0..ATTEMPTS_MAX {
             let mut random = [0; 16];
-            quorate_pki::provider().secure_random.fill(&mut random).ok()?;
+            SystemRandom::new().fill(&mut random).ok()?;
             let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
             let path = format!("{REGISTRY}/{token}/_config/size");
             let create = V2Request {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_kv_api::key_after;
 use quorate_storage::{Direction, KeyRange, StorageError, View};
+use quorate_types::backports::pop_front_if;
 
 use crate::LIVE;
 use crate::keys::record::LiveRecord;
@@ -70,7 +71,8 @@ impl RangeFront {
         changes: &RowChanges<LiveRecord>,
     ) -> Result<Option<(Bytes, Bytes)>, StorageError> {
         loop {
-            while self.written.pop_front_if(|(key, _)| changes.get(key).is_some()).is_some() {}
+            while pop_front_if(&mut self.written, |(key, _)| changes.get(key).is_some()).is_some() {
+            }
             let Some(start) = self.unread.take_if(|_| self.written.is_empty()) else {
                 return Ok(self.written.front().cloned());
             };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_kv_api::Limits;
 use quorate_mvcc::V2History;
 use quorate_transport::tcp::{Security, TcpTuning};
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use quorate_transport::tcp::{Tls, TlsConfig};
 use quorate_types::ByteSize;
 use serde::Deserialize;
@@ -52,7 +52,7 @@ struct ConfigFile {
     members_at: Option<std::collections::BTreeMap<String, String>>,
     join: Option<String>,
     rejoin: Option<String>,
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     discover: Option<String>,
     address: Option<String>,
     listen: Option<String>,
@@ -98,9 +98,9 @@ struct WrittenCluster {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum WrittenSecurity {
     Insecure,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Secret(String),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         authorities: PathBuf,
         certificate: PathBuf,
@@ -228,9 +228,9 @@ impl WrittenSecurity {
     fn read(self) -> Security {
         match self {
             Self::Insecure => Security::Insecure,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::Secret(secret) => Security::shared_secret(secret),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::Tls { authorities, certificate, key, revocations, allowed_names } => {
                 Tls::new(TlsConfig {
                     authorities: authorities.into(),
@@ -271,7 +271,7 @@ impl ConfigFile {
         if let Some(security) = written.security {
             config = config.over_tcp(security.read());
         }
-        #[cfg(feature = "discovery")]
+        #[cfg(feature = "discovery-no-provider")]
         if let Some(url) = written.discover {
             config = config.discover(quorate_discovery::Discovery::url(url));
         }
@@ -344,7 +344,7 @@ mod tests {
         assert_eq!((config.limits.txn_ops_max, config.tcp.connect_timeout.as_secs()), (500, 10));
     }
 
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     #[test]
     fn remote_clients_are_set() {
         use quorate_client::remote::channel::Protection;

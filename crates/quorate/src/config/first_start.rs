@@ -148,7 +148,7 @@ impl Config {
         })
     }
 
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     pub(crate) fn validate_discovery(&self) -> Result<(), ConfigError> {
         if self.discovery.is_none() {
             return Ok(());

@@ -37,7 +37,7 @@ pub struct MemoryData {
     /// The address of the member that was configured at the previous opening.
     pub(crate) advertised: Arc<Mutex<Option<String>>>,
     /// The id under which the member has begun to register with a discovery service.
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     pub(crate) registration: Arc<Mutex<Option<String>>>,
     /// Whether a member is using the data.
     pub(crate) in_use: Arc<AtomicBool>,
@@ -61,7 +61,7 @@ impl MemoryData {
             data_id: draw_data_id(),
             seal: Arc::default(),
             advertised: Arc::default(),
-            #[cfg(feature = "discovery")]
+            #[cfg(feature = "discovery-no-provider")]
             registration: Arc::default(),
             in_use: Arc::default(),
         }

@@ -1,6 +1,6 @@
 //! Whether and how a member serves remote clients.
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
 #[cfg(feature = "serde")]
 pub(super) mod written;
@@ -9,7 +9,7 @@ use std::fmt;
 
 use quorate_client::ClientCredentials;
 use quorate_client::remote::channel::Protection;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use quorate_transport::tcp::Pem;
 
 use super::client_limits::ClientLimits;
@@ -28,9 +28,9 @@ pub struct RemoteClients {
 #[derive(Clone)]
 enum ClientProof {
     None,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Secret(Vec<u8>),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         certificate: Pem,
         key: Pem,
@@ -46,21 +46,21 @@ impl RemoteClients {
 
     /// Serves the clients that know `secret`, with encryption and all permissions. It has at least
     /// 16 bytes, must be random, and must differ from the secret of the members.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn secret(secret: impl Into<Vec<u8>>) -> Self {
         Self::of(ClientProof::Secret(secret.into()))
     }
 
     /// Serves users with passwords over TLS. The certificate names the hosts that clients dial.
     /// Files are read when the member opens.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn tls(certificate: Pem, key: Pem) -> Self {
         Self::of(ClientProof::Tls { certificate, key, authority: None })
     }
 
     /// Serves the same clients as [`Self::tls`], and those with a certificate of `authority`, whose
     /// common name is their user. The authority must not be one that admits members.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn certificates(certificate: Pem, key: Pem, authority: Pem) -> Self {
         Self::of(ClientProof::Tls { certificate, key, authority: Some(authority) })
     }
@@ -79,9 +79,9 @@ impl RemoteClients {
     pub(crate) fn credentials(&self) -> Option<ClientCredentials> {
         match &self.proof {
             ClientProof::None => Some(ClientCredentials::insecure()),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             ClientProof::Secret(secret) => Some(ClientCredentials::secret(secret.clone())),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             ClientProof::Tls { .. } => None,
         }
     }
@@ -89,9 +89,9 @@ impl RemoteClients {
     pub(crate) fn protection(&self) -> Protection {
         match self.proof {
             ClientProof::None => Protection::None,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             ClientProof::Secret(_) => Protection::Secret,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             ClientProof::Tls { .. } => Protection::Certificate,
         }
     }
@@ -143,9 +143,9 @@ impl Config {
         match (&self.remote_clients, &self.network) {
             (None, _) => Ok(()),
             (_, Network::Custom(_)) if quorate_types::threads::is_simulated() => Ok(()),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             (Some(clients), Network::Tcp(security)) => clients.check_apart_from(security),
-            #[cfg(not(feature = "tls"))]
+            #[cfg(not(feature = "tls-no-provider"))]
             (Some(_), Network::Tcp(_)) => Ok(()),
             (Some(_), other) => {
                 Err(wrong("network", format!("{other:?}"), "TCP for remote clients".to_owned()))

@@ -53,8 +53,14 @@ pub fn used() -> Option<u64> {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 pub fn raise_limit() -> io::Result<Option<u64>> {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    /// macOS may report no hard limit, and still refuse a soft one above this.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let set = |current: Option<u64>| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    match set(maximum) {
+        Err(Errno::INVAL) => set(current.map(|current| current.max(OPEN_MAX)))?,
+        result => result?,
+    }
     Ok(limit())
 }
 

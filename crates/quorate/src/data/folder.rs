@@ -286,7 +286,7 @@ fn identify(config: &Config, held: &HeldData) -> Result<(Identity, LogOwner), Op
     owner.found()?;
     let file = IdentityFile { identity, data_id: Some(owner.data_id) };
     file.store(folder)?;
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     crate::data::discover::file::note(folder, None)?;
     Ok((file.identity, owner))
 }

@@ -2,12 +2,13 @@
 
 use std::ffi::CStr;
 use std::fs;
+use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
-use rustix::fs::{fchown, fstat, fsync, open, openat, statat};
+use rustix::fs::{fchown, fstat, open, openat, statat};
 use rustix::io::Errno;
 use tracing::warn;
 
@@ -74,7 +75,9 @@ impl FolderOwner {
         }
         if found.st_uid == 0 && (is_folder || found.st_nlink == 1) {
             fchown(&file, Some(self.user), Some(self.group))?;
-            fsync(&file)?;
+            File::from(file)
+                .sync_all()
+                .map_err(|it| Errno::from_io_error(&it).unwrap_or(Errno::IO))?;
         }
         Ok(())
     }

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::{
-    MappedRecursiveRwLockReadGuard, Mutex, RecursiveRwLock, RecursiveRwLockReadGuard,
-};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use quorate_kv_api::protocol::Response;
 use quorate_mvcc::{Reader, RequestError};
 
@@ -15,8 +13,8 @@ pub(crate) type Work = Box<dyn FnMut() -> Result<Option<Response>, RequestError>
 
 /// The state of a member. Clients that outlive the member do not keep it open.
 pub(crate) struct OpenStore {
-    /// `None` once it is closed. This kind of lock admits readers that already hold it.
-    reader: RecursiveRwLock<Option<Reader>>,
+    /// `None` once it is closed. A reader may already hold it.
+    reader: RwLock<Option<Reader>>,
     /// Set first, so that new readers cannot delay closing forever.
     is_closing: AtomicBool,
     loans: Arc<Mutex<OpenReads>>,
@@ -43,16 +41,16 @@ impl<W: Send> ReadHolder for Mutex<Option<W>> {
 
 impl OpenStore {
     pub(crate) fn new(reader: Reader) -> Self {
-        let reader = RecursiveRwLock::new(Some(reader));
+        let reader = RwLock::new(Some(reader));
         Self { reader, is_closing: AtomicBool::new(false), loans: Arc::default() }
     }
 
     /// Returns the state, unless it is being closed. It stays open until the guard is dropped.
-    pub(crate) fn read(&self) -> Option<MappedRecursiveRwLockReadGuard<'_, Reader>> {
+    pub(crate) fn read(&self) -> Option<MappedRwLockReadGuard<'_, Reader>> {
         if self.is_closing.load(Ordering::Relaxed) {
             return None;
         }
-        RecursiveRwLockReadGuard::try_map(self.reader.read(), Option::as_ref).ok()
+        RwLockReadGuard::try_map(self.reader.read_recursive(), Option::as_ref).ok()
     }
 
     /// Keeps a read between two steps. The read may never continue, so it is cancelled when the

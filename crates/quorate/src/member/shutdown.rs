@@ -91,7 +91,7 @@ impl Shutdown {
     fn finish(result: Result<Result<(), StopCause>, Abandoned>) -> Result<(), Error> {
         let message = "the shutdown was interrupted".to_owned();
         let panicked = |Abandoned| StopCause::Panic { thread: THREAD, message };
-        result.map_err(panicked).flatten().map_err(Error::Stopped)
+        result.unwrap_or_else(|abandoned| Err(panicked(abandoned))).map_err(Error::Stopped)
     }
 }
 

@@ -149,9 +149,9 @@ impl Replicas {
             within("backups (interval)", plan.interval, second, day * 365)?;
             within("backups (count)", plan.count, 1, 10_000)?;
         }
-        #[cfg(feature = "discovery")]
+        #[cfg(feature = "discovery-no-provider")]
         let has_discovery = config.discovery.is_some();
-        #[cfg(not(feature = "discovery"))]
+        #[cfg(not(feature = "discovery-no-provider"))]
         let has_discovery = false;
         let others = [
             ("cluster", config.cluster.is_some()),
@@ -204,7 +204,7 @@ impl Replicas {
         if let Network::Tcp(security) = &config.network {
             config.remote_clients = config.remote_clients.take().or_else(|| match security {
                 Security::Insecure => Some(RemoteClients::insecure()),
-                #[cfg(feature = "tls")]
+                #[cfg(feature = "tls-no-provider")]
                 Security::SharedSecret(secret) => {
                     Some(RemoteClients::secret(secret.for_replicas()))
                 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_transport::{BulkSource, TransportError};
+use quorate_types::backports::extract_if;
 use quorate_types::{ByteSize, LogPosition, MemberId};
 
 use self::blocks::read_block;
@@ -144,8 +145,7 @@ impl<R> SnapshotExchange<R> {
         let mut shelf = self.shelf.lock();
         let opened = std::mem::take(&mut shelf.opened);
         // A complete snapshot may be about to be installed.
-        let parts = shelf.received.extract_if(.., |_, received| received.transit.is_some());
-        let parts: Vec<_> = parts.collect();
+        let parts = extract_if(&mut shelf.received, |_, received| received.transit.is_some());
         drop(shelf);
         drop((opened, parts));
     }

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft_engine::env::Permission;
-use rustix::fs::{FallocateFlags, fallocate, fstatfs};
-use rustix::io::Errno;
+use rustix::fs::fstatfs;
 
+use crate::allocation::preallocate;
 use crate::files::options;
 
 /// A file that is closed in child processes of the application. raft-engine's own implementation
@@ -54,10 +54,7 @@ impl LogFile {
 
     /// Preallocates disk space, where the file system supports that.
     pub(super) fn allocate(&self, offset: u64, size: u64) -> io::Result<()> {
-        match fallocate(&self.0, FallocateFlags::empty(), offset, size) {
-            Err(Errno::OPNOTSUPP) => Ok(()),
-            result => result.map_err(Into::into),
-        }
+        preallocate(&self.0, offset, size)
     }
 }
 

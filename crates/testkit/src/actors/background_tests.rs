@@ -24,7 +24,7 @@ fn play(faults: Vec<TimedFault>, bodies: &[TestScript]) {
 }
 
 fn play_for(duration: Duration, faults: Vec<TimedFault>, bodies: &[TestScript]) {
-    for seed in 0..5 {
+    for seed in crate::sampling::seeds(0..5) {
         let plan = Plan { faults: faults.clone(), duration, ..quiet_plan(seed) };
         let actors =
             bodies.iter().map(|body| -> ActorBody { std::sync::Arc::new(*body) }).collect();

@@ -103,15 +103,11 @@ pub(crate) fn play(part: &ScriptPart, actor: &Actor) -> PartOutcome {
             Ok(Some(Ok(()))) => return PartOutcome::Well,
             Ok(Some(Err(trouble))) => return PartOutcome::ActorError(trouble),
             Err(payload) if payload.is::<RunOver>() => return PartOutcome::Unfinished,
-            Err(payload) => return PartOutcome::Panicked(panic_text(&*payload)),
+            Err(payload) => {
+                return PartOutcome::Panicked(crate::panics::text_of(&*payload).to_owned());
+            }
         }
     }
-}
-
-/// Returns the message of a panic.
-pub(crate) fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
-    let text = payload.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("without a text").to_owned()
 }
 
 /// Delay before a part restarts, similar to that of a supervisor.

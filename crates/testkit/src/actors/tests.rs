@@ -65,7 +65,7 @@ fn counting(me: &Actor) -> Result<(), ActorError> {
 
 #[test]
 fn actors_run_the_same_way_every_time() {
-    for seed in 0..5 {
+    for seed in crate::sampling::seeds(0..5) {
         let mut script = script(4, counting);
         script.end = Some(Arc::new(|history, db| {
             let counted = history.notes("counted");

@@ -10,6 +10,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use quorate_types::backports::extract_if;
+
 use super::system::{self, SystemInput, SystemOutput};
 use crate::rng::{Purpose, Stream, nanos};
 
@@ -189,7 +191,7 @@ pub(super) fn pause_until(process: ProcessId, until: Duration) {
 /// Drops the tasks of some processes.
 pub(super) fn cancel(is_meant: impl Fn(ProcessId) -> bool) {
     let tasks: Vec<_> = EXECUTOR.with_borrow_mut(|Executor { tasks, timers, .. }| {
-        let meant = tasks.extract_if(.., |_, task| is_meant(task.process));
+        let meant = extract_if(tasks, |_, task| is_meant(task.process)).into_iter();
         meant.inspect(|(number, task)| _ = timers.remove(&(task.due, *number))).collect()
     });
     // Their destructors may use the executor.

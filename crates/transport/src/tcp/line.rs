@@ -21,7 +21,7 @@ impl<'a> RawSocket<'a> {
     }
 
     /// Returns whether a deadline is set, so that no other time limit is needed.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub(super) fn is_timed(&self) -> bool {
         self.deadline.is_some()
     }

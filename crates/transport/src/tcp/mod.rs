@@ -44,9 +44,9 @@ mod presence;
 mod security;
 mod shortcut;
 mod stats;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 mod tls;
-#[cfg(not(feature = "tls"))]
+#[cfg(not(feature = "tls-no-provider"))]
 #[path = "without_tls.rs"]
 mod tls;
 mod tuning;
@@ -70,7 +70,7 @@ pub use presence::{
 };
 pub use security::Security;
 pub use stats::TcpStats;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub use tls::{Pem, SharedSecret, Tls, TlsConfig};
 pub use tuning::TcpTuning;
 pub use wire::WIRE_VERSION;

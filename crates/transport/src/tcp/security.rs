@@ -3,7 +3,7 @@
 use quorate_types::{ClusterId, MemberId};
 
 use super::tls::CertSource;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use super::tls::{Issuer, SharedSecret, Tls};
 use crate::TransportError;
 
@@ -15,10 +15,10 @@ pub enum Security {
     /// read and change everything. For tests, and for networks that are protected otherwise.
     Insecure,
     /// TLS with certificates that the operator provides.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Tls(Tls),
     /// TLS with certificates that the members generate from a shared secret.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     SharedSecret(SharedSecret),
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Side {
 }
 
 /// The identity that the other side claims, or is expected to have.
-#[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS asks"))]
+#[cfg_attr(not(feature = "tls-no-provider"), expect(dead_code, reason = "only TLS asks"))]
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PeerClaim<'a> {
     /// Both ids; `None` if the other side has none yet, or if they are not known.
@@ -43,26 +43,29 @@ pub(super) struct PeerClaim<'a> {
 impl Security {
     /// Returns the settings for TLS with certificates that the members generate, see
     /// [`SharedSecret`].
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     pub fn shared_secret(secret: impl Into<Vec<u8>>) -> Self {
         Self::SharedSecret(SharedSecret::new(secret))
     }
 
     /// Loads or generates the TLS credentials for connections of `member`, or of a caller without
     /// ids; returns `None` without TLS.
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS asks"))]
+    #[cfg_attr(
+        not(feature = "tls-no-provider"),
+        expect(unused_variables, reason = "only TLS asks")
+    )]
     pub(super) fn open(
         &self,
         member: Option<(ClusterId, MemberId)>,
     ) -> Result<Option<CertSource>, TransportError> {
         match self {
             Self::Insecure => Ok(None),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::Tls(tls) => {
                 tls.reload()?;
                 Ok(Some(CertSource::Files(tls.clone())))
             }
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::SharedSecret(secret) => {
                 Ok(Some(CertSource::Secret(Issuer::new(secret.clone(), member)?)))
             }
@@ -70,7 +73,7 @@ impl Security {
     }
 }
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 impl From<Tls> for Security {
     fn from(tls: Tls) -> Self {
         Self::Tls(tls)

@@ -6,6 +6,7 @@ use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_raft_node::{Membership, committed_entry};
 use quorate_storage::LogEntry;
 use quorate_types::LogIndex;
+use quorate_types::backports::floor_char_boundary;
 
 use crate::failure::Failure;
 use crate::report::{Output, Record, escaped};
@@ -49,7 +50,7 @@ fn commands(entry: LogEntry) -> Vec<Record> {
 }
 
 fn shortened(text: &str) -> String {
-    let end = text.floor_char_boundary(DETAILS_SIZE_MAX);
+    let end = floor_char_boundary(text, DETAILS_SIZE_MAX);
     format!("{}{}", &text[..end], if end < text.len() { "…" } else { "" })
 }
 

@@ -22,17 +22,17 @@ impl SplitCounts {
     }
 
     /// Counts a response for each of the revisions, unless one of them is at its limit or too old.
-    pub(super) fn try_add(&self, revisions: impl Iterator<Item = i64> + Clone) -> bool {
+    pub(super) fn try_add<I: Iterator<Item = i64>>(&self, revisions: impl Fn() -> I) -> bool {
         let index_of = |revision: i64| revision as usize % SLOTS;
         let mut slots = self.slots.lock();
         let is_refused = |revision: i64| {
             let slot = slots[index_of(revision)];
             slot.revision > revision || slot.revision == revision && slot.watches == WATCHES_MAX
         };
-        if revisions.clone().any(is_refused) {
+        if revisions().any(is_refused) {
             return false;
         }
-        for revision in revisions {
+        for revision in revisions() {
             let slot = &mut slots[index_of(revision)];
             let watches = if slot.revision == revision { slot.watches + 1 } else { 1 };
             *slot = SplitCount { revision, watches };
@@ -56,7 +56,7 @@ mod tests {
     fn many_watches_of_some_revisions_do_not_limit_those_of_others() {
         let counts = SplitCounts::new();
         let added = |revisions: [i64; 2]| {
-            (0..100).filter(|_| counts.try_add(revisions.into_iter())).count()
+            (0..100).filter(|_| counts.try_add(|| revisions.into_iter())).count()
         };
         assert_eq!([[1, 3], [2, 3], [2, 4]].map(added), [7, 0, 7]);
         let later = SLOTS as i64;

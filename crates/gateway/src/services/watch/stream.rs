@@ -241,9 +241,9 @@ impl WatchStream {
         let may_split = self.may_split(&received);
         self.fragmented = received.fragment.then_some(watch_id);
         let quorate::api::WatchResponse { header, events, fragment } = received;
-        let parts = events.chunk_by(|one, next| one.revision() == next.revision());
-        if may_split && self.splits.try_add(parts.clone().map(|part| part[0].revision())) {
-            return self.responses.extend(parts.map(|part| WatchResponse {
+        let parts = || events.chunk_by(|one, next| one.revision() == next.revision());
+        if may_split && self.splits.try_add(|| parts().map(|part| part[0].revision())) {
+            return self.responses.extend(parts().map(|part| WatchResponse {
                 header: Some(ResponseHeader { revision: part[0].revision(), ..header }),
                 watch_id,
                 events: part.to_vec(),

@@ -18,9 +18,11 @@ impl RemoteClients {
     pub(crate) fn server_config(&self) -> Result<Option<Arc<ServerConfig>>, ConfigError> {
         let mut config = match &self.proof {
             ClientProof::None => return Ok(None),
-            ClientProof::Secret(secret) => secret::server_config(secret).map_err(|_| {
-                invalid(format!("{} bytes", secret.len()), "a secret of at least 16")
-            })?,
+            ClientProof::Secret(secret) if secret.len() < secret::SECRET_SIZE_MIN => {
+                return Err(invalid(format!("{} bytes", secret.len()), "a secret of at least 16"));
+            }
+            ClientProof::Secret(secret) => secret::server_config(secret)
+                .map_err(|error| invalid(error, "a crypto provider"))?,
             ClientProof::Tls { certificate, key, authority } => {
                 with_certificate(certificate, key, authority.as_ref())?
             }
@@ -64,7 +66,8 @@ fn with_certificate(
     key: &Pem,
     authority: Option<&Pem>,
 ) -> Result<ServerConfig, ConfigError> {
-    let provider = quorate_pki::provider();
+    let provider =
+        quorate_pki::crypto_provider().map_err(|error| invalid(error, "a crypto provider"))?;
     let verifier = match authority {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(authority) => {

@@ -1,6 +1,6 @@
 //! The settings of remote clients in a configuration file.
 
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -11,9 +11,9 @@ use super::RemoteClients;
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(in crate::config) enum WrittenClients {
     Insecure,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Secret(String),
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         certificate: PathBuf,
         key: PathBuf,
@@ -25,9 +25,9 @@ impl WrittenClients {
     pub(in crate::config) fn read(self) -> RemoteClients {
         match self {
             Self::Insecure => RemoteClients::insecure(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::Secret(secret) => RemoteClients::secret(secret),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Self::Tls { certificate, key, authority } => {
                 let file = super::Pem::File;
                 let authority = authority.map(file);

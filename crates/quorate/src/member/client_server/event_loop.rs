@@ -140,7 +140,7 @@ impl EventLoop {
                 }
                 Ok(NextTurn::Never) | Err(_) => {
                     self.timers.remove(&(served.due, token));
-                    served.channel.deregister(self.poll.registry());
+                    served.channel.socket.deregister(self.poll.registry());
                     self.served.remove(&token);
                 }
             }
@@ -154,7 +154,7 @@ impl EventLoop {
         self.token_last += 1;
         let channel = Channel::plain(socket);
         // The first event says that the socket is writable.
-        if channel.register(self.poll.registry(), Token(self.token_last)).is_ok() {
+        if channel.socket.register(self.poll.registry(), Token(self.token_last)).is_ok() {
             self.handshakes.insert(self.token_last, Handshake::new(channel, now));
         }
     }
@@ -162,7 +162,9 @@ impl EventLoop {
     /// Closes the oldest handshake if it has lasted for `age`; returns whether it has.
     fn close_oldest(&mut self, age: Duration, now: Instant) -> bool {
         let oldest = self.handshakes.first_entry().filter(|it| it.get().begun + age <= now);
-        oldest.map(|oldest| oldest.remove().channel.deregister(self.poll.registry())).is_some()
+        oldest
+            .map(|oldest| oldest.remove().channel.socket.deregister(self.poll.registry()))
+            .is_some()
     }
 
     fn shake_hands(&mut self, now: Instant) {
@@ -181,7 +183,7 @@ impl EventLoop {
                 }
                 Err(error) => {
                     debug!(from = handshake.channel.socket.address(), %error, "refused a client");
-                    handshake.channel.deregister(self.poll.registry());
+                    handshake.channel.socket.deregister(self.poll.registry());
                 }
             }
         }

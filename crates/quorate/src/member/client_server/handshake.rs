@@ -12,7 +12,7 @@ use crate::member::remote::ClientIdentity;
 /// What all handshakes share.
 pub(crate) struct Acceptor {
     protection: Protection,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     tls: Option<std::sync::Arc<rustls::ServerConfig>>,
 }
 
@@ -20,7 +20,7 @@ impl Acceptor {
     pub(crate) fn new(settings: &RemoteClients) -> Result<Self, ConfigError> {
         Ok(Self {
             protection: settings.protection(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             tls: settings.server_config()?,
         })
     }
@@ -58,7 +58,7 @@ impl Handshake {
                 return Err(io::Error::other("it has another kind of credentials"));
             }
             self.is_agreed = true;
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             if let Some(config) = &acceptor.tls {
                 let tls =
                     rustls::ServerConnection::new(config.clone()).map_err(io::Error::other)?;
@@ -68,14 +68,14 @@ impl Handshake {
         Ok(match self.channel.shake_hands()? {
             None => HandshakeStep::Blocked,
             Some(false) => HandshakeStep::Advanced,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-no-provider")]
             Some(true) if acceptor.tls.is_some() => HandshakeStep::Complete(self.accept(acceptor)?),
             Some(true) => HandshakeStep::Complete(ClientIdentity::Application),
         })
     }
 
     /// Identifies the client after the handshake of TLS, and notifies it.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-no-provider")]
     fn accept(&mut self, acceptor: &Acceptor) -> io::Result<ClientIdentity> {
         let tls = self.channel.tls.as_ref();
         let identity = match tls.and_then(|tls| tls.peer_certificates()?.first()) {

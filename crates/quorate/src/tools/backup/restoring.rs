@@ -103,7 +103,7 @@ pub fn restore(
 
 pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
     config.validate()?;
-    #[cfg(feature = "discovery")]
+    #[cfg(feature = "discovery-no-provider")]
     if config.discovery.is_some() {
         return Err(OpenError::Config(ConfigError {
             field: "discovery",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quorate_pki::{Certificate, Trust, certified_key, provider};
+use quorate_pki::{Certificate, Trust, certified_key, crypto_provider};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -47,6 +47,8 @@ impl Credentials {
     /// Creates the credentials; an error names the part that cannot be used.
     pub(super) fn new(parts: PemParts, allowed_names: Vec<String>) -> Result<Self, String> {
         let PemParts { authorities, chain, key, as_client, revocations } = parts;
+        // Each of the following steps would blame its own part.
+        crypto_provider().map_err(|error| error.to_string())?;
         let refused = |error| format!("invalid authorities or revocation lists: {error}");
         // Names are compared after the handshake, in the same way for both sides.
         let mut trust = Trust::new(authorities).map_err(refused)?.with_any_server_name();
@@ -108,7 +110,7 @@ fn client_config(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ClientConfig, Error> {
-    let mut config = ClientConfig::builder_with_provider(provider())
+    let mut config = ClientConfig::builder_with_provider(crypto_provider()?)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(trust)
@@ -124,7 +126,7 @@ fn server_config(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, Error> {
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(crypto_provider()?)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(trust)
         .with_cert_resolver(certified_key(chain, key)?);

@@ -11,6 +11,7 @@ use std::task::Poll;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{KvError, TxnResponse};
+use quorate_types::backports::extract_if;
 use quorate_types::errors::StopCause;
 
 use super::layout::ShardLayout;
@@ -168,11 +169,12 @@ impl Participant {
         let owners = layout.owners.iter().map(|(number, kv)| (*number, name(&kv.value))).collect();
         let mut state = self.state.lock();
         state.owners = owners;
-        let is_lost = |number: &u32, shard: &mut Shard| {
+        let is_lost = |number: &u32, shard: &Shard| {
             let owner = layout.owners.get(number).map(|kv| (kv.create_revision, kv.lease));
             owner != Some((shard.token(), session.lease()))
         };
-        let mut ended: Vec<Shard> = state.owned.extract_if(.., is_lost).map(|it| it.1).collect();
+        let mut ended: Vec<Shard> =
+            extract_if(&mut state.owned, is_lost).into_iter().map(|it| it.1).collect();
         for (number, owner) in &layout.owners {
             if owner.lease == session.lease() && !state.owned.contains_key(number) {
                 state.owned.insert(*number, Shard::new(*number, owner, session.clone()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, TAKEN, decode_state};
 use quorate_kv_api::{Compare, DeleteRangeRequest, KeyValue, KvError, TxnResponse};
+use quorate_types::backports::floor_char_boundary;
 
 use super::{JobQueue, id_in};
 use crate::client::backend::TaskHandle;
@@ -184,7 +185,7 @@ impl JobClaim {
     }
 
     fn bury(&self, mut reason: String) -> Pending<()> {
-        reason.truncate(reason.floor_char_boundary(REASON_SIZE_MAX));
+        reason.truncate(floor_char_boundary(&reason, REASON_SIZE_MAX));
         let buried = self.step(JobStep::Bury(reason));
         let claim = self.clone();
         Pending::steps(self.queue.client.runtime(), async move {
