@@ -1,8 +1,7 @@
 # Folders with the sources of this version and of earlier ones. Scripts source this file after `build.sh`.
 
 # The commits of the releases. Add a line with every release.
-declare -A RELEASES=([0.1.0]=df56fd6 [0.1.1]=844b4851)
-RELEASE_LATEST=0.1.1
+declare -A RELEASES=([0.1.0]=df56fd6 [0.1.1]=844b4851 [0.1.2]=03f809bb)
 VERSION="$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")"
 
 # The checkout may belong to another user.

@@ -14,21 +14,25 @@ mod contents;
 mod folders;
 #[path = "../tests/cluster/golden/history.rs"]
 mod history;
+#[path = "../tests/cluster/golden/replicas.rs"]
+mod replicas;
 #[path = "../tests/cluster/golden/services.rs"]
 mod services;
 #[path = "../tests/cluster/golden/users.rs"]
 mod users;
+#[path = "write/worker.rs"]
+mod worker;
 
 use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::api::LeaseGrantRequest;
+use quorate::api::{LeaseGrantRequest, PutRequest};
 use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::history::Keys;
 use quorate::limits::PrefixLimits;
 use quorate::settings::Engine;
-use quorate::{Config, Node, backup, delete, put};
+use quorate::{Config, Node, Replica, Replicas, add, backup, delete, put};
 use tempfile::TempDir;
 
 use folders::{copy, one_member, three_members};
@@ -41,6 +45,7 @@ fn main() -> Outcome {
     write(&format!("{stem}-checkpoint"), one_member, &[Engine::Checkpoint])?;
     write(&stem, three_members, &[Engine::RocksDb, Engine::Checkpoint, Engine::RocksDb])?;
     write_services(Path::new(&format!("{stem}-services")))?;
+    write_replicas(Path::new(&format!("{stem}-replicas")))?;
     write_backup(&stem)
 }
 
@@ -59,6 +64,47 @@ fn write_services(golden: &Path) -> Outcome {
         }
         node.close().wait()?;
     }
+    trim(golden)
+}
+
+/// Writes replicas with their notes, with jobs and results, and with the receipts of workers.
+fn write_replicas(golden: &Path) -> Outcome {
+    let live = TempDir::new()?;
+    // No test listens at these addresses, which the folders remember.
+    let addresses = [0, 1, 2, 3].map(|pod| format!("127.0.0.1:{}", 9_380 + pod));
+    for part in services::PARTS {
+        let start = |pod: usize| {
+            replicas::start(live.path(), pod, &addresses[pod], Replicas::list(&addresses))
+        };
+        let mut all: Vec<Replica> = (0..4).map(start).collect::<Result<_, _>>()?;
+        all.iter().try_for_each(|replica| replica.on_ready().wait())?;
+        assert!(all[3].operator().is_none(), "the last replica has data");
+        let db = all[3].client().namespaced(part);
+        services::pay(&db)?;
+        let _abandoned = services::jobs(&db).claim().wait()?;
+
+        let workers = live.path().join("workers").join(part);
+        fs::create_dir_all(&workers)?;
+        db.put("owner", replicas::REPLACED).wait()?;
+        worker::record(&addresses[0], &workers.join("put"), |db| {
+            let request = PutRequest { prev_kv: true, ..PutRequest::new("owner", "the worker") };
+            db.namespaced(part).put_with(request).wait()
+        })??;
+        let refused = worker::record(&addresses[0], &workers.join("refusal"), |db| {
+            db.namespaced(part).txn().then(add("stock", -1).at_least(0)).run().wait()
+        })?;
+        assert!(refused.is_err(), "the stock is empty");
+        db.add("stock", 5).wait()?;
+        if part == services::PARTS[1] {
+            all.iter().for_each(Replica::kill);
+        } else if let Some(without_data) = all.pop() {
+            // It would take over a vote.
+            without_data.shutdown().wait()?;
+            let stops: Vec<_> = all.iter().map(Replica::shutdown).collect();
+            stops.into_iter().try_for_each(|stop| stop.wait())?;
+        }
+    }
+    copy(live.path(), golden);
     trim(golden)
 }
 

@@ -4,6 +4,8 @@
 
 #[path = "../common/ports.rs"]
 mod ports;
+mod replicas;
+mod service;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -31,6 +33,8 @@ enum Start {
     First,
     /// 0.1.1.
     Second,
+    /// 0.1.2.
+    Third,
 }
 
 /// A member that runs one of the versions.
@@ -38,6 +42,7 @@ enum Node {
     Earlier(v0_0_8::Node),
     First(v0_1_0::Node),
     Second(v0_1_1::Node),
+    Third(v0_1_2::Node),
     Present(quorate::Node),
 }
 
@@ -84,6 +89,7 @@ impl Cluster {
             Start::Earlier => Ok(self.open_earlier(slot)?),
             Start::First => self.open_first(slot),
             Start::Second => self.open_second(slot),
+            Start::Third => Ok(Node::Third(open!(v0_1_2, self, slot)?)),
         }
     }
 
@@ -104,6 +110,7 @@ impl Cluster {
             Some(Node::Earlier(node)) => node.close().wait()?,
             Some(Node::First(node)) => node.close().wait()?,
             Some(Node::Second(node)) => node.close().wait()?,
+            Some(Node::Third(node)) => node.close().wait()?,
             Some(Node::Present(node)) => node.close().wait()?,
             None => {}
         }
@@ -130,6 +137,7 @@ impl Cluster {
                 Some(Node::Earlier(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::First(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Second(node)) => node.put(key, value).wait().is_ok(),
+                Some(Node::Third(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Present(node)) => node.put(key, value).wait().is_ok(),
                 None => false,
             };
@@ -163,11 +171,7 @@ impl Cluster {
         }
     }
 
-    fn second<T>(
-        &self,
-        slot: usize,
-        look: impl FnOnce(&v0_1_1::Node) -> Outcome<T>,
-    ) -> Outcome<T> {
+    fn second<T>(&self, slot: usize, look: impl FnOnce(&v0_1_1::Node) -> Outcome<T>) -> Outcome<T> {
         match &*self.nodes[slot].lock().unwrap() {
             Some(Node::Second(node)) => look(node),
             _ => Err("the member does not run 0.1.1".into()),
@@ -189,7 +193,10 @@ impl Cluster {
 fn main() -> Outcome {
     roll(Start::Earlier)?;
     roll(Start::First)?;
-    roll(Start::Second)
+    roll(Start::Second)?;
+    roll(Start::Third)?;
+    replicas::roll(service::Version::Released, service::Version::Present)?;
+    replicas::roll(service::Version::Present, service::Version::Released)
 }
 
 fn roll(start: Start) -> Outcome {
@@ -214,6 +221,7 @@ fn roll(start: Start) -> Outcome {
             Start::Earlier => update_earlier(&cluster),
             Start::First => update_first(&cluster),
             Start::Second => update_second(&cluster),
+            Start::Third => update_third(&cluster),
         };
         cluster.ends.store(true, Ordering::Relaxed);
         updated
@@ -293,6 +301,17 @@ fn update_second(cluster: &Cluster) -> Outcome {
         Err(error) => println!("0.1.1 is refused: {error}"),
     }
     cluster.replace(1, || cluster.open_present(1), "the present version")
+}
+
+/// Version 0.1.2 has the present cluster version, so the way back stays open after the update.
+fn update_third(cluster: &Cluster) -> Outcome {
+    let update = |slot| cluster.replace(slot, || cluster.open_present(slot), "the present version");
+    cluster.wait_until_written(200);
+    (0..3).try_for_each(update)?;
+    cluster.wait_for_version(PRESENT_VERSION)?;
+    (0..3)
+        .try_for_each(|slot| cluster.replace(slot, || cluster.open_start(slot), "0.1.2 again"))?;
+    (0..3).try_for_each(update)
 }
 
 /// Proposes each row of the table of commands that the third member, a released one, does not

@@ -19,6 +19,8 @@
 //! - `format-8` and its backup, by version 0.1.1: also limits, a hold and time marks.
 //! - `format-9` and its backup, by version 0.1.2: also the progress of a delivery in its hold.
 //!   `format-9-services` has timers, jobs and results of idempotency keys, and no text.
+//!   `format-9-replicas` also has the notes of replicas, and receipts with the bytes that their
+//!   workers sent.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
@@ -28,6 +30,8 @@
 mod contents;
 mod folders;
 mod history;
+mod of_replicas;
+mod replicas;
 mod services;
 mod users;
 

@@ -1,6 +1,6 @@
 //! Identical replicas on real disks and sockets.
 
-mod fleet;
+pub(super) mod fleet;
 mod old_copies;
 
 use std::fs;

@@ -86,7 +86,7 @@ impl Fleet {
 }
 
 /// Looks until it sees what is wanted, and returns that.
-pub(super) fn eventually<T: Debug>(look: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
+pub(crate) fn eventually<T: Debug>(look: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
     let deadline = Instant::now() + WAIT_MAX;
     loop {
         let seen = look();

@@ -1,0 +1,127 @@
+//! Rolls five replicas from one version to the other and back, beside workers of both versions.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use crate::service::{Pod, Shop, TIMEOUT, Version};
+use crate::{Outcome, ports};
+
+/// Three voters, a stand-by, and a replica without data.
+const ROLES: [&str; 5] = ["Client", "Standby", "Voter", "Voter", "Voter"];
+
+struct Fleet {
+    pods: Vec<Box<dyn Pod>>,
+    addresses: [String; ROLES.len()],
+    folder: TempDir,
+}
+
+/// Checks that no write of a worker fails or is repeated, and that its watch and its lock last.
+pub(crate) fn roll(from: Version, to: Version) -> Outcome {
+    println!("replicas of the version {from:?}");
+    let mut fleet = Fleet {
+        pods: Vec::new(),
+        addresses: ROLES.map(|_| format!("127.0.0.1:{}", ports::free_port())),
+        folder: TempDir::new()?,
+    };
+    fleet.pods = (0..ROLES.len()).map(|pod| fleet.start(pod, from)).collect::<Outcome<_>>()?;
+    fleet.await_roles()?;
+    let workers = [from.connect(&fleet.addresses)?, to.connect(&fleet.addresses)?];
+    let counters = ["first", "second"];
+    let watches = [workers[1].follow(counters[0])?, workers[0].follow(counters[1])?];
+    let fences = [workers[0].hold("locks/first")?, workers[1].hold("locks/second")?];
+
+    let is_over = &AtomicBool::new(false);
+    let (rolled, counts) = thread::scope(|scope| {
+        let writers = [0, 1].map(|index| {
+            let worker = &*workers[index];
+            scope.spawn(move || count_until(worker, counters[index], is_over))
+        });
+        let rolled = fleet.roll(from, to, &workers);
+        is_over.store(true, Ordering::Relaxed);
+        (rolled, writers.map(|writer| writer.join().expect("a writer returns its errors")))
+    });
+    rolled?;
+    for ((count, watch), fence) in counts.into_iter().zip(watches).zip(fences) {
+        let count = count?;
+        let seen: Vec<i64> = watch.take(count.try_into()?).collect::<Outcome<_>>()?;
+        assert!(seen.into_iter().eq(1..=count), "a watch has missed or repeated an event");
+        assert!(fence()?, "a worker has lost its lock");
+        println!("a worker has counted to {count}, and the other one has seen each step");
+    }
+    Ok(())
+}
+
+fn count_until(worker: &dyn Shop, counter: &str, is_over: &AtomicBool) -> Outcome<i64> {
+    let mut count = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        count += 1;
+        let found = worker.count(counter)?;
+        if found != count {
+            return Err(format!("the write {count} has returned {found}").into());
+        }
+    }
+    Ok(count)
+}
+
+impl Fleet {
+    fn start(&self, pod: usize, version: Version) -> Outcome<Box<dyn Pod>> {
+        version.start(&self.folder.path().join(pod.to_string()), pod, &self.addresses)
+    }
+
+    /// Replaces each replica twice. It places an order before, and its successor ships that.
+    fn roll(&mut self, from: Version, to: Version, workers: &[Box<dyn Shop>]) -> Outcome {
+        let steps =
+            [to, from].into_iter().flat_map(|it| (0..ROLES.len()).map(move |pod| (pod, it)));
+        for (number, (pod, version)) in (1..).zip(steps) {
+            let order = format!("order {number}");
+            self.pods[pod].shop().order(&order)?;
+            self.replace(pod, version)?;
+            let shops: Vec<Box<dyn Shop>> = self.pods.iter().map(|pod| pod.shop()).collect();
+            for shop in shops.iter().chain(workers) {
+                if shop.order(&order)? != [number; 2] {
+                    return Err(format!("{order} has another result when it is repeated").into());
+                }
+                if !shop.sees_refusals() {
+                    return Err("a refusal arrives as another error".into());
+                }
+            }
+            if shops[pod].ship()? != order {
+                return Err(format!("another job comes before {order}").into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts a replica. One of them crashes, and another one loses its folder.
+    fn replace(&mut self, pod: usize, version: Version) -> Outcome {
+        match pod {
+            1 => self.pods[pod].crash(),
+            _ => self.pods[pod].stop()?,
+        }
+        if pod == 2 {
+            std::fs::remove_dir_all(self.folder.path().join(pod.to_string()))?;
+        }
+        self.pods[pod] = self.start(pod, version)?;
+        self.await_roles()?;
+        println!("replica {pod} runs the version {version:?}: {}", self.pods[pod].state());
+        Ok(())
+    }
+
+    fn await_roles(&self) -> Outcome {
+        let started = Instant::now();
+        loop {
+            let mut states: Vec<String> = self.pods.iter().map(|pod| pod.state()).collect();
+            states.sort();
+            if states == ROLES.map(|role| format!("Ready({role})")) {
+                return Ok(());
+            }
+            if started.elapsed() > TIMEOUT {
+                return Err(format!("the replicas stay at {states:?}").into());
+            }
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
