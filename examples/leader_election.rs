@@ -87,6 +87,6 @@ fn ensure(holds: bool, what: &str) -> Result<(), String> {
 }
 
 /// Time after which a dead leader is replaced.
-const SESSION_SECONDS: i64 = 2;
+const SESSION_SECONDS: i64 = 10;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

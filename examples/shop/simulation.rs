@@ -5,6 +5,9 @@ use quorate_testkit::service::{Check, Env, HttpResponse, ServiceResult};
 use quorate_testkit::{Sim, millis};
 use serde_json::{Value, json};
 
+#[path = "../../tests/common/sampling.rs"]
+mod sampling;
+
 #[test]
 fn the_shop_sells_and_ships_each_item_once() {
     let summary = Sim::new("shop")
@@ -22,6 +25,7 @@ fn the_shop_sells_and_ships_each_item_once() {
             Ok(())
         })
         .must_reach("an order is refused")
+        .seeds(sampling::seeds(0..100))
         .run();
     println!("{summary}");
 }

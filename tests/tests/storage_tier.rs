@@ -34,6 +34,9 @@
 //! All random numbers come from the seeds in the tests; a failure reports its seed. The exact
 //! moment of a kill depends on the machine.
 
+#[path = "../common/sampling.rs"]
+mod sampling;
+
 mod storage_tier {
     mod costs;
     mod damage;

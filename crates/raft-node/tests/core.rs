@@ -16,6 +16,8 @@ mod hostile;
 mod membership;
 #[path = "core/peer_message.rs"]
 mod peer_message;
+#[path = "../../../tests/common/sampling.rs"]
+mod sampling;
 #[path = "core/scripts.rs"]
 mod scripts;
 #[path = "core/snapshots.rs"]

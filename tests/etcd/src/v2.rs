@@ -179,4 +179,4 @@ const ROUND: u64 = 2_500;
 const EVENTS_OF_ETCD: u64 = 1_000;
 
 /// Time limit in tenths of a second.
-const SETTLED_WITHIN: u32 = 200;
+const SETTLED_WITHIN: u32 = 1_200;

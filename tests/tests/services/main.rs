@@ -8,6 +8,8 @@ mod determinism;
 mod network;
 mod planted_bugs;
 mod processes;
+#[path = "../../common/sampling.rs"]
+mod sampling;
 
 use quorate::Replica;
 use quorate_testkit::service::{Env, Finding, ServiceResult, ServiceSim};

@@ -1,6 +1,7 @@
 //! One test with the default faults and seeds finds each bug of the depot.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use axum::extract::Path;
 use axum::routing::post;
@@ -13,6 +14,7 @@ use tokio::time::sleep;
 
 use crate::assert_found;
 use crate::depot::{self, Bug};
+use crate::sampling;
 
 #[derive(Default)]
 struct Books {
@@ -136,69 +138,93 @@ impl Model for Counter {
 
 const TARIFF: u64 = 7;
 
-fn finds(bug: Bug, checker: &str, text: &str) {
-    let finding = assert_found(simulation(bug), checker, text);
-    assert!(finding.timeline.faults.len() <= 3, "{finding}");
-    println!("{finding}");
+/// Checks that the default seeds find a bug, and shrink its faults. A sample does not shrink, and
+/// searches only if `likely_seed` no longer finds the bug.
+fn finds(bug: Bug, likely_seed: u64, checker: &str, text: &str) {
+    if sampling::is_whole() {
+        let finding = assert_found(simulation(bug), checker, text);
+        assert!(finding.timeline.faults.len() <= 3, "{finding}");
+        println!("{finding}");
+    } else if std::env::var_os("QUORATE_SHRINK").is_none() {
+        run_again_without_shrinking();
+    } else {
+        let likely = simulation(bug).seeds(likely_seed..likely_seed + 1).try_run();
+        let violation = likely.err().map(|finding| finding.violation);
+        if !violation.is_some_and(|it| it.checker == checker && it.detail.contains(text)) {
+            println!("{}", assert_found(simulation(bug), checker, text));
+        }
+    }
+}
+
+/// Only the environment turns shrinking off, and only a new process can have another one.
+fn run_again_without_shrinking() {
+    let test = std::thread::current();
+    let mut again = Command::new(std::env::current_exe().expect("a test is a program"));
+    again.args(["--exact", test.name().expect("it has the name of its test"), "--show-output"]);
+    let output = again.env("QUORATE_SHRINK", "0").output().expect("it starts");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    println!("{printed}");
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{}", output.status);
 }
 
 #[test]
 fn the_correct_service_passes() {
     let conditions = ["the fence has refused", "Compacted", "attempt=2", "has not responded"];
-    println!(
-        "{}",
-        conditions.into_iter().fold(simulation(Bug::None), ServiceSim::must_reach).run()
-    );
+    let mut sim = simulation(Bug::None).seeds(sampling::seeds(0..100));
+    if sampling::is_whole() {
+        sim = conditions.into_iter().fold(sim, ServiceSim::must_reach);
+    }
+    println!("{}", sim.run());
 }
 
 #[test]
 fn a_missing_fence_is_found() {
-    finds(Bug::MissingFence, "service-panic", "two invoices");
+    finds(Bug::MissingFence, 71, "service-panic", "two invoices");
 }
 
 #[test]
 fn a_retry_without_an_idempotency_key_is_found() {
-    finds(Bug::RetryWithoutKey, "linearizable", "Not linearizable");
+    finds(Bug::RetryWithoutKey, 3, "linearizable", "Not linearizable");
 }
 
 #[test]
 fn an_acknowledgement_before_the_effect_is_found() {
-    finds(Bug::AcknowledgementBeforeEffect, "service-error", "never shipped");
+    finds(Bug::AcknowledgementBeforeEffect, 1, "service-error", "never shipped");
 }
 
 #[test]
 fn a_stale_local_read_is_found() {
-    finds(Bug::StaleRead, "linearizable", "Not linearizable");
+    finds(Bug::StaleRead, 28, "linearizable", "Not linearizable");
 }
 
 #[test]
 fn state_that_is_only_in_memory_is_found() {
-    finds(Bug::StateInMemory, "service-error", "never shipped");
+    finds(Bug::StateInMemory, 0, "service-error", "never shipped");
 }
 
 #[test]
 fn early_readiness_is_found() {
-    finds(Bug::ReadyTooEarly, "service-panic", "the tariff is wrong");
+    finds(Bug::ReadyTooEarly, 0, "service-panic", "the tariff is wrong");
 }
 
 #[test]
 fn a_lock_across_a_long_call_is_found() {
-    finds(Bug::LockAcrossCall, "service-panic", "the invoices go back");
+    finds(Bug::LockAcrossCall, 7, "service-panic", "the invoices go back");
 }
 
 #[test]
 fn a_watch_that_loses_events_in_a_compaction_is_found() {
-    finds(Bug::LostWatch, "service-error", "the indexes have");
+    finds(Bug::LostWatch, 8, "service-error", "the indexes have");
 }
 
 #[test]
 fn a_shutdown_that_drops_requests_is_found() {
-    finds(Bug::AbruptShutdown, "graceful-shutdown", "without a response to POST");
+    finds(Bug::AbruptShutdown, 4, "graceful-shutdown", "without a response to POST");
 }
 
 #[test]
 fn a_schema_that_the_old_version_cannot_read_is_found() {
-    finds(Bug::IncompatibleSchema, "service-panic", "the response 500");
+    finds(Bug::IncompatibleSchema, 0, "service-panic", "the response 500");
 }
 
 #[test]

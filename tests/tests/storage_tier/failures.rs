@@ -17,6 +17,7 @@ use super::process::is_child;
 use super::solo::{self, KnownState};
 use super::store_run::{self, StoreRun};
 use super::stores::StoreContent;
+use crate::sampling;
 
 /// Behaviour of a process after an injected failure.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -118,6 +119,10 @@ fn check_each_call(
             let Some(((call, part), (is_created, first, count, error))) = runs.get(number) else {
                 return;
             };
+            // A sample has one run of each call, and the runs take turns.
+            if !sampling::is_whole() && number % RUNS.len() != number / RUNS.len() % RUNS.len() {
+                continue;
+            }
             let failure = Failure { call, part, first: *first, count: *count, error: *error };
             match check(&failure, *is_created, SEED + number as u64) {
                 Ok(outcome) => {
@@ -142,7 +147,7 @@ fn check_each_call(
     assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
     for (call, by_kind) in outcomes {
         let is_met = by_kind.keys().any(|outcome| *outcome != Outcome::NotMet);
-        assert!(is_met || missing.contains(&call), "{call:?} never came");
+        assert!(is_met || missing.contains(&call) || !sampling::is_whole(), "{call:?} never came");
     }
 }
 

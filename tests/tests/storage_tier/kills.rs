@@ -19,6 +19,7 @@ use super::store_run::try_again;
 use super::stores::{StoreContent, open_engine, open_log};
 use super::stream::{Member, Step};
 use super::verdict::{FolderContent, SurvivalCounts, judge};
+use crate::sampling;
 
 #[test]
 fn the_state_after_a_kill_is_permitted_by_the_memory_stores() {
@@ -35,7 +36,7 @@ fn the_state_after_a_kill_is_permitted_by_the_memory_stores() {
     kill_at_rare_points(&summary);
     let summary = summary.into_inner().expect("no worker panicked");
     println!("{}", summary.text());
-    assert!(summary.kills >= KILLS_MIN, "{} kills", summary.kills);
+    assert!(summary.kills >= KILLS_MIN || !sampling::is_whole(), "{} kills", summary.kills);
     for point in Point::NAMED {
         let count = summary.by_point.get(&point).copied().unwrap_or(0);
         assert!(count >= POINT_KILLS_MIN, "{point:?} was reached {count} times");
@@ -68,7 +69,7 @@ impl Summary {
 
 fn kill_again_and_again(worker: u64, summary: &Mutex<Summary>) {
     let mut random = SplitMix64::new(SEED + worker);
-    for folder_number in 0..FOLDERS {
+    for folder_number in sampling::seeds(0..FOLDERS) {
         let first = (worker * FOLDERS + folder_number) * RUNS;
         // Three of five runs end at a named point, the next one in turn.
         let points = (first..first + RUNS).map(|turn| match turn % 5 {

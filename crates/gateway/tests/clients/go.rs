@@ -9,6 +9,7 @@ use std::{env, thread};
 
 use quorate::recipes::{self, Election, Session};
 use quorate::{Client, Range};
+use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 
 use crate::TestServer;
@@ -38,7 +39,7 @@ impl Go {
         // The first build takes a while; `nice` gives other tests precedence.
         let one_at_a_time = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("go.lock"));
         let one_at_a_time = one_at_a_time.expect("the folder of the build can be written");
-        one_at_a_time.lock().expect("a file can be locked");
+        flock(&one_at_a_time, FlockOperation::LockExclusive).expect("a file can be locked");
         let built = Command::new("nice")
             .args(["go", "build", "-o"])
             .arg(folder.path().join("clients"))

@@ -14,6 +14,7 @@ use quorate_types::{LogIndex, LogPosition, MemberId, Term};
 
 use crate::cluster::Cluster;
 use crate::peer_message::{Entry, PeerBody, RaftMessage, Snapshot};
+use crate::sampling;
 
 /// A step of an ordinary history.
 #[derive(Clone, Debug)]
@@ -78,7 +79,7 @@ enum Entries {
 fn a_faulty_member_stops_no_other() {
     let strategy = (prop::collection::vec(step(), 0..12), 0usize..3, attacks());
     let survived = Cell::new(0);
-    let cases = 1_500;
+    let cases = u32::try_from(sampling::seeds(0..1_500).end).unwrap();
     check(cases, strategy, |(steps, hostile, attacks), story| {
         let mut cluster = after(&steps);
         for attack in &attacks {

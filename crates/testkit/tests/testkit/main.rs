@@ -10,7 +10,10 @@ mod plans;
 mod platform;
 mod recipes;
 mod remote;
+#[path = "../../../../tests/common/sampling.rs"]
+mod sampling;
 mod shrink;
+mod shrink_search;
 mod sim;
 mod user_api;
 mod watch_actors;

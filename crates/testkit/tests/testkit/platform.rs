@@ -2,6 +2,8 @@
 
 use quorate_testkit::platform;
 
+use crate::sampling;
+
 fn check(seed: u64) -> u64 {
     platform::run(seed, 0).unwrap_or_else(|failure| panic!("{}", failure.report())).trace_hash
 }
@@ -16,7 +18,7 @@ fn check_episode(name: &str, seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn replicas_keep_their_promises() {
-    (0..20).for_each(|seed| _ = check(seed));
+    sampling::seeds(0..20).for_each(|seed| _ = check(seed));
 }
 
 #[test]
@@ -26,7 +28,7 @@ fn a_run_repeats_exactly() {
 
 #[test]
 fn old_copies_are_recognized_after_further_starts() {
-    check_episode("set a quorum back", 0..6);
+    check_episode("set a quorum back", sampling::seeds(0..6));
 }
 
 #[test]
@@ -41,7 +43,7 @@ fn diverged_replicas_name_the_same_survivor() {
 
 #[test]
 fn slow_disks_and_links_move_no_role() {
-    check_episode("slow all down", 0..6);
+    check_episode("slow all down", sampling::seeds(0..6));
 }
 
 #[test]

@@ -7,40 +7,42 @@ use std::sync::Arc;
 use quorate::api::AlarmType;
 use quorate::auth::{Access, Permission};
 use quorate::recipes::{Instance, Mutex, Queue, RecipeError, ServiceRegistry, Session};
-use quorate::{Error, MemberId, Range};
+use quorate::{Error, MemberId, Range, Watch, put};
 use quorate_testkit::check::Checker;
 use quorate_testkit::recipes::together;
 use quorate_testkit::{Counts, FaultKind, Faults, Options, RunHistory, Sim, ensure, recipes, secs};
 
+use crate::sampling;
+
 #[test]
 fn a_lock_has_one_holder_at_a_time_and_loses_no_write() {
-    let summary = recipes::locks().seeds(0..200).run();
-    assert!(summary.faults > 1_000, "{summary}");
+    let summary = recipes::locks().seeds(sampling::seeds(0..200)).run();
+    assert!(summary.faults > 1_000 || !sampling::is_whole(), "{summary}");
 }
 
 #[test]
 fn there_is_one_leader_at_a_time_and_observers_see_the_order() {
-    recipes::elections().seeds(0..200).run();
+    recipes::elections().seeds(sampling::seeds(0..200)).run();
 }
 
 #[test]
 fn every_request_is_decided_by_the_permissions_at_its_position() {
-    recipes::permissions().seeds(0..100).run();
+    recipes::permissions().seeds(sampling::seeds(0..100)).run();
 }
 
 #[test]
 fn histories_restores_and_limits_agree_with_the_model() {
-    recipes::undo().seeds(0..60).run();
+    recipes::undo().seeds(sampling::seeds(0..60)).run();
 }
 
 #[test]
 fn cached_keys_are_as_fresh_as_they_say() {
-    recipes::caches().seeds(0..60).run();
+    recipes::caches().seeds(sampling::seeds(0..60)).run();
 }
 
 #[test]
 fn failed_attempts_leave_no_keys_behind() {
-    recipes::giving_up().seeds(0..200).run();
+    recipes::giving_up().seeds(sampling::seeds(0..200)).run();
 }
 
 /// Collects the names of calls that were dropped half-way.
@@ -62,9 +64,12 @@ impl Checker for HalfWay {
 fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     let heard = HalfWay(Arc::default());
     let calls = heard.0.clone();
-    recipes::deliveries().check(HalfWay(calls.clone())).seeds(0..60).run();
-    recipes::services().check(HalfWay(calls.clone())).seeds(0..60).run();
-    recipes::half_way().check(heard).seeds(0..150).run();
+    recipes::deliveries().check(HalfWay(calls.clone())).seeds(sampling::seeds(0..60)).run();
+    recipes::services().check(HalfWay(calls.clone())).seeds(sampling::seeds(0..60)).run();
+    recipes::half_way().check(heard).seeds(sampling::seeds(0..150)).run();
+    if !sampling::is_whole() {
+        return;
+    }
     // Applications reach the requests of the shared queue only through locks and elections.
     let recipes = files("client/src/client/recipes").into_iter().filter(|it| it != "queue_key");
     let waits = recipes.flat_map(|file| {
@@ -76,37 +81,37 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
 
 #[test]
 fn free_resources_are_granted() {
-    recipes::grants().seeds(0..60).run();
+    recipes::grants().seeds(sampling::seeds(0..60)).run();
 }
 
 #[test]
 fn items_of_queues_are_taken_once() {
-    recipes::queues().seeds(0..200).run();
+    recipes::queues().seeds(sampling::seeds(0..200)).run();
 }
 
 #[test]
 fn there_are_never_more_holders_than_permits() {
-    recipes::semaphores().seeds(0..100).run();
+    recipes::semaphores().seeds(sampling::seeds(0..100)).run();
 }
 
 #[test]
 fn no_session_is_said_to_outlive_its_lease() {
-    recipes::sessions().seeds(0..100).run();
+    recipes::sessions().seeds(sampling::seeds(0..100)).run();
 }
 
 #[test]
 fn no_long_command_ends_a_session() {
-    recipes::long_commands().seeds(0..30).run();
+    recipes::long_commands().seeds(sampling::seeds(0..30)).run();
 }
 
 #[test]
 fn transactions_keep_the_sum_of_accounts() {
-    recipes::transactions().seeds(0..100).run();
+    recipes::transactions().seeds(sampling::seeds(0..100)).run();
 }
 
 #[test]
 fn nothing_changes_under_readers() {
-    recipes::read_locks().seeds(0..100).run();
+    recipes::read_locks().seeds(sampling::seeds(0..100)).run();
 }
 
 /// No lock can prevent this: a write is in flight when the session ends.
@@ -142,6 +147,32 @@ fn a_session_ended_by_another_client_is_reported_as_lost() {
             Ok(())
         })
         .run();
+}
+
+#[test]
+fn lease_expires_unless_renewed() {
+    let sim = Sim::new("renewed").nodes(1).seeds(0..3).faults(Faults::none()).run_for(secs(1));
+    sim.actors(1, |me| {
+        let db = me.db();
+        let dying = db.lease_grant(3).wait()?;
+        let kept = db.lease_grant(3).wait()?;
+        assert_eq!((dying.ttl, kept.ttl), (3, 3));
+        let keeper = db.lease_keeper(kept.id, kept.ttl);
+        for (key, lease) in [("dying", dying.id), ("kept", kept.id)] {
+            db.txn().then(put(key, "v").lease(lease)).commit().wait()?;
+        }
+        let mut watcher = db.watch(Watch::all()).wait()?;
+        let gone = watcher.events().next().expect("the watch goes on")?;
+        ensure!(gone.is_delete() && gone.kv.key == "dying", "{gone:?}");
+        ensure!(watcher.next_timeout(secs(5)).is_none(), "the renewed lease has expired");
+        ensure!(!keeper.is_lost(), "the keeper reports a loss");
+        let lost = keeper.lost();
+        db.lease_revoke(kept.id).wait()?;
+        lost.wait()?;
+        ensure!(keeper.is_lost(), "the keeper misses the revocation");
+        Ok(())
+    })
+    .run();
 }
 
 #[test]
@@ -201,7 +232,7 @@ fn keys_that_are_dropped_without_the_permission_are_removed_when_it_returns() {
 #[test]
 fn every_call_completes_in_time_under_steady_conditions() {
     let options = Options::default();
-    for seed in 0..8 {
+    for seed in sampling::seeds(0..8) {
         let report = recipes::steady::run(&recipes::steady::plan(seed, &options), &options);
         let report = report.unwrap_or_else(|failure| panic!("{}", failure.report()));
         assert!(report.counts.operations > 40, "{:?}", report.counts);
@@ -213,12 +244,12 @@ fn every_call_completes_in_time_under_steady_conditions() {
 fn all_features_keep_their_promises_together() {
     let options = Options::default();
     let mut counts = Counts::default();
-    for seed in 0..16 {
+    for seed in sampling::seeds(0..16) {
         let report = together::run(&together::plan(seed, &options), &options);
         counts.add(&report.unwrap_or_else(|failure| panic!("{}", failure.report())).counts);
     }
     let reached = [counts.refused_for_space, counts.member_changes_done, counts.locks_lost];
-    assert!(!reached.contains(&0), "{reached:?}");
+    assert!(!reached.contains(&0) || !sampling::is_whole(), "{reached:?}");
 }
 
 /// A stalled holder revokes the session of a waiter, which holds the lock with a later token by

@@ -1,5 +1,6 @@
 //! Tests of simulated clusters: many seeds, equal runs, and bugs that must be found.
 
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,14 +11,16 @@ use quorate_testkit::{
     run_seed, secs,
 };
 
+use crate::sampling;
+
 /// Runs seeds on two threads and returns the sum of their counters.
-fn run(first: u64, count: u64, options: &Options) -> Counts {
-    let next = AtomicU64::new(first);
+fn run(seeds: Range<u64>, options: &Options) -> Counts {
+    let next = AtomicU64::new(seeds.start);
     let counts = Mutex::new(Counts::default());
     let work = || {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= first + count {
+            if seed >= seeds.end {
                 return;
             }
             match run_seed(seed, options) {
@@ -33,7 +36,7 @@ fn run(first: u64, count: u64, options: &Options) -> Counts {
 }
 
 /// Runs plans in which a learner is added, and then a voter is gone for long among other faults.
-fn run_with_dead_voters(seeds: std::ops::Range<u64>) -> Counts {
+fn run_with_dead_voters(seeds: Range<u64>) -> Counts {
     let faults = Faults::none().with(FaultClass::Memberships, Level::Low);
     let faults = faults.with(FaultClass::Crashes, Level::Low).with(FaultClass::Loss, Level::Low);
     let options =
@@ -70,24 +73,24 @@ fn members_with_little_space_refuse_writes_and_recover() {
 
 #[test]
 fn dead_voters_are_replaced_without_breaking_a_promise() {
-    let counts = run_with_dead_voters(0..50);
-    assert!(counts.dead_members_replaced >= 5, "{counts:?}");
+    let counts = run_with_dead_voters(sampling::seeds(0..50));
+    assert!(counts.dead_members_replaced >= 5 || !sampling::is_whole(), "{counts:?}");
 }
 
 #[test]
 fn no_promise_is_broken_in_four_hundred_seeds() {
-    let mut counts = run(0, 400, &Options::default());
+    let mut counts = run(sampling::seeds(0..400), &Options::default());
     let faults = Faults::none()
         .with(FaultClass::Memberships, Level::High)
         .with(FaultClass::LostDisks, Level::Low)
         .with(FaultClass::TinyLimits, Level::High)
         .with(FaultClass::Crashes, Level::Low);
-    counts.add(&run(0, 45, &Options { faults, ..Options::default() }));
-    counts.add(&run_with_dead_voters(50..70));
+    counts.add(&run(sampling::seeds(0..45), &Options { faults, ..Options::default() }));
+    counts.add(&run_with_dead_voters(sampling::seeds(50..70)));
     counts.add(&quorate_testkit::recipes::locks().seeds(0..10).run().counts);
     // A run without faults proves nothing: every kind of event must have occurred.
     for (name, count) in counts.fields() {
-        assert!(count > 0, "nothing was counted as {name}");
+        assert!(count > 0 || !sampling::is_whole(), "nothing was counted as {name}");
     }
 }
 
@@ -95,13 +98,16 @@ fn no_promise_is_broken_in_four_hundred_seeds() {
 fn clusters_of_each_size_survive_longer_runs() {
     for members in [1, 3, 5] {
         let duration = Some(Duration::from_secs(60));
-        run(1_000, 4, &Options { members: Some(members), duration, ..Options::default() });
+        run(
+            sampling::seeds(1_000..1_004),
+            &Options { members: Some(members), duration, ..Options::default() },
+        );
     }
 }
 
 #[test]
 fn a_seed_always_runs_the_same_way() {
-    for seed in 0..20 {
+    for seed in sampling::seeds(0..20) {
         let options = Options { lines_max: 100_000, ..Options::default() };
         let first = run_seed(seed, &options).expect("no seed breaks a promise");
         let second = run_seed(seed, &options).expect("no seed breaks a promise");
@@ -186,7 +192,7 @@ fn a_write_that_was_wrongly_reported_as_failed_is_found() {
 
 #[test]
 fn a_plan_runs_from_its_file_as_it_did_from_its_seed() {
-    for seed in 0..200 {
+    for seed in sampling::seeds(0..200) {
         let options = Options { duration: Some(Duration::from_secs(2)), ..Options::default() };
         let plan = Plan::from_seed(seed, &options);
         let read = Plan::from_json(&plan.to_json()).expect("own text");
@@ -216,7 +222,7 @@ fn a_cluster_without_faults_serves_all_calls() {
 #[test]
 fn one_class_of_faults_can_be_run_alone() {
     let faults = Faults::none().with(FaultClass::Swizzles, Level::High);
-    let counts = run(0, 20, &Options { faults, ..Options::default() });
+    let counts = run(0..20, &Options { faults, ..Options::default() });
     assert!(counts.fault(FaultKind::Swizzle) > 0);
     assert_eq!(counts.fault(FaultKind::CrashOfAll), 0);
 }

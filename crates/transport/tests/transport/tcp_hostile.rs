@@ -322,7 +322,7 @@ fn stop_does_not_wait_for_silent_connections() {
     let _dialed = deaf.accept().expect("the member calls");
     let begun = Instant::now();
     member.transport.stop();
-    assert!(begun.elapsed() < Duration::from_secs(5), "stop took {:?}", begun.elapsed());
+    assert!(begun.elapsed() < WAIT_MAX, "stop took {:?}", begun.elapsed());
 }
 
 #[test]

@@ -1,0 +1,113 @@
+//! The public API of members with their data in memory.
+
+mod assignments;
+mod backups;
+mod barriers;
+mod cached;
+mod chosen_revisions;
+mod compat;
+mod computed;
+mod contention;
+mod data_model;
+mod dead_members;
+mod deliveries;
+mod early_losses;
+mod endings;
+mod foreign_code;
+mod giving_up;
+mod history;
+mod hostile;
+mod indexes;
+mod jobs;
+mod late;
+mod live_config;
+mod locks;
+mod long_commands;
+mod long_reads;
+mod lost_leases;
+mod members;
+mod monitoring;
+mod namespace;
+mod permissions;
+mod prefix_limits;
+mod queues;
+mod quota;
+mod registry;
+mod remote;
+mod repairs;
+mod restores;
+#[cfg(feature = "tls")]
+mod safe;
+mod shared_locks;
+mod snapshots;
+mod transactions;
+mod undo;
+mod without_quorum;
+mod work_of_threads;
+
+use std::time::{Duration, Instant};
+
+use quorate::hub::Hub;
+use quorate::{Cluster, Config, MemoryData, Node};
+
+/// Opens a single member.
+fn open() -> Node {
+    Node::open(Config::in_memory(&MemoryData::new())).expect(OPENED)
+}
+
+/// Opens three members of one cluster.
+fn open_three() -> (Hub, [Node; 3]) {
+    let hub = Hub::new();
+    let names = ["a", "b", "c"];
+    let cluster = Cluster::of_names("test", names);
+    let nodes = names.map(|name| {
+        let config = Config::in_memory(&MemoryData::new()).named(name);
+        let config = config
+            .cluster(cluster.clone())
+            .in_process(&hub)
+            .heartbeat_interval(Duration::from_millis(20))
+            .election_timeout(Duration::from_millis(200));
+        Node::open(config).expect(OPENED)
+    });
+    (hub, nodes)
+}
+
+/// Waits until `look` finds something. It fails after two minutes.
+fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..12_000 {
+        if let Some(found) = look() {
+            return found;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    panic!("the awaited condition does not hold");
+}
+
+/// Polls work that does not end by itself until `is_done`.
+fn run_until(work: impl Future<Output = quorate::Error>, is_done: impl Fn() -> bool) {
+    let mut work = std::pin::pin!(work);
+    eventually(|| {
+        let polled =
+            work.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+        assert!(polled.is_pending(), "{polled:?}");
+        is_done().then_some(())
+    });
+}
+
+/// Returns attempts for two minutes, without a pause between them.
+fn attempts() -> impl Iterator<Item = ()> {
+    let begun = Instant::now();
+    std::iter::from_fn(move || (begun.elapsed() < Duration::from_secs(120)).then_some(()))
+}
+
+/// Returns the cause of a refusal.
+fn refusal<T: std::fmt::Debug>(result: Result<T, quorate::Error>) -> quorate::error::KvError {
+    match result {
+        Err(quorate::Error::Refused(cause)) => cause,
+        other => panic!("found {other:?}, expected a refusal"),
+    }
+}
+
+/// The expectations of the tests' helpers.
+const RESPONDS: &str = "a member alone answers what a test asks";
+const OPENED: &str = "a member can be opened in memory";
