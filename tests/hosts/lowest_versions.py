@@ -1,0 +1,33 @@
+"""Reads `cargo metadata`, and prints dependencies that pin each one of the libraries to its lowest version."""
+
+import json
+import re
+import sys
+
+# Programs are installed with the lock file.
+PROGRAMS: set[str] = {"quorate-cli", "quorate-member"}
+# Its pin would compile C++.
+UNPINNED: set[str] = {"rocksdb"}
+
+
+def lowest(requirement: str) -> str:
+    numbers: list[str] = re.findall(r"\d+", requirement.split(",")[0])
+    return ".".join((numbers + ["0", "0"])[:3])
+
+
+def main() -> None:
+    pins: dict[str, str] = {}
+    for package in json.load(sys.stdin)["packages"]:
+        if package["publish"] == [] or package["name"] in PROGRAMS:
+            continue
+        for dependency in package["dependencies"]:
+            name: str = dependency["name"]
+            if dependency["source"] and dependency["kind"] != "dev" and name not in UNPINNED:
+                version: str = lowest(dependency["req"])
+                if pins.setdefault(name, version) != version:
+                    sys.exit(f"{package['name']} needs {name} {version}, but another crate {pins[name]}")
+    for name, version in sorted(pins.items()):
+        print(f'{name} = {{ version = "={version}", default-features = false }}')
+
+
+main()
