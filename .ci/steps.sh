@@ -9,6 +9,9 @@ SEED_FIRST=1000000
 # A log that is cut to its end should still have the cause of a failure.
 FAILURE_LINES=60
 
+# The table warns of a step that takes longer than this, and of a run that takes longer than `total`.
+declare -A BUDGET_SECONDS=()
+
 RESULTS="$(mktemp -d)"
 trap 'rm -rf "$RESULTS"' EXIT
 trap 'stop 130' INT
@@ -79,8 +82,15 @@ run_step() {
     ((status == 0)) || result="FAILED (exit status $status)"
     local real user system
     read -r real user system < <(tail -n 1 "$RESULTS/$name.time")
-    printf '%-16s %7d %7d   %s\n' "$name" "$real" "$((user + system))" "$result" >>"$RESULTS/table"
+    printf '%-16s %7d %7d   %s\n' "$name" "$real" "$((user + system))" "$result$(budget_warning "$name" "$real")" \
+        >>"$RESULTS/table"
     echo "== $name: $result after $real s"
+}
+
+# budget_warning NAME SECONDS
+budget_warning() {
+    local budget="${BUDGET_SECONDS[$1]:-$2}"
+    (($2 <= budget)) || echo "; WARNING: above its budget of $budget s"
 }
 
 call_step() {
@@ -96,7 +106,7 @@ finish() {
     local name failed=()
     wait
     for name in "$@"; do
-        grep -q "^$name .* passed$" "$RESULTS/table" || failed+=("$name")
+        grep -q "^$name .* passed" "$RESULTS/table" || failed+=("$name")
     done
     for name in "${failed[@]}"; do
         echo "== the end of $name"
@@ -108,7 +118,7 @@ finish() {
         echo "== FAILED after $SECONDS s: ${failed[*]}"
         return 1
     fi
-    echo "== all passed in $SECONDS s"
+    echo "== all passed in $SECONDS s$(budget_warning total "$SECONDS")"
 }
 
 step_format() {

@@ -1,0 +1,93 @@
+//! The lines of a listing. Each path has one, so declarations omit modules, and code can move.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::exports::{Crates, ItemId, Scope, ids, name};
+
+/// Stable Rust cannot name these traits, or they follow from private fields and are not promised.
+const UNPROMISED: [&str; 3] =
+    ["core::panic::unwind_safe::", "core::marker::Freeze", "core::marker::UnsafeUnpin"];
+
+/// Returns everything that a program can name or rely on.
+pub(crate) fn lines_of(crates: &Crates, scope: Scope) -> BTreeSet<String> {
+    let exports = crates.exports(scope);
+    let mut lines: BTreeSet<String> = exports.paths.iter().map(|it| format!("use {it}")).collect();
+    for (id, declaration) in &crates.declarations {
+        let (kind, details) = crates.details(*id);
+        // The head of an inherent implementation matters only for its bounds.
+        let says_nothing = kind == "module"
+            || details["is_negative"] == true
+            || kind == "impl" && details["trait"].is_null() && !declaration.contains('<');
+        if says_nothing
+            || !exports.items.contains(id)
+            || UNPROMISED.iter().any(|it| declaration.contains(it))
+        {
+            continue;
+        }
+        let line = map_paths(declaration, without_modules);
+        if let Some(members) = closed_members(crates, *id) {
+            lines.insert(format!("{line} {{ {} }}", members.join(", ")));
+        }
+        if details["is_dyn_compatible"] == true {
+            lines.insert(format!("{line} as dyn"));
+        }
+        lines.insert(line);
+    }
+    lines
+}
+
+/// Returns the members of an item if a further one would break programs: in a `match`, a literal or
+/// an implementation.
+fn closed_members(crates: &Crates, id: ItemId) -> Option<Vec<&str>> {
+    let mut members = match crates.details(id) {
+        _ if crates.has_attribute(id, "non_exhaustive") => return None,
+        ("enum" | "trait", details) => ids(id, details, &["variants", "items"]),
+        ("struct" | "variant", details) if details["kind"].is_string() => Vec::new(),
+        ("struct" | "variant", details) => {
+            let fields = details["kind"].as_object()?.values().next()?;
+            (fields["has_stripped_fields"] == false).then(|| ids(id, fields, &["fields"]))?
+        }
+        _ => return None,
+    };
+    members.retain(|member| crates.details(*member).1["has_body"] != true);
+    let mut names: Vec<&str> = members.into_iter().map(|it| name(crates.item(it))).collect();
+    names.sort_unstable();
+    Some(names)
+}
+
+/// Replaces the former names of types in a declaration.
+pub(crate) fn with_present_names(line: &str, renamed: &BTreeMap<&str, &str>) -> String {
+    if line.starts_with("use ") {
+        return line.to_owned();
+    }
+    map_paths(line, |path| {
+        let end = path.match_indices("::").nth(1).map_or(path.len(), |(at, _)| at);
+        let (name, member) = path.split_at(end);
+        format!("{}{member}", renamed.get(name).unwrap_or(&name))
+    })
+}
+
+fn map_paths(line: &str, change: impl Fn(&str) -> String) -> String {
+    let is_in_path = |it: char| it.is_alphanumeric() || matches!(it, '_' | ':');
+    let mut changed = String::new();
+    for piece in line.split_inclusive(|it| !is_in_path(it)) {
+        let path = piece.trim_end_matches(|it| !is_in_path(it) || it == ':');
+        changed += &change(path);
+        changed += &piece[path.len()..];
+    }
+    changed
+}
+
+/// Converts `quorate::module::Type::method` into `quorate::Type::method`.
+fn without_modules(path: &str) -> String {
+    let segments: Vec<&str> = path.split("::").collect();
+    let first = segments.iter().position(|segment| segment.starts_with(char::is_uppercase));
+    let first = first.unwrap_or(segments.len() - 1);
+    let package = match segments[0] {
+        // `quorate` exports what it has given to the crate for workers.
+        "quorate_client" => "quorate",
+        package if package.starts_with("quorate") && first > 0 => package,
+        _ => return path.to_owned(),
+    };
+    [&[package], &segments[first..]].concat().join("::")
+}
