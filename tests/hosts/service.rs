@@ -62,6 +62,7 @@ fn main() -> Outcome {
 }
 
 /// Installs the provider that the features of rustls select. It panics unless that is exactly one.
+#[expect(deprecated, reason = "many libraries call it")]
 fn use_own_tls() {
     rustls::ClientConfig::builder();
 }

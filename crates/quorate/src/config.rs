@@ -10,6 +10,8 @@ pub(crate) mod first_start;
 pub(crate) mod identity;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
+#[cfg(feature = "tls-no-provider")]
+mod provider;
 pub(crate) mod remote_clients;
 pub(crate) mod seal;
 mod streams;
@@ -429,6 +431,8 @@ impl Config {
         }
         self.validate_joining()?;
         self.validate_remote_clients()?;
+        #[cfg(feature = "tls-no-provider")]
+        self.validate_provider()?;
         #[cfg(feature = "discovery-no-provider")]
         self.validate_discovery()?;
         self.validate_client_urls()?;
