@@ -282,3 +282,14 @@ fn exceeded_quota_rejects_puts_until_the_alarm_is_cleared() {
     assert_eq!(node.clear_alarm(me, AlarmType::NoSpace).wait().unwrap().alarms.len(), 1);
     node.put("small", "").wait().unwrap();
 }
+
+#[test]
+fn lease_gets_at_least_the_configured_time() {
+    for (lease_ttl_min, granted) in [(1, 1), (7, 7)] {
+        let config = Config::in_memory(&MemoryData::new())
+            .heartbeat_interval(Duration::from_millis(10))
+            .election_timeout(Duration::from_millis(100))
+            .limits(Limits { lease_ttl_min, ..Limits::default() });
+        assert_eq!(Node::open(config).unwrap().lease_grant(1).wait().unwrap().ttl, granted);
+    }
+}
