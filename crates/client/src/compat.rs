@@ -4,4 +4,5 @@
 
 mod client;
 mod names;
+mod positional;
 pub mod seam;

@@ -6,6 +6,7 @@ mod frames;
 mod messages;
 mod payload;
 
+pub use self::codec::Message;
 pub use self::frames::{BACKLOG_SIZE_MAX, FrameError, FrameQueue, Lane, MessageReader};
 pub use self::messages::{
     ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, PROTOCOL_VERSION, Refusal,

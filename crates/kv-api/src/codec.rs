@@ -1,4 +1,4 @@
-//! The encoding of queries, responses and refusals for remote clients. Tags are never reused.
+//! The field numbers of queries, responses and refusals.
 
 mod errors;
 #[cfg(test)]
@@ -6,7 +6,7 @@ mod tests;
 mod v2;
 
 use bytes::Bytes;
-use quorate_types::codec::{Wire, put_message, wire_enum, wire_message, wire_struct};
+use quorate_types::codec::{Output, Record, proto_enum, proto_message, proto_struct};
 
 use crate::decode::{for_each_message, parts_of_txn};
 use crate::delivery::{DeliveryState, Position};
@@ -22,109 +22,112 @@ use crate::{
     TxnRequest, TxnResponse, Usage, WatchBatch, WatchPosition, WatchQuery, WatchUpdate,
 };
 
-wire_enum! {
+proto_enum! {
     Query {
-        0 => Range(read),
-        1 => ReadTxn(txn),
-        2 => Hash(revision),
-        3 => LeaseTimeToLive(request),
-        4 => Leases,
-        5 => Alarms,
-        6 => Members,
-        7 => Watch(query),
-        8 => WatchNow(query),
-        9 => GarbageCollection(revision),
-        10 => V2(read),
-        11 => V2Wait(wait),
-        12 => Auth(query),
-        13 => View(query),
-        14 => HealthReport,
-        15 => Known(query),
-        16 => TimeOfDay,
+        1 => Range(1: read),
+        2 => ReadTxn(1: txn),
+        3 => Hash(1: revision),
+        4 => LeaseTimeToLive(1: request),
+        5 => Leases,
+        6 => Alarms,
+        7 => Members,
+        8 => Watch(1: query),
+        9 => WatchNow(1: query),
+        10 => GarbageCollection(1: revision),
+        11 => V2(1: read),
+        12 => V2Wait(1: wait),
+        13 => Auth(1: query),
+        14 => View(1: query),
+        15 => HealthReport,
+        16 => Known(1: query),
+        17 => TimeOfDay,
     }
     ViewQuery {
-        0 => History(query),
-        1 => Diff(query),
-        2 => RevisionAt(time_us),
-        3 => Usage { prefix, with_nested },
-        4 => Delivery(key),
+        1 => History(1: query),
+        2 => Diff(1: query),
+        3 => RevisionAt(1: time_us),
+        4 => Usage { 1: prefix, 2: with_nested },
+        5 => Delivery(1: key),
     }
     AuthQuery {
-        0 => Status,
-        1 => Users,
-        2 => Roles,
-        3 => User(user),
-        4 => Role(role),
-        5 => MayInspect,
-        6 => MayAdminister,
-        7 => MayManage(api),
+        1 => Status,
+        2 => Users,
+        3 => Roles,
+        4 => User(1: user),
+        5 => Role(1: role),
+        6 => MayInspect,
+        7 => MayAdminister,
+        8 => MayManage(1: api),
     }
     Response {
-        0 => Command(response),
-        1 => Range(response),
-        2 => Hash(hash),
-        3 => LeaseTimeToLive(response),
-        4 => Leases(response),
-        5 => Watch(update),
-        6 => V2Update(update),
-        7 => Auth(info),
-        8 => History(page),
-        9 => Diff(page),
-        10 => RevisionAt(revision),
-        11 => Usage(usage),
-        12 => Delivery(state),
-        13 => Unconfirmed(response),
-        14 => Done,
-        15 => TimeOfDay(time),
+        1 => Command(1: response),
+        2 => Range(1: response),
+        3 => Hash(1: hash),
+        4 => LeaseTimeToLive(1: response),
+        5 => Leases(1: response),
+        6 => Watch(1: update),
+        7 => V2Update(1: update),
+        8 => Auth(1: info),
+        9 => History(1: page),
+        10 => Diff(1: page),
+        11 => RevisionAt(1: revision),
+        12 => Usage(1: usage),
+        13 => Delivery(1: state),
+        14 => Unconfirmed(1: response),
+        15 => Done,
+        16 => TimeOfDay(1: time),
     }
     CommandResponse {
-        0 => Header(header),
-        1 => Put(response),
-        2 => DeleteRange(response),
-        3 => Txn(response),
-        4 => Compaction(response),
-        5 => LeaseGrant(response),
-        6 => LeaseRevoke(response),
-        7 => LeaseKeepAlive(response),
-        8 => Alarm(response),
-        9 => Members(response),
-        10 => V2(response),
-        11 => Restore(response),
-        12 => Extended(response),
+        1 => Header(1: header),
+        2 => Put(1: response),
+        3 => DeleteRange(1: response),
+        4 => Txn(1: response),
+        5 => Compaction(1: response),
+        6 => LeaseGrant(1: response),
+        7 => LeaseRevoke(1: response),
+        8 => LeaseKeepAlive(1: response),
+        9 => Alarm(1: response),
+        10 => Members(1: response),
+        11 => V2(1: response),
+        12 => Restore(1: response),
+        13 => Extended(1: response),
     }
-    Constraint { 0 => Keys(permission), 1 => User(user), 2 => Client(credentials) }
-    KeySpan { 0 => Key(key), 1 => From(start), 2 => Range { start, end } }
-    Access { 0 => Read, 1 => Write, 2 => ReadWrite }
-    Api { 0 => V3, 1 => V2 }
+    Constraint { 1 => Keys(1: permission), 2 => User(1: user), 3 => Client(1: credentials) }
+    KeySpan { 1 => Key(1: key), 2 => From(1: start), 3 => Range { 1: start, 2: end } }
+    Access { 1 => Read, 2 => Write, 3 => ReadWrite }
+    Api { 1 => V3, 2 => V2 }
 }
 
-wire_struct! {
-    Read { range, at_least, by_clock, is_part }
-    WatchQuery { span, from, puts, deletes, prev_kv, fragment_bytes }
-    WatchPosition { revision, event }
-    WatchUpdate { header, batch }
-    WatchBatch { events, next, revision, fragment }
-    HistoryQuery { span, after, last, newest_first, from }
-    HistoryCursor { revision, event, has_many_versions, is_dense }
-    HistoryPage { changes, next }
-    Change { key, revision, time, user, before, after }
-    DiffQuery { span, from, to }
-    DiffPage { differences, next }
-    Difference { key, before, after, has_lease_ended, is_bookkeeping }
-    ExtendedResponse { header, txn, failed_comparison, refusal, is_repeated, yielded }
-    TurnWait { key, ahead, wait_ms }
-    RestoreResponse { header, restored }
-    Restored { revision, put, deleted, skipped }
-    StoreHash { hash, revision, compact_revision }
-    AuthInfo { is_enabled, revision, names, permissions }
-    Usage { prefix, keys, bytes, old_bytes, limits }
-    DeliveryState { position, last_change, stored_at, consumer, is_displaced }
+proto_struct! {
+    Read { 1: range, 2: at_least, 3: by_clock, 4: is_part }
+    WatchQuery { 1: span, 2: from, 3: puts, 4: deletes, 5: prev_kv, 6: fragment_bytes }
+    WatchPosition { 1: revision, 2: event }
+    WatchUpdate { 1: header, 2: batch }
+    WatchBatch { 1: events, 2: next, 3: revision, 4: fragment }
+    HistoryQuery { 1: span, 2: after, 3: last, 4: newest_first, 5: from }
+    HistoryCursor { 1: revision, 2: event, 3: has_many_versions, 4: is_dense }
+    HistoryPage { 1: changes, 2: next }
+    Change { 1: key, 2: revision, 3: time, 4: user, 5: before, 6: after }
+    DiffQuery { 1: span, 2: from, 3: to }
+    DiffPage { 1: differences, 2: next }
+    Difference { 1: key, 2: before, 3: after, 4: has_lease_ended, 5: is_bookkeeping }
+    ExtendedResponse {
+        1: header, 2: txn, 3: failed_comparison, 4: refusal, 5: is_repeated, 6: yielded,
+    }
+    TurnWait { 1: key, 2: ahead, 3: wait_ms }
+    RestoreResponse { 1: header, 2: restored }
+    Restored { 1: revision, 2: put, 3: deleted, 4: skipped }
+    StoreHash { 1: hash, 2: revision, 3: compact_revision }
+    AuthInfo { 1: is_enabled, 2: revision, 3: names, 4: permissions }
+    Usage { 1: prefix, 2: keys, 3: bytes, 4: old_bytes, 5: limits }
+    DeliveryState { 1: position, 2: last_change, 3: stored_at, 4: consumer, 5: is_displaced }
     Limits {
-        txn_ops_max, request_bytes_max, key_bytes_max, value_bytes_max, lease_ttl_min, watches_max,
+        1: txn_ops_max, 2: request_bytes_max, 3: key_bytes_max, 4: value_bytes_max,
+        5: lease_ttl_min, 6: watches_max,
     }
 }
 
-wire_message! {
+proto_message! {
     AlarmResponse, CompactionResponse, Credentials, DeleteRangeResponse, Event, KeyValue,
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, MembersResponse, Position,
@@ -132,13 +135,12 @@ wire_message! {
 }
 
 /// The operations are counted before memory is allocated for them.
-impl Wire for TxnRequest {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_message(self, out);
+impl Record for TxnRequest {
+    fn write_fields(&self, out: &mut Output<'_>) {
+        out.fields_of(self);
     }
 
-    fn take(input: &mut Bytes) -> Option<Self> {
-        let encoded = Bytes::take(input)?;
+    fn read_fields(encoded: Bytes) -> Option<Self> {
         let parts = parts_of_txn(&encoded, 0)?;
         let fits = |size: usize| parts <= size / VALID_PART_SIZE_MIN;
         if parts > Limits::COMMAND_PARTS_MAX as usize || !fits(encoded.len()) {
@@ -150,24 +152,23 @@ impl Wire for TxnRequest {
 }
 
 /// The keys are copied, because a handle keeps them much longer than the buffer is needed.
-impl Wire for Permission {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_message(self, out);
+impl Record for Permission {
+    fn write_fields(&self, out: &mut Output<'_>) {
+        out.fields_of(self);
     }
 
-    fn take(input: &mut Bytes) -> Option<Self> {
-        prost::Message::decode(&Bytes::take(input)?[..]).ok()
+    fn read_fields(encoded: Bytes) -> Option<Self> {
+        prost::Message::decode(&encoded[..]).ok()
     }
 }
 
 /// A caller is refused if it has very many constraints, or one that this version does not know.
-impl Wire for Caller {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_message(self, out);
+impl Record for Caller {
+    fn write_fields(&self, out: &mut Output<'_>) {
+        out.fields_of(self);
     }
 
-    fn take(input: &mut Bytes) -> Option<Self> {
-        let encoded = Bytes::take(input)?;
+    fn read_fields(encoded: Bytes) -> Option<Self> {
         let mut left = CONSTRAINTS_MAX;
         for_each_message(&encoded, |_, _| {
             left = left.checked_sub(1)?;

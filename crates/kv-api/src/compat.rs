@@ -6,6 +6,7 @@
 
 mod command;
 pub(crate) mod names;
+mod positional;
 mod proposal;
 mod query;
 mod response;

@@ -317,6 +317,10 @@ pub enum KvError {
         /// The number of such keys.
         count: u64,
     },
+    /// A refusal that only a later release knows. Applications must not match on it.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Unrecognized(Box<quorate_types::codec::ErrorRecord>),
 }
 
 impl KvError {
@@ -326,6 +330,7 @@ impl KvError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
+            Self::Unrecognized(record) => record.flags.is_retryable,
             other => matches!(other, Self::TooManyWatches { .. }),
         }
     }
@@ -378,6 +383,7 @@ impl KvError {
             Self::MembersChanged => "membership has changed in the meantime",
             Self::MemberDataLost { .. } => "the member has lost its data",
             Self::MembersNotKept => "not all members support membership changes",
+            Self::Unrecognized(_) => "request was refused",
             Self::MalformedCommand => "malformed command",
             Self::NotReadOnly => "transaction is not read-only",
             Self::NotKnownToAll | Self::Receipt(_) => "etcdserver: not capable",
@@ -455,6 +461,7 @@ impl KvError {
             Self::EmptyWatchRange
             | Self::MalformedCommand
             | Self::NotReadOnly
+            | Self::Unrecognized(_)
             | Self::NoVoterLeft => UNKNOWN,
         }
     }

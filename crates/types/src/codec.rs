@@ -1,313 +1,187 @@
-//! The encoding of the values that members and remote clients exchange.
+//! The encoding of the values that members and remote clients exchange, and of kept results.
 //!
-//! It is positional: the fields of a struct follow each other without names, and an enum begins
-//! with the tag of its variant. So a new field or another order needs a new protocol version.
+//! It is protobuf. Messages with a derive of `prost` are embedded as they are. Released types that
+//! cannot have one get their field numbers from a table. A reader skips unknown fields and gives
+//! missing ones their default, so a table may gain rows. A number is never used again.
 //!
 //! For the crates of this workspace; applications must not use this module.
 
 mod errors;
+mod fields;
 mod macros;
+mod samples;
 mod status;
 #[cfg(test)]
 mod tests;
-mod text;
 
-use std::cell::Cell;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-
-use bytes::Buf as _;
 pub use bytes::Bytes;
+use prost::encoding::{
+    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
+};
 
-use crate::SplitMix64;
-pub use crate::{wire_enum, wire_message, wire_struct};
+pub use self::errors::{ErrorFlags, ErrorRecord};
+pub(crate) use self::errors::{io_error, io_kind_number};
+pub(crate) use self::fields::{literal, nested};
+pub use self::samples::check_samples;
+use crate::positional::{self, Wire};
+pub use crate::{proto_enum, proto_error, proto_message, proto_struct};
 
-/// A value that travels between a member and a remote client. It takes at least one byte.
-pub trait Wire: Sized {
-    /// Appends the encoded value.
-    fn put(&self, out: &mut Vec<u8>);
+/// A protobuf message.
+pub trait Record: Sized {
+    /// Appends the fields.
+    fn write_fields(&self, out: &mut Output<'_>);
 
-    /// Removes a value from the start of `input`; returns `None` if that is malformed. The memory
-    /// of the value is proportional to its encoded size. Its [`Bytes`] share the buffer of `input`.
-    fn take(input: &mut Bytes) -> Option<Self>;
+    /// Decodes the fields; `None` if they are malformed, or contain a variant that is unknown. The
+    /// [`Bytes`] of the value share the buffer of `input`.
+    fn read_fields(input: Bytes) -> Option<Self>;
 }
 
-/// Returns the encoded value.
-pub fn encode(value: &impl Wire) -> Bytes {
-    let mut out = Vec::new();
-    value.put(&mut out);
-    out.into()
-}
+/// A field of a message.
+pub trait Field: Sized {
+    /// Appends the field.
+    fn write(&self, number: u32, out: &mut Output<'_>);
 
-/// Decodes a value; returns `None` if it is malformed or bytes follow it.
-pub fn decode<T: Wire>(mut input: Bytes) -> Option<T> {
-    T::take(&mut input).filter(|_| input.is_empty())
-}
+    /// Decodes the field.
+    fn read(value: FieldValue) -> Option<Self>;
 
-/// Appends bytes after their length, as [`Bytes`] does.
-pub fn put_slice(bytes: &[u8], out: &mut Vec<u8>) {
-    bytes.len().put(out);
-    out.extend_from_slice(bytes);
-}
-
-/// Appends a protobuf message after its length.
-pub fn put_message(message: &impl prost::Message, out: &mut Vec<u8>) {
-    message.encode_length_delimited(out).expect("a vector grows");
-}
-
-/// Removes what [`put_message`] has appended.
-pub fn take_message<T: prost::Message + Default>(input: &mut Bytes) -> Option<T> {
-    T::decode(<Bytes as Wire>::take(input)?).ok()
-}
-
-/// Tests an implementation: the samples survive, their prefixes are refused, and what is decoded
-/// from mutated bytes survives too.
-///
-/// # Panics
-///
-/// If the implementation fails the test.
-pub fn check_samples<T: Wire + std::fmt::Debug>(samples: &[T]) {
-    let encoded: Vec<Bytes> = samples.iter().map(encode).collect();
-    for (sample, bytes) in samples.iter().zip(&encoded) {
-        assert_eq!(format!("{:?}", decode::<T>(bytes.clone())), format!("{:?}", Some(sample)));
-        let is_refused = |size| decode::<T>(bytes.slice(..size)).is_none();
-        assert!((0..bytes.len()).all(is_refused), "a prefix of {sample:?} is accepted");
+    /// Returns whether a message leaves the field out. So a new field changes no kept result until
+    /// it is used.
+    fn is_default(&self) -> bool {
+        false
     }
-    let mut random = SplitMix64::new(1);
-    for bytes in encoded.iter().cycle().take(MUTATIONS) {
-        let mut mutated = bytes.to_vec();
-        for _ in 0..=random.below(3) {
-            let at = random.below(mutated.len() as u64) as usize;
-            mutated[at] = random.draw() as u8 >> random.below(8);
+
+    /// Adds a further occurrence of the field. The last one counts, except in a list.
+    fn merge(&mut self, value: FieldValue) -> Option<()> {
+        Self::read(value).map(|read| *self = read)
+    }
+}
+
+/// The content of a field.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub enum FieldValue {
+    /// The message lacks the field.
+    Missing,
+    /// A varint.
+    Number(u64),
+    /// Bytes, a text or a message.
+    Bytes(Bytes),
+    /// A wire type that no table uses.
+    Other,
+}
+
+/// Where fields are appended.
+#[derive(Debug)]
+pub struct Output<'a> {
+    bytes: &'a mut Vec<u8>,
+    is_stored: bool,
+}
+
+/// Returns a message as it is sent.
+pub fn encode(record: &impl Record) -> Bytes {
+    let mut bytes = Vec::new();
+    record.write_fields(&mut Output::sent(&mut bytes));
+    bytes.into()
+}
+
+/// Decodes a value in this encoding, or in that of release 0.1.2. A field begins with a byte of at
+/// least 8, and each message or result of that release with a lower one.
+pub fn decode<T: Record + Wire>(input: Bytes) -> Option<T> {
+    match input.first() {
+        Some(..8) => positional::decode(input),
+        _ => T::read_fields(input),
+    }
+}
+
+/// Removes the first field from a message; `None` if it is malformed.
+pub fn next_field(input: &mut Bytes) -> Option<(u32, FieldValue)> {
+    let (number, wire_type) = decode_key(input).ok()?;
+    let value = match wire_type {
+        WireType::Varint => FieldValue::Number(decode_varint(input).ok()?),
+        WireType::LengthDelimited => {
+            let size = usize::try_from(decode_varint(input).ok()?).ok()?;
+            FieldValue::Bytes((size <= input.len()).then(|| input.split_to(size))?)
         }
-        if let Some(once) = T::take(&mut mutated.into()).as_ref().map(encode) {
-            assert_eq!(decode::<T>(once.clone()).as_ref().map(encode), Some(once));
+        other => {
+            skip_field(other, number, input, DecodeContext::default()).ok()?;
+            FieldValue::Other
         }
-    }
+    };
+    Some((number, value))
 }
 
-impl Wire for u8 {
-    #[inline]
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self);
-    }
-
-    #[inline]
-    fn take(input: &mut Bytes) -> Option<Self> {
-        input.try_get_u8().ok()
-    }
+/// Decodes a message with a derive of `prost`.
+pub fn read_message<T: prost::Message + Default>(input: Bytes) -> Option<T> {
+    T::decode(input).ok()
 }
 
-/// A varint, as in protobuf.
-impl Wire for u64 {
-    #[inline]
-    fn put(&self, out: &mut Vec<u8>) {
-        let mut rest = *self;
-        while rest >= 0x80 {
-            out.push(rest as u8 | 0x80);
-            rest >>= 7;
-        }
-        out.push(rest as u8);
-    }
-
-    #[inline]
-    fn take(input: &mut Bytes) -> Option<Self> {
-        prost::encoding::decode_varint(input).ok()
-    }
-}
-
-/// Implements the encoding of an integer as that of a wider one.
-macro_rules! narrow {
-    ($($narrow:ty as $wide:ty),*) => {$(
-        impl Wire for $narrow {
-            #[inline]
-            fn put(&self, out: &mut Vec<u8>) {
-                (*self as $wide).put(out);
-            }
-
-            #[inline]
-            fn take(input: &mut Bytes) -> Option<Self> {
-                <$wide>::take(input)?.try_into().ok()
-            }
-        }
-    )*};
-}
-
-narrow!(u16 as u64, u32 as u64, usize as u64, i32 as i64);
-
-/// The varint of the two's complement, as protobuf's `int64`.
-impl Wire for i64 {
-    #[inline]
-    fn put(&self, out: &mut Vec<u8>) {
-        self.cast_unsigned().put(out);
-    }
-
-    #[inline]
-    fn take(input: &mut Bytes) -> Option<Self> {
-        u64::take(input).map(u64::cast_signed)
-    }
-}
-
-/// 16 bytes, little-endian: such numbers are random.
-impl Wire for u128 {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.to_le_bytes());
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        input.try_get_u128_le().ok()
-    }
-}
-
-impl Wire for bool {
-    #[inline]
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(*self));
-    }
-
-    #[inline]
-    fn take(input: &mut Bytes) -> Option<Self> {
-        u8::take(input).filter(|byte| *byte <= 1).map(|byte| byte == 1)
-    }
-}
-
-impl Wire for () {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(0);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        (u8::take(input)? == 0).then_some(())
-    }
-}
-
-impl Wire for Bytes {
-    #[inline]
-    fn put(&self, out: &mut Vec<u8>) {
-        put_slice(self, out);
-    }
-
-    #[inline]
-    fn take(input: &mut Bytes) -> Option<Self> {
-        let size = usize::take(input)?;
-        (size <= input.len()).then(|| input.split_to(size))
-    }
-}
-
-impl Wire for Duration {
-    fn put(&self, out: &mut Vec<u8>) {
-        (self.as_secs(), self.subsec_nanos()).put(out);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        let (seconds, nanos) = Wire::take(input)?;
-        (nanos < 1_000_000_000).then(|| Self::new(seconds, nanos))
-    }
-}
-
-/// The time since 1970. Members know no earlier times.
-impl Wire for SystemTime {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.duration_since(Self::UNIX_EPOCH).unwrap_or_default().put(out);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        Self::UNIX_EPOCH.checked_add(Wire::take(input)?)
-    }
-}
-
-impl<T: Wire> Wire for Option<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.is_some().put(out);
-        if let Some(value) = self {
-            value.put(out);
-        }
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        if bool::take(input)? { T::take(input).map(Some) } else { Some(None) }
-    }
-}
-
-impl<T: Wire, E: Wire> Wire for Result<T, E> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.is_err().put(out);
+impl FieldValue {
+    /// Returns the number, unless the field has another type.
+    pub fn number(self) -> Option<u64> {
         match self {
-            Ok(value) => value.put(out),
-            Err(error) => error.put(out),
+            Self::Missing => Some(0),
+            Self::Number(number) => Some(number),
+            Self::Bytes(_) | Self::Other => None,
         }
     }
 
-    fn take(input: &mut Bytes) -> Option<Self> {
-        if bool::take(input)? { E::take(input).map(Err) } else { T::take(input).map(Ok) }
-    }
-}
-
-/// A type that contains a list of itself must limit its own depth.
-impl<T: Wire> Wire for Vec<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.len().put(out);
-        self.iter().for_each(|item| item.put(out));
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        // The count may be a lie, so it reserves no memory.
-        (0..u64::take(input)?).map(|_| T::take(input)).collect()
-    }
-}
-
-impl<T: Wire> Wire for Box<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        T::put(self, out);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        take_nested(input).map(Self::new)
-    }
-}
-
-impl<T: Wire> Wire for Arc<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        T::put(self, out);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        take_nested(input).map(Self::new)
-    }
-}
-
-macro_rules! tuples {
-    ($(($($part:ident $index:tt),*))*) => {$(
-        impl<$($part: Wire),*> Wire for ($($part,)*) {
-            fn put(&self, out: &mut Vec<u8>) {
-                $(self.$index.put(out);)*
-            }
-
-            fn take(input: &mut Bytes) -> Option<Self> {
-                Some(($($part::take(input)?,)*))
-            }
+    /// Returns the bytes, unless the field has another type.
+    pub fn bytes(self) -> Option<Bytes> {
+        match self {
+            Self::Missing => Some(Bytes::new()),
+            Self::Bytes(bytes) => Some(bytes),
+            Self::Number(_) | Self::Other => None,
         }
-    )*};
-}
-
-tuples!((A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3));
-
-/// Removes a value behind a pointer, through which a type can contain itself.
-fn take_nested<T: Wire>(input: &mut Bytes) -> Option<T> {
-    thread_local!(static DEPTH: Cell<u32> = const { Cell::new(0) });
-    let depth = DEPTH.get();
-    if depth == DEPTH_MAX {
-        return None;
     }
-    DEPTH.set(depth + 1);
-    let value = T::take(input);
-    DEPTH.set(depth);
-    value
 }
 
-/// The largest number of nested pointers, which protects the stack. The deepest values are errors
-/// with a few causes.
-const DEPTH_MAX: u32 = 16;
+impl<'a> Output<'a> {
+    /// Appends what is sent to another process.
+    pub fn sent(bytes: &'a mut Vec<u8>) -> Self {
+        Self { bytes, is_stored: false }
+    }
 
-/// The number of mutated inputs in [`check_samples`].
-const MUTATIONS: usize = 20_000;
+    /// Appends what the state machine keeps. All releases must produce the same bytes, so errors
+    /// have neither flags nor texts.
+    pub fn stored(bytes: &'a mut Vec<u8>) -> Self {
+        Self { bytes, is_stored: true }
+    }
+
+    /// Appends a field, unless it has its default.
+    pub fn field(&mut self, number: u32, value: &impl Field) {
+        if !value.is_default() {
+            value.write(number, self);
+        }
+    }
+
+    /// Appends the fields of a message with a derive of `prost`.
+    pub fn fields_of(&mut self, message: &impl prost::Message) {
+        message.encode_raw(self.bytes);
+    }
+
+    /// Appends a field with the message that `write` appends.
+    pub fn message(&mut self, number: u32, write: &dyn Fn(&mut Output<'_>)) {
+        encode_key(number, WireType::LengthDelimited, self.bytes);
+        let at = self.bytes.len();
+        self.bytes.push(0);
+        write(self);
+        let size = self.bytes.len() - at - 1;
+        if size < 0x80 {
+            self.bytes[at] = size as u8;
+            return;
+        }
+        let mut length = [0; 10];
+        encode_varint(size as u64, &mut &mut length[..]);
+        self.bytes.splice(at..=at, length.into_iter().take(prost::length_delimiter_len(size)));
+    }
+
+    fn number(&mut self, number: u32, value: u64) {
+        prost::encoding::uint64::encode(number, &value, self.bytes);
+    }
+
+    fn slice(&mut self, number: u32, value: &[u8]) {
+        encode_key(number, WireType::LengthDelimited, self.bytes);
+        encode_varint(value.len() as u64, self.bytes);
+        self.bytes.extend_from_slice(value);
+    }
+}

@@ -1,5 +1,7 @@
 //! The former names of items, and accessors with the standard names of released fields.
 
+pub mod positional;
+
 impl crate::CommandId {
     /// The former name of [`Self::INCARNATIONS_SKIPPED_MAX`].
     #[deprecated(since = "0.1.2", note = "use `INCARNATIONS_SKIPPED_MAX`")]

@@ -34,6 +34,8 @@ mod throttle;
 mod time;
 
 pub use command::CommandId;
+#[doc(hidden)]
+pub use compat::positional;
 pub use ids::{ClusterId, DataId, MemberId};
 pub use log::{CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
 #[cfg(feature = "mutants")]

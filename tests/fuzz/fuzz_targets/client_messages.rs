@@ -5,14 +5,14 @@
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use quorate_client::protocol::{ClientMessage, MemberMessage, MessageReader};
+use quorate_client::protocol::{ClientMessage, MemberMessage, Message, MessageReader};
 use quorate_fuzz::{engine, open, pieces};
 use quorate_kv_api::Limits;
 use quorate_kv_api::protocol::{Proposal, Query};
 use quorate_mvcc::{Reader, RequestError};
 use quorate_storage::memory::MemoryEngine;
 use quorate_types::Instant;
-use quorate_types::codec::{Wire, decode, encode};
+use quorate_types::codec::encode;
 
 /// Small, so that inputs on both sides of the limit are found.
 const SIZE_MAX: usize = 1000;
@@ -42,7 +42,7 @@ fn frame(piece: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the messages before the first error.
-fn read<M: Wire>(stream: &[u8], chunk_size: usize) -> Vec<M> {
+fn read<M: Message>(stream: &[u8], chunk_size: usize) -> Vec<M> {
     let mut reader = MessageReader::default();
     let mut messages = Vec::new();
     for chunk in stream.chunks(chunk_size) {
@@ -50,7 +50,7 @@ fn read<M: Wire>(stream: &[u8], chunk_size: usize) -> Vec<M> {
         while let Some(next) = reader.read::<M>(SIZE_MAX).transpose() {
             let Ok(message) = next else { return messages };
             let once = encode(&message);
-            assert_eq!(decode::<M>(once.clone()).as_ref().map(encode), Some(once));
+            assert_eq!(M::decode(once.clone()).as_ref().map(encode), Some(once));
             messages.push(message);
         }
     }

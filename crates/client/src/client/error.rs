@@ -97,6 +97,10 @@ pub enum Error {
     /// A remote client cannot use the cluster. Nothing was changed.
     #[error(transparent)]
     Remote(RemoteError),
+    /// An error that only a later release knows. Applications must not match on it.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Unrecognized(Box<quorate_types::codec::ErrorRecord>),
 }
 
 impl Error {
@@ -138,6 +142,7 @@ impl Error {
             | Self::Malformed { .. } => false,
             Self::Store(cause) => cause.is_retryable(),
             Self::Remote(cause) => cause.is_retryable(),
+            Self::Unrecognized(record) => record.flags.is_retryable,
         }
     }
 
@@ -179,6 +184,7 @@ impl Error {
             | Self::Remote(_)
             | Self::Recipe(_) => false,
             Self::Store(cause) => cause.is_outcome_unknown(),
+            Self::Unrecognized(record) => record.flags.is_outcome_unknown,
         }
     }
 }

@@ -9,6 +9,7 @@ use quorate_kv_api::protocol::{CommandResponse, Query, Response};
 use quorate_kv_api::receipts::ReceiptFault;
 use quorate_kv_api::{AuthError, KvError};
 use quorate_types::Instant;
+use quorate_types::codec::{ErrorFlags, ErrorRecord};
 use tracing::warn;
 
 use super::LinkId;
@@ -69,6 +70,16 @@ impl RequestTable {
             ReplyVerdict::Repeat(Duration::ZERO) => self.queue(id, None),
             ReplyVerdict::Repeat(pause) => self.queue(id, Some(now + pause)),
         }
+    }
+
+    /// Ends a request whose reply only a later release can read. Another copy would get the same.
+    pub(super) fn end_unread(&mut self, (link, wire_id): (LinkId, u64)) {
+        let id = wire_id >> 8;
+        let Some(request) = self.open.get(id).filter(|it| it.link == Some(link)) else { return };
+        let flags = ErrorFlags { is_retryable: false, is_outcome_unknown: request.is_in_doubt() };
+        let text = "cannot read the member's response: update this client".to_owned();
+        let record = ErrorRecord { flags, text, ..ErrorRecord::default() };
+        self.end(id, Err(Error::Unrecognized(Box::new(record))));
     }
 
     /// Ends the client, because its revisions, locks and watches have lost their meaning.

@@ -178,6 +178,7 @@ impl Session {
                 let status = in_own_time(*status, Instant::from_nanos(clock), now);
                 self.requests.reply((link, id), Ok(Response::Done), Some(status), now);
             }
+            (MemberMessage::Unrecognized(id), true) => self.requests.end_unread((link, id)),
             _ => return Err(LinkFailure::Broken(FrameError::Malformed.to_string())),
         }
         Ok(())
@@ -194,6 +195,7 @@ impl Session {
         self.note(id, welcome.heartbeat);
         let link = self.router.links.get_mut(&id).expect("it has delivered the welcome");
         self.router.addresses.welcomed(&link.address, welcome.member, welcome.zone.as_ref());
+        link.queue.set_version(welcome.version);
         link.member = Some(welcome.member);
         link.zone = welcome.zone;
         link.awaited_since = None;
@@ -203,7 +205,7 @@ impl Session {
     /// Refuses a member whose data is not what the client has seen. If a quorum stands behind that
     /// member, locks and watches have lost their meaning, and the client ends.
     fn check_history(&mut self, id: LinkId, welcome: &Welcome) -> Result<(), LinkFailure> {
-        if welcome.version != PROTOCOL_VERSION {
+        if !(1..=PROTOCOL_VERSION).contains(&welcome.version) {
             let found = welcome.version;
             return Err(LinkFailure::Refused(format!("unknown protocol version {found}")));
         }

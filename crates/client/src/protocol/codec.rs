@@ -1,137 +1,162 @@
-//! The encoding of errors and of the status. Tags are never reused.
+//! The field numbers of messages, errors and the status.
 
-use quorate_types::codec::{wire_enum, wire_struct};
+#[cfg(test)]
+mod tests;
 
+use bytes::Bytes;
+use quorate_types::codec::{
+    self, FieldValue, Output, Record, proto_enum, proto_error, proto_struct,
+};
+use quorate_types::positional::Wire;
+use quorate_types::proto_fields;
+
+use super::messages::{
+    ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, Refusal, RequestHead, Welcome,
+    WriteBody,
+};
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
 use crate::client::remote_error::RemoteError;
 use crate::client::status::{Consensus, Progress, Status};
 
-wire_enum! {
-    Error {
-        0 => Refused(cause),
-        1 => Overloaded,
-        2 => TimedOut,
-        3 => OutcomeUnknown,
-        4 => AnswerLost,
-        5 => Stopped(cause),
-        6 => Store(cause),
-        7 => NoSuchMember { member },
-        8 => NotTransferred { to },
-        9 => NoLeader,
-        10 => UnsafeChange { missing },
-        11 => NotCaughtUp { member, behind },
-        12 => Malformed { key, revision, cause },
-        13 => Recipe(cause),
-        14 => Remote(cause),
+/// What one side of a connection sends.
+pub trait Message: Record + Wire {
+    /// Returns what stands for a message of a later release.
+    fn unrecognized(id: u64) -> Self;
+
+    /// Appends the message in version 1 of the protocol.
+    fn put_version_1(&self, out: &mut Vec<u8>) {
+        self.put(out);
     }
-    RemoteError { 0 => Unreachable { causes }, 1 => Refused { address, reason }, 2 => HistoryLost }
+
+    /// Decodes a message of any version; `None` if it is malformed.
+    fn decode(bytes: Bytes) -> Option<Self> {
+        codec::decode(bytes.clone()).or_else(|| request_id(bytes).map(Self::unrecognized))
+    }
+}
+
+/// Returns the request id of any message. That is field 1, or field 1 of the head in that field.
+fn request_id(mut message: Bytes) -> Option<u64> {
+    let first_field = |mut fields: Bytes| {
+        let mut fields = std::iter::from_fn(|| codec::next_field(&mut fields));
+        fields.find(|(number, _)| *number == 1).map_or(FieldValue::Missing, |(_, value)| value)
+    };
+    match first_field(codec::next_field(&mut message)?.1.bytes()?) {
+        FieldValue::Bytes(head) => first_field(head).number(),
+        id => id.number(),
+    }
+}
+
+proto_enum! {
+    ClientMessage {
+        1 => Hello(2: hello),
+        2 => Ping,
+        3 => Write(1: head, 2: body),
+        4 => Query(1: head, 2: revision_min, 3: query),
+        5 => Status(1: id),
+        6 => Cancel(1: id),
+        7 => Reserve(1: id, 2: span),
+        100 => Unrecognized(1: id),
+    }
+    MemberMessage {
+        1 => Refusal(2: refusal),
+        2 => Welcome(2: welcome),
+        3 => Heartbeat(2: heartbeat),
+        4 => Reply(1: id, 2: result),
+        5 => Status(1: id, 2: now, 3: status),
+        100 => Unrecognized(1: id),
+    }
+}
+
+proto_struct! {
+    Hello { 1: version, 2: client, 3: login }
+    RequestHead { 1: id, 2: timeout, 3: caller }
+    WriteBody { 1: tag, 2: payload }
+    Refusal { 1: is_final, 2: reason }
+    Welcome {
+        1: version, 2: cluster, 3: member, 4: zone, 5: user, 6: limits, 7: requests_max,
+        8: requests_size_max, 9: confirmed_revision, 10: heartbeat,
+    }
+    Heartbeat { 1: leader, 2: applied, 3: cluster_version, 4: is_leaving, 5: members }
+    MemberContact { 1: id, 2: data_id, 3: address }
+}
+
+proto_error! {
+    Error {
+        1 => Refused(1: cause),
+        2 => Overloaded,
+        3 => TimedOut,
+        4 => OutcomeUnknown,
+        5 => AnswerLost,
+        6 => Stopped(1: cause),
+        7 => Store(1: cause),
+        8 => NoSuchMember { 1: member },
+        9 => NotTransferred { 1: to },
+        10 => NoLeader,
+        11 => UnsafeChange { 1: missing },
+        12 => NotCaughtUp { 1: member, 2: behind },
+        13 => Malformed { 1: key, 2: revision, 3: cause },
+        14 => Recipe(1: cause),
+        15 => Remote(1: cause),
+    }
+}
+
+proto_enum! {
+    RemoteError {
+        1 => Unreachable { 1: causes }, 2 => Refused { 1: address, 2: reason }, 3 => HistoryLost,
+    }
     RecipeError {
-        0 => SessionLost { lease },
-        1 => AlreadyHeld { name, lease },
-        2 => NotLeader { name },
-        3 => CountsDiffer { name, count },
-        4 => ZeroCount { name },
-        5 => TooManyConflicts { attempts },
-        6 => InvalidName { name },
-        7 => TakenOver { key, lease },
-        8 => BadValue { key, revision, reason },
-        9 => NoDelivery { name },
-        10 => RequirementFailed { index, key },
-        11 => NotUnique { index, term, owner },
-        12 => ClaimLost { name, token },
-        13 => InvalidSetting { setting, reason },
-        14 => OtherNamespace,
+        1 => SessionLost { 1: lease },
+        2 => AlreadyHeld { 1: name, 2: lease },
+        3 => NotLeader { 1: name },
+        4 => CountsDiffer { 1: name, 2: count },
+        5 => ZeroCount { 1: name },
+        6 => TooManyConflicts { 1: attempts },
+        7 => InvalidName { 1: name },
+        8 => TakenOver { 1: key, 2: lease },
+        9 => BadValue { 1: key, 2: revision, 3: reason },
+        10 => NoDelivery { 1: name },
+        11 => RequirementFailed { 1: index, 2: key },
+        12 => NotUnique { 1: index, 2: term, 3: owner },
+        13 => ClaimLost { 1: name, 2: token },
+        14 => InvalidSetting { 1: setting, 2: reason },
+        15 => OtherNamespace,
     }
     Progress {
-        0 => CatchingUp { applied, commit },
-        1 => Snapshot(progress),
-        2 => Sweeping { swept, target },
-        3 => Hashing { hashed, target },
+        1 => CatchingUp { 1: applied, 2: commit },
+        2 => Snapshot(1: progress),
+        3 => Sweeping { 1: swept, 2: target },
+        4 => Hashing { 1: hashed, 2: target },
     }
 }
 
-wire_struct! {
-    Status { name, cluster_id, member_id, revision, version, damage, consensus, progress }
+proto_struct! {
     Consensus {
-        term, role, leader, commit, applied, log_start, log_last, log_size, members, membership,
-        survey, requests_pending, writing_for, counters,
+        1: term, 2: role, 3: leader, 4: commit, 5: applied, 6: log_start, 7: log_last, 8: log_size,
+        9: members, 10: membership, 11: survey, 12: requests_pending, 13: writing_for, 14: counters,
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use quorate_kv_api::KvError;
-    use quorate_types::codec::{check_samples, decode, encode};
-    use quorate_types::errors::{StopCause, StoreError};
-    use quorate_types::status::{Counters, HealthReport, MemberReport, Membership, Role};
-    use quorate_types::{ByteSize, ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
-
-    use super::*;
-
-    const MEMBER: MemberId = MemberId::new(7);
-
-    #[test]
-    fn errors_keep_their_bytes_text_and_kind() {
-        let cause = Arc::new(StoreError::Diverged { revision: 3 });
-        let malformed = Arc::new(std::io::Error::other("no"));
-        let table: [(Error, &[u8]); 6] = [
-            (KvError::TooManyWatches { limit: 5 }.into(), &[0, 17, 5]),
-            (Error::OutcomeUnknown, &[3]),
-            (Error::Stopped(StopCause::Closed), &[5, 0]),
-            (Error::Store(StoreError::Repairing { cause }), &[6, 11, 10, 3]),
-            (Error::UnsafeChange { missing: vec![MEMBER] }, &[10, 1, 7]),
-            (
-                Error::Malformed { key: "k".into(), revision: 2, cause: malformed },
-                b"\x0c\x01k\x02\x02no",
-            ),
-        ];
-        let seen = |it: Error| (it.to_string(), it.is_retryable(), it.is_outcome_unknown());
-        for (error, bytes) in table {
-            assert_eq!(encode(&error), bytes);
-            assert_eq!(decode(encode(&error)).map(seen), Some(seen(error)));
-        }
+/// Kinds of progress that only a later release knows are left out.
+impl Record for Status {
+    fn write_fields(&self, out: &mut Output<'_>) {
+        out.field(1, &self.name);
+        out.field(2, &self.cluster_id);
+        out.field(3, &self.member_id);
+        out.field(4, &self.revision);
+        out.field(5, &self.version);
+        out.field(6, &self.damage);
+        out.field(7, &self.consensus);
+        out.field(8, &self.progress);
     }
 
-    #[test]
-    fn status_survives() {
-        let index = LogIndex::new;
-        let report =
-            MemberReport { member: MEMBER, matched: index(1), silent: Duration::MAX, version: 2 };
-        let health = HealthReport {
-            taken: Instant::from_nanos(3),
-            last: index(4),
-            known_change: None,
-            members: vec![report],
-        };
-        let consensus = Consensus {
-            term: Term::new(5),
-            role: Role::Leader,
-            leader: Some(MEMBER),
-            commit: index(6),
-            applied: LogPosition::new(Term::new(5), index(6)),
-            log_start: LogPosition::default(),
-            log_last: index(8),
-            log_size: ByteSize::kib(1),
-            members: vec![MEMBER],
-            membership: Arc::new(Membership::of_voters([MEMBER])),
-            survey: Some(Arc::new(health)),
-            requests_pending: 9,
-            writing_for: None,
-            counters: Counters { last_refusal: Some("too old"), ..Counters::default() },
-        };
-        check_samples(&[Status {
-            name: "a".into(),
-            cluster_id: ClusterId::new(1),
-            member_id: MEMBER,
-            revision: 2,
-            version: 3,
-            damage: None,
-            consensus: Ok(consensus),
-            progress: vec![Progress::Sweeping { swept: 1, target: 2 }],
-        }]);
+    fn read_fields(input: Bytes) -> Option<Self> {
+        proto_fields! {
+            input => 1: name, 2: cluster_id, 3: member_id, 4: revision, 5: version, 6: damage,
+            7: consensus, 8: progress
+        }
+        let progress: Vec<Bytes> = progress;
+        let progress = progress.into_iter().filter_map(Progress::read_fields).collect();
+        Some(Self { name, cluster_id, member_id, revision, version, damage, consensus, progress })
     }
 }

@@ -5,8 +5,10 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
-use quorate_types::codec::Wire;
+use quorate_types::codec::Output;
 use thiserror::Error;
+
+use super::codec::Message;
 
 /// Why bytes from the other side cannot be read. The connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -41,6 +43,8 @@ pub enum Lane {
 /// The messages that wait to be sent.
 #[derive(Debug, Default)]
 pub struct FrameQueue {
+    /// The version that both sides have agreed on. Until then it is 0, and messages have version 1.
+    version: u32,
     quick: VecDeque<Vec<u8>>,
     ordered: VecDeque<Queued>,
     size: usize,
@@ -60,10 +64,22 @@ enum Queued {
 }
 
 impl FrameQueue {
+    /// Sets the version of all further messages.
+    pub fn set_version(&mut self, version: u32) {
+        self.version = version;
+    }
+
     /// Adds a message.
-    pub fn push(&mut self, lane: Lane, message: &impl Wire) {
+    pub fn push(&mut self, lane: Lane, message: &impl Message) {
         self.scratch.clear();
-        message.put(&mut self.scratch);
+        match self.version {
+            ..=1 => message.put_version_1(&mut self.scratch),
+            _ => message.write_fields(&mut Output::sent(&mut self.scratch)),
+        }
+        self.push_scratch(lane);
+    }
+
+    fn push_scratch(&mut self, lane: Lane) {
         let size = self.scratch.len() + LENGTH_SIZE_MAX;
         if size > FRAME_SIZE_MAX {
             self.size += self.scratch.len();
@@ -194,8 +210,8 @@ impl MessageReader {
     /// # Errors
     ///
     /// [`FrameError`], also for a message of more than `size_max` bytes that has several parts.
-    pub fn read<M: Wire>(&mut self, size_max: usize) -> Result<Option<M>, FrameError> {
-        let Some(mut bytes) = self.next_bytes(size_max)? else {
+    pub fn read<M: Message>(&mut self, size_max: usize) -> Result<Option<M>, FrameError> {
+        let Some(bytes) = self.next_bytes(size_max)? else {
             if self.position == self.input.len() {
                 // An idle connection keeps no buffer.
                 (self.input, self.position, self.frame_end) = (Vec::new(), 0, 0);
@@ -203,8 +219,7 @@ impl MessageReader {
             return Ok(None);
         };
         self.last_size = bytes.len();
-        let message = M::take(&mut bytes).filter(|_| bytes.is_empty());
-        message.map(Some).ok_or(FrameError::Malformed)
+        M::decode(bytes).map(Some).ok_or(FrameError::Malformed)
     }
 
     /// Returns the size of the last message.
@@ -305,10 +320,15 @@ const SCRATCH_SIZE_MAX: usize = 4 * 1024;
 mod tests {
     use super::*;
 
+    fn push(queue: &mut FrameQueue, lane: Lane, size: usize) {
+        queue.scratch = vec![7; size];
+        queue.push_scratch(lane);
+    }
+
     fn stream(messages: &[(Lane, usize)]) -> Vec<u8> {
         let mut queue = FrameQueue::default();
         for (lane, size) in messages {
-            queue.push(*lane, &Bytes::from(vec![7; *size]));
+            push(&mut queue, *lane, *size);
         }
         let mut output = Vec::new();
         queue.drain(&mut output, usize::MAX);
@@ -321,7 +341,7 @@ mod tests {
         let mut sizes = Vec::new();
         for chunk in stream.chunks(chunk_size) {
             reader.receive(chunk);
-            while let Some(message) = reader.read::<Bytes>(200_000)? {
+            while let Some(message) = reader.next_bytes(200_000)? {
                 sizes.push(message.len());
             }
         }
@@ -331,7 +351,7 @@ mod tests {
     #[test]
     fn short_messages_share_a_frame() {
         let stream = stream(&[(Lane::Quick, 1), (Lane::Quick, 0)]);
-        assert_eq!((&stream[..4], &stream[12..]), (&[0, 0, 0, 5][..], &[2, 1, 7, 1, 0][..]));
+        assert_eq!((&stream[..4], &stream[12..]), (&[0, 0, 0, 3][..], &[1, 7, 0][..]));
     }
 
     #[test]
@@ -346,14 +366,12 @@ mod tests {
     fn a_long_message_waits_for_acknowledgements_and_a_short_one_does_not() {
         let mut ends = [(); 2].map(|()| (FrameQueue::default(), MessageReader::default()));
         let mut pass = |from: usize, message: Option<usize>| {
-            message
-                .iter()
-                .for_each(|size| ends[from].0.push(Lane::Quick, &Bytes::from(vec![7; *size])));
+            message.iter().for_each(|size| push(&mut ends[from].0, Lane::Quick, *size));
             let mut output = Vec::new();
             ends[from].0.drain(&mut output, usize::MAX);
             let (queue, reader) = &mut ends[1 - from];
             reader.receive(&output);
-            let read = reader.read::<Bytes>(usize::MAX).unwrap();
+            let read = reader.next_bytes(usize::MAX).unwrap();
             queue.follow(reader);
             read.map(|message| message.len())
         };
@@ -376,7 +394,7 @@ mod tests {
 
     #[test]
     fn a_message_beyond_the_limit_is_refused() {
-        let stream = stream(&[(Lane::Quick, 200_000)]);
+        let stream = stream(&[(Lane::Quick, 200_001)]);
         assert_eq!(sizes(&stream, 1_000), Err(FrameError::TooLong { limit: 200_000 }));
     }
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Caller, KeySpan, Limits};
-use quorate_types::codec::{wire_enum, wire_struct};
 
 use crate::client::error::Error;
 use crate::client::status::Status;
 
-/// The version of the protocol.
-pub const PROTOCOL_VERSION: u32 = 1;
+/// The newest version of the protocol. All earlier ones are spoken, too.
+pub const PROTOCOL_VERSION: u32 = 2;
 
 /// What a client sends.
 #[derive(Clone, PartialEq, Debug)]
@@ -31,6 +30,8 @@ pub enum ClientMessage {
     Cancel(u64),
     /// Counts a watch of these keys for the member's limits, from the reply until it is cancelled.
     Reserve(u64, KeySpan),
+    /// What only a later release knows, with its request id or 0. No client sends this.
+    Unrecognized(u64),
 }
 
 /// What a member sends.
@@ -47,6 +48,8 @@ pub enum MemberMessage {
     Reply(u64, Result<Response, Error>),
     /// Ends a request for the status, which has times of a clock that now shows these nanoseconds.
     Status(u64, u64, Box<Status>),
+    /// What only a later release knows, with its request id or 0. No member sends this.
+    Unrecognized(u64),
 }
 
 /// How a client introduces itself.
@@ -144,35 +147,4 @@ pub struct MemberContact {
     pub data_id: u64,
     /// Its addresses, separated by commas.
     pub address: String,
-}
-
-wire_enum!(ClientMessage {
-    0 => Hello(hello),
-    1 => Ping,
-    2 => Write(head, body),
-    3 => Query(head, revision_min, query),
-    4 => Status(id),
-    5 => Cancel(id),
-    6 => Reserve(id, span),
-});
-
-wire_enum!(MemberMessage {
-    0 => Refusal(refusal),
-    1 => Welcome(welcome),
-    2 => Heartbeat(heartbeat),
-    3 => Reply(id, result),
-    4 => Status(id, now, status),
-});
-
-wire_struct! {
-    Hello { version, client, login }
-    RequestHead { id, timeout, caller }
-    WriteBody { tag, payload }
-    Refusal { is_final, reason }
-    Welcome {
-        version, cluster, member, zone, user, limits, requests_max, requests_size_max,
-        confirmed_revision, heartbeat
-    }
-    Heartbeat { leader, applied, cluster_version, is_leaving, members }
-    MemberContact { id, data_id, address }
 }

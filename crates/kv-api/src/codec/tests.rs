@@ -1,6 +1,7 @@
 use std::time::{Duration, SystemTime};
 
-use quorate_types::codec::{check_samples, decode, encode};
+use quorate_types::codec::check_samples;
+use quorate_types::positional::{decode, encode};
 
 use super::*;
 use crate::{
@@ -118,21 +119,32 @@ fn values_survive_and_mutated_bytes_do_no_harm() {
     check_samples(&constraints.map(|it| Caller::application().narrowed(it)));
 }
 
+fn stored(value: &impl Record) -> Bytes {
+    let mut bytes = Vec::new();
+    value.write_fields(&mut Output::stored(&mut bytes));
+    bytes.into()
+}
+
 #[test]
 fn bytes_are_stable() {
-    fn lines(values: &[impl Wire]) -> String {
-        let hex =
-            |value| encode(value).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        values.iter().map(|value| hex(value) + "\n").collect()
+    fn lines<T>(values: &[T], encode: fn(&T) -> Bytes) -> String {
+        values.iter().map(|value| format!("{:x}\n", encode(value))).collect()
     }
-    let found = [lines(&queries()), lines(&responses()), lines(&refusals())].join("\n");
-    assert!(found == include_str!("golden.txt"), "the protocol has changed:\n{found}");
+    let first =
+        [lines(&queries(), encode), lines(&responses(), encode), lines(&refusals(), encode)];
+    assert_eq!(first.join("\n"), include_str!("golden_1.txt"));
+    let found =
+        [lines(&queries(), stored), lines(&responses(), stored), lines(&refusals(), stored)];
+    let found = found.join("\n");
+    assert!(found == include_str!("golden_2.txt"), "the protocol has changed:\n{found}");
 }
 
 #[test]
 fn deepest_directory_travels_and_deeper_one_is_refused() {
     let response = |depth| V2Response { event: nested(depth), ..V2Response::default() };
     let deepest = response(Limits::V2_DEPTH_MAX);
+    assert_eq!(V2Response::read_fields(stored(&deepest)).as_ref(), Some(&deepest));
+    assert_eq!(V2Response::read_fields(stored(&response(Limits::V2_DEPTH_MAX + 1))), None);
     assert_eq!(decode(encode(&deepest)), Some(deepest));
     assert_eq!(decode::<V2Response>(encode(&response(Limits::V2_DEPTH_MAX + 1))), None);
 }
@@ -141,6 +153,8 @@ fn deepest_directory_travels_and_deeper_one_is_refused() {
 fn short_input_takes_little_stack_and_memory() {
     assert_eq!(decode::<Query>(vec![15; 1 << 20].into()), None);
     assert_eq!(decode::<Response>(vec![13; 1 << 20].into()), None);
+    let known = (0..100).fold(Query::Members, |query, _| Query::Known(Box::new(query)));
+    assert_eq!(Query::read_fields(stored(&known)), None);
     let empty_parts = encode(&Bytes::from([0x12, 0].repeat(1000)));
     assert_eq!(decode::<TxnRequest>(empty_parts), None);
     let padded_part = encode(&Bytes::from_static(b"\x12\x06\xba\x01\x03abc"));

@@ -10,7 +10,8 @@ use quorate_kv_api::{
     KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
     bookkeeping,
 };
-use quorate_types::codec::{self, Wire as _};
+use quorate_types::codec;
+use quorate_types::positional::Wire as _;
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};

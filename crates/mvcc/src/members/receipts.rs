@@ -9,7 +9,7 @@ use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, ReceiptFault, WriteTag};
 use quorate_kv_api::{KvError, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 use quorate_types::backports::pop_front_if;
-use quorate_types::codec::Wire;
+use quorate_types::positional::Wire;
 
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{META, StoreError};

@@ -1,48 +1,24 @@
-//! The encoding of ids, positions and the parts of a status.
+//! The tables of the parts of a status.
 
-use super::{Bytes, Wire, wire_enum, wire_message, wire_struct};
+use super::{proto_enum, proto_message, proto_struct};
+use crate::LogPosition;
 use crate::status::{Counters, HealthReport, MemberReport, Membership, Role, SnapshotProgress};
-use crate::{ByteSize, ClusterId, DataId, Instant, LogIndex, LogPosition, MemberId, Term};
 
-/// Encodes types as their number. `$from` returns the type, or an option of it.
-macro_rules! numbers {
-    ($($name:ident: $to:ident, $from:ident;)*) => {$(
-        impl Wire for $name {
-            fn put(&self, out: &mut Vec<u8>) {
-                self.$to().put(out);
-            }
+proto_message!(Membership);
 
-            fn take(input: &mut Bytes) -> Option<Self> {
-                Option::from(Self::$from(u64::take(input)?))
-            }
-        }
-    )*};
+proto_enum! {
+    Role { 1 => Follower, 2 => Candidate, 3 => Leader }
 }
 
-numbers! {
-    ClusterId: get, from_u64;
-    MemberId: get, from_u64;
-    DataId: get, from_u64;
-    LogIndex: get, new;
-    Term: get, new;
-    ByteSize: bytes, new;
-    Instant: as_nanos, from_nanos;
-}
-
-wire_message!(Membership);
-
-wire_enum! {
-    Role { 0 => Follower, 1 => Candidate, 2 => Leader }
-}
-
-wire_struct! {
-    LogPosition { term, index }
-    HealthReport { taken, last, known_change, members }
-    MemberReport { member, matched, silent, version }
-    SnapshotProgress { peer, is_outgoing, done, size_max, resumptions }
+proto_struct! {
+    LogPosition { 1: term, 2: index }
+    HealthReport { 1: taken, 2: last, 3: known_change, 4: members }
+    MemberReport { 1: member, 2: matched, 3: silent, 4: version }
+    SnapshotProgress { 1: peer, 2: is_outgoing, 3: done, 4: size_max, 5: resumptions }
     Counters {
-        messages_refused, last_refusal, messages_dropped, progress_repaired, snapshots_installed,
-        appends_postponed, fetches_postponed, read_requests_dropped, stalled_leaderships,
-        memberships_applied, elections_won, reads_by_clock,
+        1: messages_refused, 2: last_refusal, 3: messages_dropped, 4: progress_repaired,
+        5: snapshots_installed, 6: appends_postponed, 7: fetches_postponed,
+        8: read_requests_dropped, 9: stalled_leaderships, 10: memberships_applied,
+        11: elections_won, 12: reads_by_clock,
     }
 }

@@ -1,14 +1,22 @@
 use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use super::*;
+use prost::Message as _;
+
+use super::{Bytes, ErrorRecord, Output, Record, check_samples};
 use crate::errors::{CoreError, MachineError, StopCause, StorageError, StoreError};
+use crate::positional::{decode, encode};
 use crate::{LogIndex, MemberId};
 
 #[test]
 fn plain_values_survive() {
-    check_samples(&[0, 127, 128, u64::MAX]);
-    check_samples(&[(i64::MIN, -1_i32, u128::MAX, true)]);
-    check_samples(&[Ok(vec![Some("ä".to_owned()), None]), Err(Duration::MAX)]);
+    check_samples(&[(0_u64, 127_u64), (128, u64::MAX)]);
+    check_samples(&[(i64::MIN, -1_i32, true)]);
+    check_samples(&[
+        Ok((vec!["ä".repeat(100), String::new()], Some(0_u32), None::<u32>)),
+        Err(Duration::MAX),
+    ]);
     check_samples(&[(MemberId::new(7), SystemTime::UNIX_EPOCH + Duration::from_micros(1))]);
 }
 
@@ -51,7 +59,25 @@ fn failures_keep_their_text_and_kind() {
     for cause in [StopCause::Flush(system), StopCause::Machine(MachineError::new(std::fmt::Error))]
     {
         assert_eq!(decode::<StopCause>(encode(&cause)).unwrap().to_string(), cause.to_string());
+        let read = StopCause::read_fields(super::encode(&cause));
+        assert_eq!(read.unwrap().to_string(), cause.to_string());
     }
     // Last, because mutated texts use up the room for literals.
     check_samples(&samples);
+}
+
+#[test]
+fn causes_beyond_the_depth_keep_their_text() {
+    let wrap = |cause, _| StoreError::Stopped { cause: Arc::new(cause) };
+    let deep = (0..40).fold(StoreError::Closed, wrap);
+    let read = StoreError::read_fields(super::encode(&deep)).unwrap();
+    assert!(read.to_string() == deep.to_string() && format!("{read:?}").contains("Unrecognized"));
+}
+
+#[test]
+fn a_stored_error_has_neither_text_nor_flags() {
+    let mut stored = Vec::new();
+    StoreError::IncompleteSnapshot { blocks: 3 }.write_fields(&mut Output::stored(&mut stored));
+    let expected = ErrorRecord { code: 6, data: vec![8, 3].into(), ..ErrorRecord::default() };
+    assert_eq!(ErrorRecord::decode(&stored[..]), Ok(expected));
 }

@@ -52,6 +52,10 @@ pub enum StopCause {
         /// The panic message.
         message: String,
     },
+    /// A cause that only a later release knows. Applications must not match on it.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Unrecognized(Box<crate::codec::ErrorRecord>),
 }
 
 impl StopCause {

@@ -96,6 +96,10 @@ pub enum StoreError {
         /// The damage.
         cause: Arc<StoreError>,
     },
+    /// A failure that only a later release knows. Applications must not match on it.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Unrecognized(Box<crate::codec::ErrorRecord>),
 }
 
 impl From<StorageError> for StoreError {
@@ -128,11 +132,12 @@ impl StoreError {
             Self::MalformedSnapshot { .. }
                 | Self::IncompleteSnapshot { .. }
                 | Self::Repairing { .. }
-        )
+        ) || matches!(self, Self::Unrecognized(it) if it.flags.is_retryable)
     }
 
     /// Returns whether the data may have been written in spite of the error.
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::Storage(cause) if cause.is_outcome_unknown())
+            || matches!(self, Self::Unrecognized(it) if it.flags.is_outcome_unknown)
     }
 }

@@ -179,6 +179,7 @@ impl ClientConnection {
         {
             let (client, welcome) = result?;
             let in_flight = InFlight::new(self.host.clone(), client, *id, self.waker.clone());
+            self.queue.set_version(welcome.version);
             self.queue.push(Lane::Quick, &MemberMessage::Welcome(Box::new(welcome)));
             self.phase = ConnectionPhase::Serving(in_flight);
         }

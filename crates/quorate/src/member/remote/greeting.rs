@@ -17,8 +17,8 @@ pub(super) async fn greet(
     identity: ClientIdentity,
     hello: Hello,
 ) -> Result<(Client, Welcome), Refusal> {
-    if hello.version < PROTOCOL_VERSION {
-        return Err(for_good(format!("it needs protocol version {PROTOCOL_VERSION} or later")));
+    if hello.version == 0 {
+        return Err(for_good("it needs protocol version 1 or later"));
     }
     let own = &host.client;
     // This also lets the member catch up with what the client has seen elsewhere.
@@ -37,7 +37,7 @@ pub(super) async fn greet(
     let limits = &host.options.limits;
     let of_member = *own.backend().limits();
     let welcome = Welcome {
-        version: PROTOCOL_VERSION,
+        version: hello.version.min(PROTOCOL_VERSION),
         cluster: status.cluster_id.get(),
         member: status.member_id.get(),
         zone: host.options.zone.clone(),

@@ -98,7 +98,8 @@ impl InFlight {
     ) -> Result<(), FrameError> {
         let (id, started) = match message {
             ClientMessage::Hello(_) => return Err(FrameError::Malformed),
-            ClientMessage::Ping => return Ok(()),
+            ClientMessage::Ping | ClientMessage::Unrecognized(0) => return Ok(()),
+            ClientMessage::Unrecognized(id) => (id, Err(KvError::NotKnownToAll.into())),
             ClientMessage::Cancel(id) => {
                 self.remove(id);
                 self.reservations.remove(id);
@@ -202,8 +203,11 @@ impl InFlight {
     }
 
     fn write(&mut self, head: RequestHead, body: &WriteBody) -> Result<OpenRequest, Error> {
-        let command = Proposal::from_payload(&body.payload)?.command.filter(is_for_clients);
-        let command = command.ok_or(KvError::MalformedCommand)?;
+        let Proposal { command, since, .. } = Proposal::from_payload(&body.payload)?;
+        if since > quorate_kv_api::COMMANDS_VERSION {
+            return Err(KvError::NotKnownToAll.into());
+        }
+        let command = command.filter(is_for_clients).ok_or(KvError::MalformedCommand)?;
         let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
         let class = if is_renewal { RequestClass::Renewal } else { RequestClass::Ordinary };
         let size = if is_renewal { 0 } else { body.payload.len() };

@@ -82,7 +82,9 @@ impl Model {
                 }
                 other => Err(other),
             })?;
-        let kept = bookkeeping::marked([receipt.digest.clone(), codec::encode(&response)].concat());
+        let kept = bookkeeping::marked(
+            [receipt.digest.clone(), quorate_types::positional::encode(&response)].concat(),
+        );
         self.put(&PutRequest::new(receipt.key.clone(), kept));
         self.start_timer(&receipt.key, receipt.ttl_ms, false);
         Ok(response)
