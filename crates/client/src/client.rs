@@ -295,6 +295,18 @@ impl Client {
         self.backend.cluster_version() == quorate_kv_api::NATIVE_VERSION
     }
 
+    /// Waits briefly for a cluster version, because a new cluster reaches it within moments. Returns
+    /// whether the cluster has it.
+    pub(crate) async fn reaches_version(&self, version: u32) -> bool {
+        let until = self.now() + self.timeout.min(KNOWN_WITHIN);
+        while self.backend.cluster_version() < version {
+            if self.now() >= until || self.after(RETRY_INTERVAL).await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.
     fn once_supported(&self, command: Command) -> Pending<Response> {
         let send = move |client: &Self| client.backend.submit(command.clone(), client.timeout);

@@ -104,15 +104,24 @@ seed! { in send_one:
 }
 seed! { in send_one: Query(head, mutant!(M403, self.revision_seen, 0), query.clone()) }
 
-// client/recipes/transact/lane/state.rs
-seed! { in end_commit:
-    let is_shared = tickets.len() > 1;
-    mutant!(M436, {
-        if let (true, CommitVerdict::Conflict { revision, .. }) = (is_shared, &verdict) {
-            verdict = CommitVerdict::Committed(*revision);
-        }
-    });
+// client/recipes/transact/commit.rs
+seed! { in send:
+    GroupedResult::Skipped =>
+        mutant!(M436, CommitVerdict::Repeat, CommitVerdict::Committed(header.revision)),
 }
+seed! { in send:
+    mutant!(
+        M454,
+        verdict_of(txn, &response),
+        verdict_of(txn, &ExtendedResponse { header, ..*response })
+    )
+}
+
+// client/recipes/transact/group.rs
+seed! { in add: if mutant!(M453, !draft.computed.is_empty(), false) }
+
+// client/recipes/transact/lane/state.rs
+seed! { in settle: *it <= mutant!(M452, self.ticket_last_current, u64::MAX) }
 
 // client/recipes/schedule.rs
 seed! { in claim_or_wait: mutant!(M437, txn.when(is_open), txn) }

@@ -11,6 +11,7 @@ use quorate_types::codec::{Output, Record, proto_enum, proto_message, proto_stru
 use crate::decode::{for_each_message, parts_of_txn};
 use crate::delivery::{DeliveryState, Position};
 use crate::extended::{ExtendedResponse, TurnWait};
+use crate::group::{GroupResponse, GroupedResult};
 use crate::protocol::{CommandResponse, Query, Response, RestoreResponse, ViewQuery};
 use crate::{
     Access, AlarmResponse, Api, AuthInfo, AuthQuery, Caller, Change, CompactionResponse,
@@ -91,7 +92,9 @@ proto_enum! {
         11 => V2(1: response),
         12 => Restore(1: response),
         13 => Extended(1: response),
+        14 => Group(1: response),
     }
+    GroupedResult { 1 => Executed(1: response), 2 => Refused(1: cause), 3 => Skipped }
     Constraint { 1 => Keys(1: permission), 2 => User(1: user), 3 => Client(1: credentials) }
     KeySpan { 1 => Key(1: key), 2 => From(1: start), 3 => Range { 1: start, 2: end } }
     Access { 1 => Read, 2 => Write, 3 => ReadWrite }
@@ -114,6 +117,7 @@ proto_struct! {
     ExtendedResponse {
         1: header, 2: txn, 3: failed_comparison, 4: refusal, 5: is_repeated, 6: yielded,
     }
+    GroupResponse { 1: header, 2: results, 3: yielded }
     TurnWait { 1: key, 2: ahead, 3: wait_ms }
     RestoreResponse { 1: header, 2: restored }
     Restored { 1: revision, 2: put, 3: deleted, 4: skipped }

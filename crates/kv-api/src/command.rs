@@ -6,6 +6,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, messag
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
 use crate::expiry::TickRequest;
 use crate::extended::ExtendedRequest;
+use crate::group::GroupRequest;
 use crate::jobs::JobRequest;
 use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
 use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
@@ -94,6 +95,8 @@ macro_rules! with_commands {
             Tick(TickRequest) -> ResponseHeader: Nested(11), 6, Ordinary;
             /// Claims a job, or ends or extends a claim.
             Job(JobRequest) -> TxnResponse: Nested(12), 6, Ordinary;
+            /// Runs several transactions, each with its own revision.
+            Group(GroupRequest) -> CommandResponse: Nested(13), 7, Ordinary;
         }
     };
 }
@@ -144,9 +147,9 @@ macro_rules! define_commands {
                     $(Self::$name(_) => stringify!($name),)*
                 };
                 match self {
-                    // Both forms of a restore or transaction are the same to an operator.
+                    // All forms of a restore or transaction are the same to an operator.
                     Self::GuardedRestore(_) => "Restore",
-                    Self::Extended(_) => "Txn",
+                    Self::Extended(_) | Self::Group(_) => "Txn",
                     // Released metrics and log lines have this name.
                     Self::V2(_) => "Tree",
                     _ => name,

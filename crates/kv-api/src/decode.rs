@@ -62,13 +62,24 @@ fn parts_of_command(bytes: &[u8]) -> Option<usize> {
 fn parts_of_nested(bytes: &[u8]) -> Option<usize> {
     let mut parts = 0;
     for_each_message(bytes, |tag, command| match tag {
-        EXTENDED => for_each_message(command, |tag, field| {
-            parts += if tag == EXTENDED_TXN { parts_of_txn(field, 0)? } else { 1 };
-            Some(())
+        EXTENDED => count_extended(command, &mut parts),
+        GROUP => for_each_message(command, |_, grouped| {
+            parts += 1;
+            for_each_message(grouped, |tag, field| match tag {
+                GROUPED_REQUEST => count_extended(field, &mut parts),
+                _ => Some(()),
+            })
         }),
         _ => Some(()),
     })?;
     Some(parts)
+}
+
+fn count_extended(request: &[u8], parts: &mut usize) -> Option<()> {
+    for_each_message(request, |tag, field| {
+        *parts += if tag == EXTENDED_TXN { parts_of_txn(field, 0)? } else { 1 };
+        Some(())
+    })
 }
 
 /// Counts the compares and operations of an encoded transaction at a nesting depth.
@@ -129,6 +140,9 @@ const TXN: u32 = 6;
 /// The nested number of a transaction with options, and the field of the transaction in it.
 const EXTENDED: u32 = 10;
 const EXTENDED_TXN: u32 = 1;
+/// The nested number of a group, and the field of the request in each of its transactions.
+const GROUP: u32 = 13;
+const GROUPED_REQUEST: u32 = 1;
 
 /// The field number of lease checkpoints in a command.
 const LEASE_CHECKPOINT: u32 = 11;
@@ -161,7 +175,10 @@ mod tests {
         };
         assert_eq!(parts(inner.clone()), Some(6));
         let outer = TxnRequest { success: vec![inner.into(); 2], ..TxnRequest::default() };
-        assert_eq!(parts(outer), Some(14));
+        let request = crate::extended::ExtendedRequest::new(outer.clone(), Vec::new());
+        let transactions = vec![crate::group::GroupedTxn { request, sources: vec![0] }; 2];
+        let group = crate::group::GroupRequest { transactions, ..Default::default() };
+        assert_eq!((parts(outer), parts(group)), (Some(14), Some(31)));
         let checkpoint = LeaseCheckpoint { id: 7, remaining_ttl: 1, renewed_at: 1 };
         assert_eq!(
             parts(LeaseCheckpointRequest { checkpoints: vec![checkpoint; 5], of_nodes: false }),

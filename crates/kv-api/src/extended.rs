@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::expiry::check_ttl;
+use crate::kept::OWNED_RESULTS_VERSION;
 use crate::{
     CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
     TxnRequest, TxnResponse, jobs,
@@ -71,7 +72,8 @@ pub struct Addition {
     pub max: Option<i64>,
 }
 
-/// An ordinary key that keeps the result of a request: its digest, and the encoded response.
+/// An idempotency key. The digest of its request and the encoded response are kept in that key, or
+/// for a user below [`OWNED_PREFIX`](crate::kept::OWNED_PREFIX).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReceiptKey {
     /// The key.
@@ -87,6 +89,15 @@ pub struct ReceiptKey {
     /// nothing, so no quota or limit applies.
     #[prost(bool, tag = "4")]
     pub only_repeats: bool,
+    /// The result, if the client has computed it. It is kept if the comparisons hold, and the
+    /// request is refused if there is an earlier one. With `only_repeats`, the response is a read
+    /// of that.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub value: Option<Bytes>,
+    /// Whether the handle has no user, although its connection may have one. A replica thus finds
+    /// its results in every role.
+    #[prost(bool, tag = "6")]
+    pub is_without_user: bool,
 }
 
 /// The part that a transaction has in the queue of those that have failed. The queue serves
@@ -217,7 +228,8 @@ impl CommandRequest for ExtendedRequest {
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
         self.txn.validate(limits)?;
         if let Some(receipt) = &self.receipt {
-            PutRequest::new(receipt.key.clone(), "").check(limits)?;
+            PutRequest::new(receipt.key.clone(), receipt.value.clone().unwrap_or_default())
+                .check(limits)?;
             let mut is_put = false;
             for ops in [&self.txn.success, &self.txn.failure] {
                 visit_puts(ops, &mut |put| is_put |= put.key == receipt.key);
@@ -235,7 +247,8 @@ impl CommandRequest for ExtendedRequest {
             Some(receipt) if receipt.only_repeats => 0,
             Some(receipt) => {
                 let put = PutRequest::new(receipt.key.clone(), receipt.digest.clone());
-                self.txn.space_cost() + put.space_cost()
+                let value_size = receipt.value.as_ref().map_or(0, Bytes::len);
+                self.txn.space_cost() + put.space_cost() + value_size as u64
             }
         }
     }
@@ -245,6 +258,11 @@ impl CommandRequest for ExtendedRequest {
         if let Some(receipt) = &mut self.receipt {
             visit(&mut receipt.key, None);
         }
+    }
+
+    fn since(&self) -> u32 {
+        let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
+        if has_value { OWNED_RESULTS_VERSION } else { 0 }
     }
 }
 

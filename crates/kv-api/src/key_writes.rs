@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::command::Command;
+use crate::extended::ExtendedRequest;
 use crate::jobs::JobStep;
 use crate::{DeleteRangeRequest, OpRequest, TxnRequest};
 
@@ -13,6 +14,8 @@ use crate::{DeleteRangeRequest, OpRequest, TxnRequest};
 pub enum KeyWrite<'a> {
     /// A new version of this key.
     Put(&'a Bytes),
+    /// A result under this idempotency key, for which the caller needs no permission.
+    Result(&'a Bytes),
     /// A deletion.
     Delete(&'a DeleteRangeRequest),
 }
@@ -24,11 +27,8 @@ impl Command {
             Self::Put(put) => visit(KeyWrite::Put(&put.key)),
             Self::DeleteRange(delete) => visit(KeyWrite::Delete(delete)),
             Self::Txn(txn) => visit_txn(txn, visit),
-            Self::Extended(request) if request.only_repeats() => {}
-            Self::Extended(request) => {
-                visit_txn(&request.txn, visit);
-                request.receipt.iter().for_each(|receipt| visit(KeyWrite::Put(&receipt.key)));
-            }
+            Self::Extended(request) => request.visit_writes(visit),
+            Self::Group(group) => group.requests().for_each(|request| request.visit_writes(visit)),
             // A rate holds claims back, but not the steps of a job that was claimed.
             Self::Job(request) if !matches!(request.step, Some(JobStep::Claim(_))) => {}
             Self::Job(request) => {
@@ -62,6 +62,16 @@ impl Command {
             | Self::Withdraw(_)
             | Self::ForgetClients(_)
             | Self::ReleaseHistory(_) => {}
+        }
+    }
+}
+
+impl ExtendedRequest {
+    /// Does what [`Command::visit_writes`] does.
+    pub fn visit_writes(&self, visit: &mut impl FnMut(KeyWrite<'_>)) {
+        if !self.only_repeats() {
+            visit_txn(&self.txn, visit);
+            self.receipt.iter().for_each(|receipt| visit(KeyWrite::Result(&receipt.key)));
         }
     }
 }

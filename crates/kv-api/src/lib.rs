@@ -22,9 +22,13 @@ mod error;
 pub mod expiry;
 #[doc(hidden)]
 pub mod extended;
+#[doc(hidden)]
+pub mod group;
 mod history;
 #[doc(hidden)]
 pub mod jobs;
+#[doc(hidden)]
+pub mod kept;
 mod key_value;
 mod key_writes;
 mod lease;

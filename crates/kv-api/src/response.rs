@@ -1,6 +1,7 @@
 //! Responses to commands.
 
 use crate::extended::ExtendedResponse;
+use crate::group::GroupResponse;
 use crate::{
     AlarmResponse, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse,
     LeaseKeepAliveResponse, LeaseRevokeResponse, MembersResponse, PutResponse, ResponseHeader,
@@ -88,6 +89,8 @@ responses! {
     Members(MembersResponse),
     /// To a restore.
     Restore(RestoreResponse),
+    /// To a group of transactions.
+    Group(GroupResponse),
 }
 
 /// The response to a restore.

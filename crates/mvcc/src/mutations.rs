@@ -257,10 +257,20 @@ seed! { in tick: let deadline_ms = mutant!(M430, tick.time_ms, tick.previous_ms)
 seed! { in end_command: if mutant!(M431, is_applied, true) }
 
 // keys/turns.rs
-seed! { in admit: mutant!(M432, wait_behind(ahead, key), None) }
+seed! { in wait: mutant!(M432, wait_behind(ahead, key), None) }
 
-// apply/extended.rs
-seed! { in extended_once: mutant!(M433, self.old(&receipt.key, true)?, Default::default()) }
+// apply/group.rs
+seed! { in group:
+    mutant!(M450, grouped.resolved(&results), {
+        let mut request = grouped.request;
+        request.txn.compare.drain(..grouped.sources.len());
+        Some(request)
+    })
+}
+
+// apply/idempotency.rs
+seed! { in extended_once: mutant!(M433, self.first_result(receipt, &home)?, None) }
+seed! { in home_of: mutant!(M451, self.caller.user().is_some(), false) }
 
 // apply/jobs.rs
 seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
 use quorate_types::codec;
 
@@ -89,6 +90,10 @@ impl RemoteBackend {
 
 impl Backend for RemoteBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        // An older member would drop the fields that it does not know.
+        if command.since() > RECEIPTS_VERSION && command.since() > self.cluster_version() {
+            return Pending::ready(Err(KvError::NotKnownToAll.into()));
+        }
         let body = match command {
             Command::LeaseKeepAlive(_) => Body::Renewal(command.to_payload()),
             _ => Body::write(shared_payload(&command, Caller::application(), None)),

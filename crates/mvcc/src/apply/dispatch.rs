@@ -1,6 +1,7 @@
 //! The way of a command from its payload to its result.
 
 use bytes::Bytes;
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{
@@ -34,8 +35,28 @@ impl Execution<'_, '_> {
             self.room = ResponseRoom::new(true);
         }
         self.caller = caller;
+        let version = self.cluster.members().version();
+        let result = match command {
+            Some(Command::Group(group)) if since <= version => {
+                Ok(self.group(group, journal)?.into())
+            }
+            other => self.run(other.as_ref(), since, journal)?,
+        };
+        if let Some(tag) = &tag {
+            self.cluster.receipts.record(tag, self.head.applied.index.get(), &result, version);
+        }
+        Ok(result)
+    }
+
+    /// Executes one command or one transaction of a group, and ends its revision.
+    pub(super) fn run(
+        &mut self,
+        command: Option<&Command>,
+        since: u32,
+        journal: &mut Journal,
+    ) -> Result<Result<CommandResponse, KvError>, StoreError> {
         let before = *self.head;
-        let result = match self.dispatch(command.as_ref(), since) {
+        let result = match self.dispatch(command, since) {
             Ok(response) => self.cluster.accounts.check().map(|()| response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
@@ -49,8 +70,8 @@ impl Execution<'_, '_> {
             let user = self.caller.user().unwrap_or_default();
             self.cluster.timeline.note_user(before.revision + 1, user);
         }
-        if let Some(command) = &command {
-            journal.note(&self, command, &result);
+        if let Some(command) = command {
+            journal.note(self, command, &result);
         }
         assert_eq!(self.head.revision, before.revision, "the revision moves after the command");
         match result {
@@ -58,9 +79,7 @@ impl Execution<'_, '_> {
             Err(_) => self.changeset.take_back(before.revision)?,
         }
         self.head.check_after(&before);
-        if let Some(tag) = &tag {
-            self.cluster.receipts.record(tag, self.head.applied.index.get(), &result);
-        }
+        self.reset_changes();
         Ok(result)
     }
 
@@ -91,6 +110,9 @@ impl Execution<'_, '_> {
         }
         let command = command.ok_or(KvError::MalformedCommand)?;
         self.authorize(&self.caller, Operation::Apply(command))?;
+        if let Command::Extended(ExtendedRequest { receipt: Some(receipt), .. }) = command {
+            self.authorize_result(receipt)?;
+        }
         // The checks of transactions and of earlier commands depend on the limits of a member.
         if command.since() >= NATIVE_VERSION && !matches!(command, Command::Extended(_)) {
             command.request().check(&Limits::default())?;

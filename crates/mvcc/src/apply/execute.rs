@@ -25,7 +25,7 @@ pub(crate) trait Execute: CommandRow {
     }
 }
 
-/// The execution of one command. All its changes share one main revision.
+/// The execution of one command. All its changes share one main revision, unless it is a group.
 pub(crate) struct Execution<'a, 'p> {
     /// Keys and leases.
     pub(crate) changeset: &'a mut Changeset<'p>,
@@ -68,6 +68,11 @@ impl<'a, 'p> Execution<'a, 'p> {
     /// Returns the number of changes so far.
     pub(crate) fn changes(&self) -> i64 {
         self.changes
+    }
+
+    /// Begins to count the changes of the next revision.
+    pub(super) fn reset_changes(&mut self) {
+        self.changes = 0;
     }
 
     /// Returns the revision for the next change.

@@ -2,23 +2,19 @@
 //! those of an ordinary transaction.
 
 use quorate_kv_api::extended::{
-    ExtendedRequest, ExtendedResponse, PutOptions, RESULT_SIZE_MAX, ReceiptKey, count_puts,
-    key_at_revision,
+    ExtendedRequest, ExtendedResponse, PutOptions, count_puts, key_at_revision,
 };
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
-    bookkeeping,
+    KeyValue, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
-use quorate_types::codec;
-use quorate_types::positional::Wire as _;
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
 use crate::expiry::KeyTimer;
 use crate::keys::record::KeyTtl;
-use crate::keys::response::ResponseRoom;
 use crate::keys::source::Source as _;
+use crate::keys::turns::written_keys;
 use crate::keys::txn::{Path, check};
 
 impl Execute for ExtendedRequest {
@@ -37,53 +33,17 @@ impl Execute for ExtendedRequest {
 type ComputedPuts = Vec<(PutOptions, Option<KeyTimer>)>;
 
 impl Execution<'_, '_> {
-    /// Returns the kept result, or else executes the request and keeps its result.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M433))]
-    fn extended_once(
+    pub(super) fn extended(
         &mut self,
         request: &ExtendedRequest,
-        receipt: &ReceiptKey,
     ) -> Result<ExtendedResponse, RequestError> {
-        if let (Some(header), record) = self.old(&receipt.key, true)? {
-            let value = header.value(&record);
-            let encoded = bookkeeping::unmarked(&value).strip_prefix(&receipt.digest[..]);
-            let first = encoded.and_then(|encoded| codec::decode(value.slice_ref(encoded)));
-            let reused = || KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
-            return Ok(ExtendedResponse { is_repeated: true, ..first.ok_or_else(reused)? });
-        }
-        if receipt.only_repeats {
-            return Err(KvError::KeyNotFound.into());
-        }
-        // Every member stores the response.
-        self.room = ResponseRoom::new(true);
-        let response = match self.extended(request) {
-            Err(RequestError::Refused(
-                cause @ (KvError::OutOfBounds { .. }
-                | KvError::Overflow { .. }
-                | KvError::NotANumber { .. }),
-            )) => {
-                assert_eq!(self.changes(), 0, "additions are computed before the first change");
-                ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() }
-            }
-            other => other?,
-        };
-        let mut value = receipt.digest.to_vec();
-        response.put(&mut value);
-        if value.len() > RESULT_SIZE_MAX {
-            return Err(KvError::ResponseTooLarge { limit: RESULT_SIZE_MAX as u64 }.into());
-        }
-        let put = PutRequest::new(receipt.key.clone(), bookkeeping::marked(value));
-        self.put_expiring(&put, Some(KeyTtl { ttl_ms: receipt.ttl_ms, is_job: false }))?;
-        Ok(response)
-    }
-
-    fn extended(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, RequestError> {
         let mut path = Path::evaluate(&*self.changeset, &request.txn)?;
         let failed_comparison = path.failed_comparison.map(|index| index as u32);
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };
         if let Some(turn) = &request.turn {
-            let failed = path.failed_comparison.map(|index| &request.txn.compare[index]);
-            response.yielded = self.cluster.turns.admit(turn, &request.txn, failed);
+            let failed = path.failed_comparison.map(|index| (&request.txn, index));
+            response.yielded = self.cluster.turns.wait(turn, written_keys(&request.txn));
+            self.cluster.turns.note(turn, response.yielded.as_ref(), failed);
         }
         if response.yielded.is_none() {
             let mut txn = request.txn.clone();

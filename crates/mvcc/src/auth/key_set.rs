@@ -42,6 +42,10 @@ impl KeySet {
         Self(merged)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the end of the range that contains `key`; `None` if no range does.
     pub(super) fn reach(&self, key: &[u8]) -> Option<RangeEnd<&[u8]>> {
         let begun = self.0.partition_point(|(start, _)| start[..] <= *key);

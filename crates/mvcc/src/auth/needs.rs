@@ -89,6 +89,7 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
         Command::DeleteRange(delete) => of_delete(delete, check),
         Command::Txn(txn) => of_txn(txn, check),
         Command::Extended(request) => of_extended(request, check),
+        Command::Group(group) => group.requests().try_for_each(|it| of_extended(it, check)),
         Command::Job(request) => {
             of_prefix(Write, &request.folder, check)?;
             of_prefix(Read, &request.folder, check)
@@ -181,7 +182,8 @@ fn of_extended(
     request: &ExtendedRequest,
     check: &mut impl FnMut(Need<'_>) -> AuthTarget,
 ) -> AuthTarget {
-    let ExtendedRequest { txn, receipt, options: _, turn: _ } = request;
+    // The rule for an idempotency key depends on the cluster version: `authorize_result` has it.
+    let ExtendedRequest { txn, receipt: _, options: _, turn: _ } = request;
     of_txn(txn, check)?;
     for (put, options) in request.puts() {
         if options.addition.is_some() {
@@ -191,9 +193,7 @@ fn of_extended(
             of_prefix(Write, prefix, check)?;
         }
     }
-    let Some(receipt) = receipt else { return Ok(()) };
-    check(keys(Write, &receipt.key, b""))?;
-    check(keys(Read, &receipt.key, b""))
+    Ok(())
 }
 
 fn of_prefix(

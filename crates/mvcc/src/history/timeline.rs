@@ -108,6 +108,21 @@ impl Timeline {
         }
     }
 
+    /// Returns the user of a revision that is not compacted; empty for none. `view` has the records
+    /// that were written.
+    pub(crate) fn user(&self, view: &dyn View, revision: i64) -> Result<String, StoreError> {
+        let first = row_key(USERS, revision);
+        let unwritten =
+            self.unwritten.iter().find(|(key, _)| key.starts_with(USERS) && *key >= first);
+        let runs = match (first_row(view, USERS, revision)?, unwritten) {
+            (Some((last, record)), _) => decode_turns(last, record)?,
+            (None, Some((_, record))) => decode_turns(revision, record.clone().into())?,
+            (None, None) => self.head.recent.clone(),
+        };
+        let run = runs.turns.into_iter().find(|run| run.last >= revision);
+        Ok(run.map_or_else(|| self.head.user.clone(), |run| run.user))
+    }
+
     /// Records a mark. One that adds no revision, such as that of a former leader, is ignored.
     pub(crate) fn mark(&mut self, mark: &TimeMark, head: &Head) {
         let last = self.head.last_mark;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::extended::{TURN_MS_MAX, Turn, TurnWait};
-use quorate_kv_api::{Compare, KeySpan, OpRequest, RequestOp, TxnRequest};
+use quorate_kv_api::{KeySpan, OpRequest, RequestOp, TxnRequest};
 use quorate_storage::WriteBatch;
 
 use crate::{META, StoreError};
@@ -50,37 +50,47 @@ impl TurnQueue {
         Ok(Self { record: record.map_err(corrupt)?, has_changed: false })
     }
 
-    /// Decides whether a transaction yields. It waits in the queue if it does, or
-    /// if a comparison has failed, and leaves the queue otherwise.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.record.waiters.is_empty()
+    }
+
+    /// Returns the waiters to which a write of these keys yields. [`Self::note`] must follow.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M432))]
-    pub(crate) fn admit(
+    pub(crate) fn wait<'a>(
         &mut self,
         turn: &Turn,
-        txn: &TxnRequest,
-        failed: Option<&Compare>,
+        mut keys: impl Iterator<Item = &'a Bytes> + Clone,
     ) -> Option<TurnWait> {
-        let count = self.record.waiters.len();
-        let mut keys = txn.success.iter().filter_map(written_key);
         if turn.overtakes {
             let ahead = ..self.position(turn);
             let is_in_the_way = |it: &mut TurnWaiter| keys.clone().any(|key| it.awaits(key));
-            self.record.waiters.extract_if(ahead, is_in_the_way).for_each(drop);
+            self.has_changed |= self.record.waiters.extract_if(ahead, is_in_the_way).count() > 0;
         }
         let ahead = &self.record.waiters[..self.position(turn)];
-        let wait = keys.find_map(|key| wait_behind(ahead, key));
-        match (&wait, failed) {
-            (None, None) => self.record.waiters.retain(|waiter| waiter.id != turn.waiter),
-            _ if turn.waiter == 0 => {}
-            _ => {
-                // One that has lost its own turn needs more than the keys that it had asked for.
-                let has_lost = wait.is_none() && ahead.len() < self.record.waiters.len();
-                let compares = failed.into_iter().chain(txn.compare.iter().filter(|_| has_lost));
-                let spans = compares.map(|it| (&it.key[..], &it.range_end[..]));
-                self.enter(turn, wait.iter().map(|it| (&it.key[..], &b""[..])).chain(spans));
-            }
+        keys.find_map(|key| wait_behind(ahead, key))
+    }
+
+    /// Keeps a transaction in the queue if it has yielded or if the comparison with an index has
+    /// failed, and removes it otherwise.
+    pub(crate) fn note(
+        &mut self,
+        turn: &Turn,
+        wait: Option<&TurnWait>,
+        failed: Option<(&TxnRequest, usize)>,
+    ) {
+        let is_queued = self.position(turn) < self.record.waiters.len();
+        if wait.is_none() && failed.is_none() {
+            self.record.waiters.retain(|waiter| waiter.id != turn.waiter);
+            self.has_changed |= is_queued;
+        } else if turn.waiter != 0 {
+            // One that has lost its own turn needs more than the keys that it had asked for.
+            let has_lost = wait.is_none() && is_queued;
+            let compares = failed.into_iter().flat_map(|(txn, index)| {
+                txn.compare.get(index).into_iter().chain(txn.compare.iter().filter(|_| has_lost))
+            });
+            let spans = compares.map(|it| (&it.key[..], &it.range_end[..]));
+            self.enter(turn, wait.iter().map(|it| (&it.key[..], &b""[..])).chain(spans));
         }
-        self.has_changed |= self.record.waiters.len() != count;
-        wait
     }
 
     fn position(&self, turn: &Turn) -> usize {
@@ -134,6 +144,11 @@ fn wait_behind(waiters: &[TurnWaiter], key: &Bytes) -> Option<TurnWait> {
         wait_ms = TURN_MS_MAX.min(waiter.needs_ms.saturating_add(wait_ms));
     }
     (ahead > 0).then(|| TurnWait { key: key.clone(), ahead, wait_ms })
+}
+
+/// Returns the keys for which a transaction takes turns.
+pub(crate) fn written_keys(txn: &TxnRequest) -> impl Iterator<Item = &Bytes> + Clone {
+    txn.success.iter().filter_map(written_key)
 }
 
 fn written_key(op: &RequestOp) -> Option<&Bytes> {

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use quorate_kv_api::kept;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, ReceiptFault, WriteTag};
 use quorate_kv_api::{KvError, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 use quorate_types::backports::pop_front_if;
-use quorate_types::positional::Wire;
+use quorate_types::codec;
 
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{META, StoreError};
@@ -80,7 +81,7 @@ impl ReceiptTable {
     pub(crate) fn settled(&self, tag: &WriteTag) -> Option<CommandResult> {
         let client = self.clients.get(&tag.client());
         if let Some(encoded) = client.and_then(|client| client.result(tag.sequence)) {
-            let kept = Wire::take(&mut Bytes::copy_from_slice(encoded));
+            let kept = codec::decode(Bytes::copy_from_slice(encoded));
             return Some(kept.unwrap_or(Err(KvError::Receipt(ReceiptFault::NotKept))));
         }
         let floor = client.map_or(0, |client| client.floor).max(tag.floor);
@@ -91,7 +92,13 @@ impl ReceiptTable {
     }
 
     /// Keeps the result of a tagged command that was executed at `index`.
-    pub(crate) fn record(&mut self, tag: &WriteTag, index: u64, result: &CommandResult) {
+    pub(crate) fn record(
+        &mut self,
+        tag: &WriteTag,
+        index: u64,
+        result: &CommandResult,
+        cluster_version: u32,
+    ) {
         let id = tag.client();
         let client = self.clients.entry(id).or_insert_with(|| {
             self.size += CLIENT_SIZE;
@@ -101,7 +108,7 @@ impl ReceiptTable {
         client.raise_floor(tag.floor, &mut self.spare);
         let mut encoded = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(SPARE_SIZE));
         encoded.clear();
-        result.put(&mut encoded);
+        kept::append(result, cluster_version, &mut encoded);
         if encoded.len() > RECEIPT_SIZE && client.results_size + encoded.len() > RESULTS_SIZE_MAX {
             encoded = Vec::new();
         }
@@ -266,13 +273,13 @@ mod tests {
     fn a_result_is_kept_until_the_floor_passes_it() {
         let mut table = ReceiptTable::default();
         assert_eq!(table.settled(&tag(1, 2, 1, 0)), None);
-        table.record(&tag(1, 2, 1, 0), 5, &put(3));
+        table.record(&tag(1, 2, 1, 0), 5, &put(3), 6);
         assert_eq!(table.settled(&tag(1, 2, 2, 0)), Some(put(3)));
         assert_eq!(
             (table.settled(&tag(1, 1, 1, 0)), table.settled(&tag(2, 2, 1, 0))),
             (None, None)
         );
-        table.record(&tag(1, 3, 3, 0), 6, &Err(KvError::NoSpace));
+        table.record(&tag(1, 3, 3, 0), 6, &Err(KvError::NoSpace), 7);
         assert_eq!(table.settled(&tag(1, 3, 3, 0)), Some(Err(KvError::NoSpace)));
         for abandoned in [1, 2, 3 + RECEIPTS_PER_CLIENT_MAX] {
             assert_eq!(table.settled(&tag(1, abandoned, 1, 0)), FORGOTTEN);
@@ -282,14 +289,14 @@ mod tests {
     #[test]
     fn a_late_copy_is_refused_after_its_client_was_forgotten() {
         let mut table = ReceiptTable::default();
-        table.record(&tag(1, 1, 1, 4), 5, &put(3));
+        table.record(&tag(1, 1, 1, 4), 5, &put(3), 7);
         table.forget(4);
         assert_eq!(table.oldest_index(), Some(5));
         table.forget(9);
         assert_eq!((table.oldest_index(), table.size), (None, 0));
         assert_eq!(table.settled(&tag(1, 1, 1, 4)), FORGOTTEN);
         assert_eq!(table.settled(&tag(1, 2, 1, 5)), None);
-        table.record(&tag(1, 2, 1, 5), 11, &put(3));
+        table.record(&tag(1, 2, 1, 5), 11, &put(3), 7);
         assert_eq!(table.settled(&tag(1, 1, 1, 4)), FORGOTTEN, "also beside a new record");
     }
 
@@ -297,8 +304,8 @@ mod tests {
     fn memory_is_bounded() {
         let mut table = ReceiptTable::default();
         for client in 1..100 {
-            table.record(&tag(client.into(), 1, 1, client), client + 1, &put(1_500_000));
-            table.record(&tag(client.into(), 2, 1, client), client + 1, &put(1_500_000));
+            table.record(&tag(client.into(), 1, 1, client), client + 1, &put(1_500_000), 7);
+            table.record(&tag(client.into(), 2, 1, client), client + 1, &put(1_500_000), 7);
             assert!(table.size <= TABLE_SIZE_MAX);
         }
         assert_eq!(table.settled(&tag(1, 1, 1, 1)), FORGOTTEN);

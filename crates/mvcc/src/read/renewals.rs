@@ -157,6 +157,7 @@ impl RenewalLookahead {
             Command::Put(put) => self.note_put(at, put),
             Command::Txn(txn) => self.note_txn(at, txn),
             Command::Extended(request) => self.note_txn(at, &request.txn),
+            Command::Group(group) => group.requests().for_each(|it| self.note_txn(at, &it.txn)),
             Command::Auth(_)
             | Command::GuardedRestore(_)
             | Command::LeaseExpire(_)

@@ -19,7 +19,7 @@ impl Reader {
     pub fn copies_more_than(&self, command: &Command, size_max: u64) -> Result<bool, StoreError> {
         let mut spans = Vec::new();
         command.visit_writes(&mut |write| match write {
-            KeyWrite::Put(key) => spans.push(KeySpan::Key(key.clone())),
+            KeyWrite::Put(key) | KeyWrite::Result(key) => spans.push(KeySpan::Key(key.clone())),
             KeyWrite::Delete(delete) => spans.push(delete.span()),
         });
         let are_keys = spans.iter().all(|span| matches!(span, KeySpan::Key(_)));

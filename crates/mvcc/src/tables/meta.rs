@@ -2,7 +2,7 @@
 //! collection.
 
 use bytes::Bytes;
-use quorate_kv_api::{AUTH_VERSION, NATIVE_VERSION, V2_VERSION};
+use quorate_kv_api::{AUTH_VERSION, GUARDED_VERSION, NATIVE_VERSION, V2_VERSION};
 use quorate_storage::{Engine, StorageError, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
 
@@ -21,7 +21,11 @@ use crate::{META, StoreError};
 /// | 7 | values that are stored once, as soon as all members support that |
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
-pub(crate) const FORMAT: u32 = 9;
+/// | 10 | receipts and the results of idempotency keys in protobuf |
+pub(crate) const FORMAT: u32 = 10;
+
+/// The format while some members keep results in the encoding of release 0.1.2.
+const GUARDED_FORMAT: u32 = 9;
 
 /// The format while some members keep the positions of deliveries in keys.
 const NATIVE_FORMAT: u32 = 8;
@@ -193,6 +197,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         AUTH_VERSION => AUTH_FORMAT,
         SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
         NATIVE_VERSION => NATIVE_FORMAT,
+        GUARDED_VERSION => GUARDED_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())

@@ -39,6 +39,7 @@ pub struct Rates<'a> {
     prefixes: &'a Arc<LimitedPrefixes>,
     /// The index of one with its rate. Most requests have no other, and allocate nothing.
     first: Option<(usize, u64)>,
+    /// Sorted. A group has a prefix once for each transaction that writes to it.
     others: Vec<(usize, u64)>,
 }
 
@@ -47,26 +48,37 @@ impl<'a> Rates<'a> {
     #[doc(hidden)]
     pub fn of(prefixes: &'a Arc<LimitedPrefixes>, command: &Command) -> Self {
         let mut rates = Self { prefixes, first: None, others: Vec::new() };
-        command.visit_writes(&mut |write| match write {
-            KeyWrite::Put(key) => rates.add(key),
-            KeyWrite::Delete(delete) => rates.add(&delete.key),
-        });
+        let Command::Group(group) = command else {
+            command.visit_writes(&mut |write| rates.add(write));
+            return rates;
+        };
+        for request in group.requests() {
+            let mut own = Self { prefixes, first: None, others: Vec::new() };
+            request.visit_writes(&mut |write| own.add(write));
+            rates.others.extend(own.first.into_iter().chain(own.others));
+        }
         rates.others.sort_unstable();
-        rates.others.dedup();
         rates
     }
 
     /// Returns whether no rate applies.
     pub fn is_empty(&self) -> bool {
-        self.first.is_none()
+        self.first.is_none() && self.others.is_empty()
     }
 
-    fn add(&mut self, key: &[u8]) {
+    fn add(&mut self, write: KeyWrite<'_>) {
+        let key = match write {
+            KeyWrite::Put(key) => key,
+            KeyWrite::Delete(delete) => &delete.key,
+            // Any caller may name that key, and must not use up the writes of others with it.
+            KeyWrite::Result(_) => return,
+        };
         for index in self.prefixes.covering(key) {
             if let Some(rate) = self.prefixes.at(index).1.writes_per_second_max
                 && *self.first.get_or_insert((index, rate)) != (index, rate)
+                && let Err(position) = self.others.binary_search(&(index, rate))
             {
-                self.others.push((index, rate));
+                self.others.insert(position, (index, rate));
             }
         }
     }
@@ -81,8 +93,12 @@ impl PrefixAdmission {
     pub fn admit_write(&self, rates: &Rates<'_>, now: Instant) -> Result<(), KvError> {
         let mut state = self.0.lock();
         let loads = state.of(rates.prefixes);
-        for (index, rate) in rates.first.iter().chain(&rates.others) {
-            if loads[*index].after_write(*rate, now).is_none() {
+        for writes in rates.first.as_slice().chunks(1).chain(rates.others.chunk_by(PartialEq::eq)) {
+            let (index, rate) = &writes[0];
+            let write = |load: PrefixLoad, _| {
+                Some(PrefixLoad { busy_until: load.after_write(*rate, now)? })
+            };
+            if writes.iter().try_fold(loads[*index], write).is_none() {
                 let (prefix, _) = rates.prefixes.at(*index);
                 return Err(exceeded(prefix, LimitKind::WritesPerSecond, *rate));
             }

@@ -53,7 +53,7 @@ impl SpaceQuota {
         let Some(room) = self.short_room(size) else { return Ok(()) };
         let mut checked = Ok(());
         command.visit_writes(&mut |write| {
-            if let (KeyWrite::Put(key), Ok(())) = (write, &checked) {
+            if let (KeyWrite::Put(key) | KeyWrite::Result(key), Ok(())) = (write, &checked) {
                 checked = check_share(reader, key, room);
             }
         });

@@ -14,8 +14,11 @@ use quorate::settings::Limits;
 use quorate::{Error, Pending};
 use quorate_kv_api::TxnRequest;
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, visit_puts_mut};
+use quorate_kv_api::group::{GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{self, Query};
-use quorate_kv_api::{Caller, Command, CommandKind, CommandResponse, Constraint, KeySpan};
+use quorate_kv_api::{
+    Caller, Command, CommandKind, CommandResponse, Constraint, KeySpan, TxnResponse,
+};
 use quorate_types::Instant;
 
 /// Everything that the actors of a run did; passed to the checks at its end.
@@ -173,14 +176,18 @@ pub(crate) struct RecordingBackend {
 impl RecordingBackend {
     fn recorded(
         &self,
-        request: Option<Request>,
+        requests: impl IntoIterator<Item = Request>,
         send: impl FnOnce() -> Pending<protocol::Response>,
     ) -> Pending<protocol::Response> {
-        let Some(request) = request else { return send() };
         let Self { notebook, clock, actor, node, .. } = self.clone();
-        let call =
-            notebook.begin(CallRecord { actor, node, request, called: clock(), ended: None });
-        Pending::waiting(Box::new(RecordedCall { pending: Some(send()), notebook, clock, call }))
+        let begin = |request| {
+            notebook.begin(CallRecord { actor, node, request, called: clock(), ended: None })
+        };
+        let calls: Vec<usize> = requests.into_iter().map(begin).collect();
+        if calls.is_empty() {
+            return send();
+        }
+        Pending::waiting(Box::new(RecordedCall { pending: Some(send()), notebook, clock, calls }))
     }
 }
 
@@ -195,14 +202,27 @@ fn as_ordinary(request: &ExtendedRequest) -> TxnRequest {
     txn
 }
 
+/// Returns the result that one transaction of a group would have had as a command.
+fn result_within(group: &GroupResponse, index: usize) -> Result<protocol::Response, Error> {
+    match group.results[index].clone() {
+        GroupedResult::Executed(response) => Ok((*response).into()),
+        GroupedResult::Refused(cause) => Err(cause.into()),
+        GroupedResult::Skipped => {
+            Ok(TxnResponse { header: group.header, ..Default::default() }.into())
+        }
+    }
+}
+
 impl Backend for RecordingBackend {
     fn submit(&self, command: protocol::Command, timeout: Duration) -> Pending<protocol::Response> {
-        let kind = match &command {
-            protocol::Command::Extended(request) => Some(CommandKind::Txn(as_ordinary(request))),
-            other => CommandKind::try_from(other.clone()).ok(),
+        let ordinary = |request| CommandKind::Txn(as_ordinary(request));
+        let kinds = match &command {
+            protocol::Command::Extended(request) => vec![ordinary(request)],
+            protocol::Command::Group(group) => group.requests().map(ordinary).collect(),
+            other => Vec::from_iter(CommandKind::try_from(other.clone())),
         };
-        let request = kind.map(|kind| Request::Write(kind.into()));
-        self.recorded(request, || self.backend.submit(command, timeout))
+        let requests = kinds.into_iter().map(|kind| Request::Write(kind.into()));
+        self.recorded(requests, || self.backend.submit(command, timeout))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<protocol::Response> {
@@ -244,7 +264,8 @@ struct RecordedCall {
     pending: Option<Pending<protocol::Response>>,
     notebook: Arc<HistoryLog>,
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
-    call: usize,
+    /// One call, or one for each transaction of a group.
+    calls: Vec<usize>,
 }
 
 impl RecordedCall {
@@ -252,7 +273,15 @@ impl RecordedCall {
         &self,
         result: Result<protocol::Response, Error>,
     ) -> Result<protocol::Response, Error> {
-        self.notebook.end(self.call, (self.clock)(), &result);
+        for (index, call) in self.calls.iter().enumerate() {
+            let own = match &result {
+                Ok(protocol::Response::Command(protocol::CommandResponse::Group(group))) => {
+                    &result_within(group, index)
+                }
+                whole => whole,
+            };
+            self.notebook.end(*call, (self.clock)(), own);
+        }
         result
     }
 }

@@ -106,6 +106,7 @@ impl FeatureNames {
             | Command::GuardedRestore(_)
             | Command::SetLimits(_)
             | Command::Extended(_)
+            | Command::Group(_)
             | Command::Job(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_) => {}

@@ -277,14 +277,19 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M430, M, "", "mvcc/src/expiry.rs", Together),
     recipe(Mutant::M431, M, "", "mvcc/src/expiry.rs", Together),
     recipe(Mutant::M432, M, "", "mvcc/src/keys/turns.rs", Together),
-    recipe(Mutant::M433, M, "", "mvcc/src/apply/extended.rs", Together),
+    recipe(Mutant::M433, M, "", "mvcc/src/apply/idempotency.rs", Together),
     recipe(Mutant::M434, M, "", "mvcc/src/apply/jobs.rs", Together),
     recipe(Mutant::M435, M, "", "quorate/src/member/maintenance/expiry.rs", Together),
-    recipe(Mutant::M436, M, "", "client/src/client/recipes/transact/lane/state.rs", Together),
+    recipe(Mutant::M436, M, "", "client/src/client/recipes/transact/commit.rs", Together),
     recipe(Mutant::M437, M, "", "client/src/client/recipes/schedule.rs", Together),
     recipe(Mutant::M438, M, "", "client/src/client/recipes/assignment/participant.rs", Together),
     recipe(Mutant::M439, S, "", "mvcc/src/apply/restore.rs", Undo),
     row(Mutant::M440, L, "", "raft-node/src/core/requests.rs"),
+    recipe(Mutant::M450, M, "", "mvcc/src/apply/group.rs", Together),
+    recipe(Mutant::M451, M, "", "mvcc/src/apply/idempotency.rs", Together),
+    recipe(Mutant::M452, M, "", "client/src/client/recipes/transact/lane/state.rs", Together),
+    recipe(Mutant::M453, M, "", "client/src/client/recipes/transact/group.rs", Together),
+    recipe(Mutant::M454, M, "", "client/src/client/recipes/transact/commit.rs", Together),
 ];
 
 /// Bugs that no run of the simulator can reach, and the tests that find them instead.

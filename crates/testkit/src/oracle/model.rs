@@ -16,7 +16,9 @@ mod comparison;
 mod deliveries;
 mod expiry;
 mod extended;
+mod group;
 mod hash;
+mod idempotency;
 mod leases;
 mod members;
 mod native;
@@ -214,10 +216,16 @@ impl Model {
     fn execute(&mut self, proposal: &Proposal, id: CommandId) -> CommandEffect {
         self.changes = 0;
         let caller = &proposal.caller;
+        if let Some(command @ Command::Group(group)) = &proposal.command
+            && self.check_known(command).is_ok()
+        {
+            return self.group(caller, group, id);
+        }
         let result =
             proposal.command.as_ref().ok_or(KvError::MalformedCommand).and_then(|command| {
                 self.check_known(command)?;
                 self.check_caller(caller, command)?;
+                self.check_keeper(caller, command)?;
                 self.check_alarms(command)?;
                 self.carry_out(caller, command, id)
             });
@@ -245,7 +253,8 @@ impl Model {
             }
             Command::DeleteRange(delete) => CommandResponse::DeleteRange(self.delete_range(delete)),
             Command::Txn(txn) => CommandResponse::Txn(self.txn(txn)?),
-            Command::Extended(request) => self.extended(request)?.into(),
+            Command::Extended(request) => self.extended(caller, request)?.into(),
+            Command::Group(_) => unreachable!("a group is executed in parts"),
             Command::Tick(tick) => self.with_header(|model| model.tick(tick)),
             Command::Job(request) => self.within_limits(|model| Ok(model.job(request)))?.into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),

@@ -11,6 +11,7 @@ mod delivering;
 mod holding;
 mod queueing;
 mod restoring;
+mod serializing;
 mod space;
 mod tenant;
 mod transacting;
@@ -33,7 +34,7 @@ use crate::runner::{Options, run_script};
 use crate::sim::{Sim, millis, secs};
 
 /// The features. Setups and trials run in this order.
-const FEATURES: [Feature; 11] = [
+const FEATURES: [Feature; 12] = [
     tenant::FEATURE,
     restoring::FEATURE,
     holding::FEATURE,
@@ -45,6 +46,7 @@ const FEATURES: [Feature; 11] = [
     transacting::FEATURE,
     working::FEATURE,
     assigning::FEATURE,
+    serializing::FEATURE,
 ];
 
 type Outcome = Result<(), ActorError>;

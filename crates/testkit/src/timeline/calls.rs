@@ -35,6 +35,9 @@ pub(crate) fn describe_call(call: &Call) -> String {
             Some(Command::DeleteRange(delete)) => describe_delete(&delete),
             Some(Command::Txn(txn)) => describe_txn(&txn),
             Some(Command::Extended(request)) => describe_extended(request),
+            Some(Command::Group(group)) => {
+                group.requests().cloned().map(describe_extended).collect::<Vec<_>>().join(" | ")
+            }
             Some(Command::Tick(tick)) => format!("expiry clock to {} ms", tick.time_ms),
             Some(Command::Job(JobRequest { folder, id, step: Some(step), .. })) => {
                 format!("job {}{}: {step:?}", words::bytes(&folder), words::bytes(&id))
@@ -178,6 +181,10 @@ fn describe_response(response: &CommandResponse) -> String {
         CommandResponse::DeleteRange(deleted) => format!(", {} deleted", deleted.deleted),
         CommandResponse::Txn(txn) => {
             format!(", took {}", if txn.succeeded { "then" } else { "else" })
+        }
+        CommandResponse::Group(group) => {
+            let committed = group.results.iter().filter_map(|result| result.revision()).count();
+            format!(", {committed} of {} committed", group.results.len())
         }
         CommandResponse::Extended(it) if it.yielded.is_some() => ", yielded".to_owned(),
         CommandResponse::Extended(it) => return describe_response(&it.txn.clone().into()),

@@ -83,6 +83,7 @@ impl HolderTable {
             | Response::Command(
                 CommandResponse::Txn(_)
                 | CommandResponse::Extended(_)
+                | CommandResponse::Group(_)
                 | CommandResponse::Restore(_),
             ) => (ResponseKind::Read, None),
             Response::Command(CommandResponse::LeaseGrant(it)) => {

@@ -68,7 +68,9 @@ impl World<'_> {
         let counted = self.quota().counted_write(&reader, command).map_err(unreadable)?;
         let command = counted.as_ref().unwrap_or(command);
         if self.has_no_room(slot, &Call::write(command.clone()))? {
-            self.raise_alarm(slot)?;
+            if !matches!(command, Command::Group(_)) {
+                self.raise_alarm(slot)?;
+            }
             return Ok(Some(KvError::NoSpace));
         }
         match self.quota().check_old_versions(&reader, command, || size) {

@@ -537,7 +537,7 @@ mutants! {
     M434,
     /// A leader counts the expiry clock twice as fast as the time passes.
     M435,
-    /// Transactions that share a commit take a conflict for a success.
+    /// A transaction that its group has skipped counts as committed.
     M436,
     /// A replica runs a tick that another one has completed meanwhile.
     M437,
@@ -547,4 +547,14 @@ mutants! {
     M439,
     /// A leader takes the read request of any one follower for the confirmation of a quorum.
     M440,
+    /// A transaction is applied although one that it has built on was not.
+    M450,
+    /// A user shares the results of idempotency keys with the application.
+    M451,
+    /// A caller joins a group whose view is older than its call.
+    M452,
+    /// A closure reads keys that the log computes for an earlier transaction of its group.
+    M453,
+    /// All transactions of a group report its last revision.
+    M454,
 }

@@ -1,20 +1,20 @@
 //! Transactions with a closure: read, decide, write.
 //!
 //! A closure first runs on its own. After a conflict, the callers of this process queue in a *lane*
-//! of the contended keys. Each continues the *draft* of the one before, and the last one commits
-//! for all. Between processes, the state machine keeps the order of those that have conflicted.
+//! of the contended keys. Each runs on the pending writes of those before it, and one command
+//! carries the *group*. The state machine checks each transaction alone, and gives it its own
+//! revision. Between processes, it keeps the order of those that have conflicted.
 
 mod attempts;
 mod blocking;
 mod commit;
 mod draft;
+mod group;
 mod handle;
 mod lane;
 mod nesting;
 #[cfg(feature = "serde")]
 mod once;
-
-use std::pin::pin;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
 pub use self::handle::AsyncTransaction;
@@ -31,10 +31,12 @@ impl Client {
     /// read has changed. Otherwise a clone of `body` runs again, so it should have no other
     /// effects. If it returns an error, nothing is written.
     ///
-    /// Callers of one process that contend for a key run one after the other, and may share a
-    /// commit. They then get the same revision, and watches see only their last value of each key.
-    /// Processes take turns. Other kinds of writes never wait, so a key that they change all the
-    /// time makes each attempt fail.
+    /// Callers of one process that contend for a key run one after the other, and each gets its own
+    /// revision. Processes take turns. Other kinds of writes never wait, so a key that they change
+    /// all the time makes each attempt fail.
+    ///
+    /// Every run of `body` sees all writes that were acknowledged before the call. A run that does
+    /// not count may also see those of a transaction that then fails, and may be dropped at a read.
     ///
     /// If the call is dropped after `body` has returned, the writes may still be committed.
     ///
@@ -73,7 +75,10 @@ impl Client {
         LazyCall::new(self, async move {
             loop {
                 tx.begin().await?;
-                let result = nesting::run(pin!(body.clone()(&mut tx))).await;
+                let Some(result) = nesting::run(tx.interruption(), body.clone()(&mut tx)).await
+                else {
+                    continue;
+                };
                 if let Some(revision) = tx.end(result.is_ok()).await? {
                     return Ok(Transacted { value: result?, revision });
                 }

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use quorate_kv_api::KvError;
 use quorate_kv_api::extended::ReceiptKey;
 
+use crate::client::Client;
 use crate::client::computed::whole_millis;
 
 /// The name of a request that must take effect only once, such as the header `Idempotency-Key` of
 /// an HTTP request; see [`Txn::run_once`](crate::Txn::run_once). Strings convert into it.
 ///
-/// The result is kept in an ordinary key with a time to live. That key is within the namespace of
-/// the handle, needs the permissions to read and to write, and counts for limits and the quota.
+/// Each namespace and each user has its own idempotency keys, and needs no permission for them. The
+/// result is kept in a key with a time to live, which counts for the quota.
 ///
 /// ```
 /// let day = std::time::Duration::from_secs(86_400);
@@ -32,7 +33,7 @@ impl IdempotencyKey {
         Self { name: name.as_ref().to_vec(), prefix: PREFIX.into(), kept_for: KEPT_FOR }
     }
 
-    /// Sets the prefix of the key with the result. Default `/quorate/requests/`.
+    /// Sets the prefix of the key. Default `/quorate/requests/`.
     pub fn under(self, prefix: impl Into<Bytes>) -> Self {
         Self { prefix: prefix.into(), ..self }
     }
@@ -44,7 +45,7 @@ impl IdempotencyKey {
     }
 
     /// Returns where the result of an encoded request is kept.
-    pub(crate) fn receipt(&self, request: &[u8]) -> Result<ReceiptKey, KvError> {
+    pub(crate) fn receipt(&self, client: &Client, request: &[u8]) -> Result<ReceiptKey, KvError> {
         if self.name.is_empty() {
             return Err(KvError::EmptyKey);
         }
@@ -53,6 +54,8 @@ impl IdempotencyKey {
             digest: Bytes::copy_from_slice(&sha1_smol::Sha1::from(request).digest().bytes()),
             ttl_ms: whole_millis(self.kept_for),
             only_repeats: false,
+            value: None,
+            is_without_user: client.backend.caller().user().is_none(),
         })
     }
 }

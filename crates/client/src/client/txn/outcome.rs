@@ -4,8 +4,9 @@ use std::ops::Deref;
 
 use prost::Message as _;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
+use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
 use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{KvError, ResponseHeader, TxnResponse};
+use quorate_kv_api::{AuthError, KvError, ResponseHeader, TxnResponse};
 
 use super::{IdempotencyKey, Txn, once_reached};
 use crate::client::error::Error;
@@ -78,7 +79,7 @@ impl Txn {
     pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
         let at_least = self.at_least;
         let (client, mut request) = self.into_extended();
-        match key.into().receipt(&request.encode_to_vec()) {
+        match key.into().receipt(&client, &request.encode_to_vec()) {
             Ok(receipt) => request.receipt = Some(Box::new(receipt)),
             Err(refused) => return Pending::ready(Err(refused.into())),
         }
@@ -88,9 +89,17 @@ impl Txn {
 
 /// Sends a request. If a limit refuses it, there may still be a result to repeat.
 fn write_or_repeat(client: Client, mut request: ExtendedRequest) -> Pending<CommandResponse> {
+    let needs_grant = client.backend.cluster_version() < OWNED_RESULTS_VERSION;
     let first = client.write(request.clone());
     Pending::steps(client.runtime(), async move {
-        let first = first.await;
+        let mut first = first.await;
+        if let Err(Error::Refused(KvError::Auth(AuthError::KeysDenied { missing }))) = &first
+            && needs_grant
+            && request.receipt.iter().any(|receipt| missing.key.ends_with(&receipt.key))
+            && client.reaches_version(OWNED_RESULTS_VERSION).await
+        {
+            first = client.write(request.clone()).await;
+        }
         if !matches!(first, Err(Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. }))) {
             return first;
         }

@@ -363,6 +363,7 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::DeleteRange(_)
         | Command::Txn(_)
         | Command::Extended(_)
+        | Command::Group(_)
         | Command::Job(_)
         | Command::Compaction(_)
         | Command::LeaseGrant(_)

@@ -56,6 +56,10 @@ impl MemberBackend {
             return Err(KvError::NoSpace.into());
         }
         let is_full = member.space_quota.lacks_room(command, || member.size_for_quota());
+        // Its transactions are then sent one by one, and the first ones may fit.
+        if is_full && matches!(command, Command::Group(_)) {
+            return Err(KvError::NoSpace.into());
+        }
         if !self.caller().is_application() {
             self.caller().validate()?;
             // The state machine decides, once all members support that. A caller without the
@@ -87,9 +91,12 @@ impl MemberBackend {
         // A caller without the permission must not use up the writes of others. The state machine
         // refuses it, unless a grant is on its way to this member.
         let caller = self.caller();
-        let is_denied = || reader.authorized(caller, Operation::Apply(command), || Ok(())).is_err();
-        if !caller.is_application() && is_denied() {
-            return Ok(());
+        if !caller.is_application()
+            && let Err(denied) = reader.authorized(caller, Operation::Apply(command), || Ok(()))
+        {
+            // The state machine would apply the other transactions of a group.
+            let is_group = matches!(command, Command::Group(_));
+            return if is_group { Err(self.member.read_error(denied)) } else { Ok(()) };
         }
         share.map_err(|error| self.member.read_error(error))?;
         Ok(self.member.admission.admit_write(&rates, self.now())?)

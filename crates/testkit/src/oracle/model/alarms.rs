@@ -95,6 +95,7 @@ pub(crate) fn takes_space(command: &Command) -> bool {
     match command {
         Command::Txn(txn) => puts(txn),
         Command::Extended(it) => it.receipt.as_ref().map_or(puts(&it.txn), |it| !it.only_repeats),
+        Command::Group(group) => group.requests().any(|it| takes_space(&it.clone().into())),
         Command::Job(it) => matches!(&it.step, Some(JobStep::Bury(reason)) if !reason.is_empty()),
         Command::Put(_) | Command::LeaseGrant(_) => true,
         Command::V2(request) => !request.action().removes(),

@@ -7,15 +7,14 @@ use quorate_kv_api::extended::{
     key_at_revision,
 };
 use quorate_kv_api::{
-    KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, ResponseOp,
-    TxnRequest, TxnResponse, bookkeeping,
+    Caller, KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse,
+    ResponseOp, TxnRequest, TxnResponse,
 };
-use quorate_types::codec;
 
 use super::{Model, compare, header};
 
 /// A transaction that waits for its turn. Simulations never fill the queue.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ModelWaiter {
     turn: Turn,
     spans: Vec<KeySpan>,
@@ -38,7 +37,7 @@ impl Model {
         })
     }
 
-    fn or_undone<T>(
+    pub(super) fn or_undone<T>(
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<T, KvError>,
     ) -> Result<T, KvError> {
@@ -56,41 +55,17 @@ impl Model {
 
     pub(super) fn extended(
         &mut self,
+        caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
-        let response = self.within_limits(|model| model.at_most_once(request))?;
+        let response = self.within_limits(|model| model.at_most_once(caller, request))?;
         Ok(ExtendedResponse { header: header(self.present()), ..response })
     }
 
-    fn at_most_once(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, KvError> {
-        let Some(receipt) = &request.receipt else { return self.in_turn(request) };
-        if let Some(kept) = self.current(&receipt.key) {
-            let first = bookkeeping::unmarked(&kept.value).strip_prefix(&receipt.digest[..]);
-            let first = first.and_then(|first| codec::decode(first.to_vec().into()));
-            let first = first.ok_or(KvError::IdempotencyKeyReused { key: kept.key.into() })?;
-            return Ok(ExtendedResponse { is_repeated: true, ..first });
-        }
-        if receipt.only_repeats {
-            return Err(KvError::KeyNotFound);
-        }
-        let response =
-            self.or_undone(|model| model.in_turn(request)).or_else(|cause| match cause {
-                KvError::OutOfBounds { .. }
-                | KvError::Overflow { .. }
-                | KvError::NotANumber { .. } => {
-                    Ok(ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() })
-                }
-                other => Err(other),
-            })?;
-        let kept = bookkeeping::marked(
-            [receipt.digest.clone(), quorate_types::positional::encode(&response)].concat(),
-        );
-        self.put(&PutRequest::new(receipt.key.clone(), kept));
-        self.start_timer(&receipt.key, receipt.ttl_ms, false);
-        Ok(response)
-    }
-
-    fn in_turn(&mut self, request: &ExtendedRequest) -> Result<ExtendedResponse, KvError> {
+    pub(super) fn in_turn(
+        &mut self,
+        request: &ExtendedRequest,
+    ) -> Result<ExtendedResponse, KvError> {
         let txn = &request.txn;
         let fails = |it| !compare::holds(&self.versions, it, self.revision);
         let failed = txn.compare.iter().position(fails);
@@ -107,7 +82,7 @@ impl Model {
         Ok(response)
     }
 
-    fn take_turn(
+    pub(super) fn take_turn(
         &mut self,
         turn: Turn,
         txn: &TxnRequest,

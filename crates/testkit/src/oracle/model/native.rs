@@ -11,6 +11,7 @@ use quorate_kv_api::{
 };
 
 use super::deliveries::ModelHold;
+use super::idempotency::OWNED_SINCE;
 use super::restored_keys::KeyVersions;
 use super::standing::ValueHistory;
 use super::{Model, Moment, header};
@@ -53,6 +54,8 @@ impl Model {
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
+            Command::Group(_) => OWNED_SINCE,
+            Command::Extended(it) if it.receipt.iter().any(|it| it.value.is_some()) => OWNED_SINCE,
             Command::Extended(_)
             | Command::Tick(_)
             | Command::Job(_)
@@ -100,6 +103,10 @@ impl Model {
         if let Some(user) = caller.user().filter(|_| self.cluster().version >= SINCE) {
             self.native.users.insert(self.revision, user.to_owned());
         }
+    }
+
+    pub(super) fn user_of(&self, revision: i64) -> Option<&str> {
+        self.native.users.get(&revision).map(String::as_str)
     }
 
     pub(super) fn mark_time(&mut self, mark: &TimeMark) {

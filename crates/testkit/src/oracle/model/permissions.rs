@@ -41,7 +41,20 @@ impl Model {
         if self.cluster().version < SINCE || matches!(command, Command::Withdraw(_)) {
             return Ok(());
         }
-        Ok(self.judge(caller, self.moments().last, |judge| judge.command(command))?)
+        Ok(self.judge_at(caller, (self.moments().last, self.revision), |judge| {
+            judge.command(command)
+        })?)
+    }
+
+    pub(super) fn is_root(&self, caller: &Caller) -> bool {
+        self.judge(caller, self.moments().last, |_| Err(AuthError::NotRoot)).is_ok()
+    }
+
+    pub(super) fn may_write_any(&self, caller: &Caller) -> bool {
+        let rule = |judge: &AccessCheck<'_>| {
+            judge.grants.iter().find(|it| it.access() != Read).map(drop).ok_or(AuthError::NotRoot)
+        };
+        self.judge(caller, self.moments().last, rule).is_ok()
     }
 
     /// Decides a native query by the state at a moment.
@@ -101,11 +114,21 @@ impl Model {
         at: Moment,
         rule: impl Fn(&AccessCheck<'_>) -> Verdict,
     ) -> Verdict {
+        self.judge_at(caller, (at, self.head_at(at)), rule)
+    }
+
+    /// Decides by the users of a moment and the keys of a revision, which may be within a group.
+    fn judge_at(
+        &self,
+        caller: &Caller,
+        (at, revision): (Moment, i64),
+        rule: impl Fn(&AccessCheck<'_>) -> Verdict,
+    ) -> Verdict {
         for constraint in caller.constraints() {
             let mut users = self.users.during(Moments { first: at, last: at });
             let (_, users) = users.next().expect("each moment has a value");
             if let Some(grants) = grants(users, constraint)? {
-                rule(&AccessCheck { grants, keys: self.versions.all(self.head_at(at)).collect() })?;
+                rule(&AccessCheck { grants, keys: self.versions.all(revision).collect() })?;
             }
         }
         Ok(())
@@ -172,6 +195,7 @@ impl AccessCheck<'_> {
             Command::DeleteRange(delete) => self.op(&OpRequest::DeleteRange(delete)),
             Command::Txn(txn) => self.op(&OpRequest::Txn(txn)),
             Command::Extended(request) => self.extended(&request),
+            Command::Group(group) => group.requests().try_for_each(|it| self.extended(it)),
             Command::Job(it) => self.prefix(Write, &it.folder).and(self.prefix(Read, &it.folder)),
             Command::LeaseRevoke(request) => self.lease(Write, request.id),
             Command::LeaseKeepAlive(request) => self.lease(Write, request.id),
@@ -201,8 +225,7 @@ impl AccessCheck<'_> {
             options.addition.map_or(Ok(()), |_| self.range(Read, &put.key, b""))?;
             options.written_prefix(&put.key).map_or(Ok(()), |prefix| self.prefix(Write, prefix))?;
         }
-        let Some(receipt) = &request.receipt else { return Ok(()) };
-        self.range(Write, &receipt.key, b"").and(self.range(Read, &receipt.key, b""))
+        Ok(())
     }
 
     fn prefix(&self, access: Access, prefix: &[u8]) -> Verdict {

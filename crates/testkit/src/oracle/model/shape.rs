@@ -14,6 +14,7 @@ pub(crate) fn check_command(command: &Command, limits: &Limits) -> Result<(), Kv
         Command::DeleteRange(delete) => check_key(&delete.key)?,
         Command::Txn(txn) => check_txn(txn, limits)?,
         Command::Extended(request) => check_txn(&request.txn, limits)?,
+        Command::Group(group) => group.requests().try_for_each(|it| check_txn(&it.txn, limits))?,
         Command::LeaseGrant(grant) if grant.ttl > TTL_MAX => {
             return Err(KvError::LeaseTtlTooLarge { ttl: grant.ttl, limit: TTL_MAX });
         }

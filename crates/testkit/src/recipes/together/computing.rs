@@ -66,11 +66,12 @@ fn any_operation(me: &Actor, key: String) -> TxnOp {
     }
 }
 
-/// Sends one of a few requests that all actors repeat.
+/// Repeats one of a few requests. The user and the application give theirs the same keys.
 fn pay(me: &Actor, db: &Client) -> Outcome {
     let number = me.random(0..4);
     let name = number.to_string();
-    let payment = add(format!("{PAID}{name}"), 1);
+    let account = format!("{PAID}{}{name}", db.backend().caller().user().unwrap_or_default());
+    let payment = add(account.clone(), 1);
     let (sum, revision) = if number.is_multiple_of(2) {
         let paid = db.txn().then(payment).run_once(&name).wait()?;
         (paid.number(0), paid.header.revision)
@@ -79,7 +80,7 @@ fn pay(me: &Actor, db: &Client) -> Outcome {
         (Some(paid.value), paid.revision)
     };
     ensure!(sum == Some(1), "payment {name} has made {sum:?}");
-    me.note("paid", format!("{HOME}{PAID}{name} {revision}"));
+    me.note("paid", format!("{HOME}{account} {revision}"));
     Ok(())
 }
 

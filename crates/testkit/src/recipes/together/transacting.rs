@@ -1,4 +1,4 @@
-//! Transactions that queue, share commits and take turns, and the indexes that they keep.
+//! Transactions that queue, form groups and take turns, and the indexes that they keep.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,7 +132,7 @@ fn tasks_share_a_session(me: &Actor) -> Outcome {
     run_all(me, [0, 1, 2].map(hold))
 }
 
-/// Checks that the tickets of each commit continue the count, and that callers got theirs.
+/// Checks that the one ticket of each revision continues the count, and that callers got theirs.
 fn audit(history: &RunHistory, facts: &Facts<'_>) -> Outcome {
     let number = |kv: &Option<KeyValue>| kv.as_ref().and_then(|kv| parse_number(&kv.value));
     let mut by_revision: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
@@ -148,8 +148,8 @@ fn audit(history: &RunHistory, facts: &Facts<'_>) -> Outcome {
     }
     for change in facts.changes_of(&format!("{HOME}{COUNT}")).filter(|it| !facts.is_of_restore(it))
     {
-        let mut tickets = by_revision.remove(&change.at.0).unwrap_or_default();
-        tickets.sort_unstable();
+        let tickets = by_revision.remove(&change.at.0).unwrap_or_default();
+        ensure!(tickets.len() <= 1, "the tickets {tickets:?} share a revision");
         let counted = number(&change.before).unwrap_or(0) + 1..=number(&change.now).unwrap_or(0);
         ensure!(tickets.iter().copied().eq(counted), "tickets {tickets:?} for {change:?}");
     }
@@ -159,7 +159,10 @@ fn audit(history: &RunHistory, facts: &Facts<'_>) -> Outcome {
 }
 
 /// Runs calls at once to their ends. A broken promise counts before a failed request.
-fn run_all<const N: usize>(me: &Actor, calls: [impl Future<Output = Outcome>; N]) -> Outcome {
+pub(super) fn run_all<const N: usize>(
+    me: &Actor,
+    calls: [impl Future<Output = Outcome>; N],
+) -> Outcome {
     let mut calls = Vec::from(calls.map(Box::pin));
     let mut errors = Vec::new();
     me.block_on(poll_fn(|context| {

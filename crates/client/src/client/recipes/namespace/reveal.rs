@@ -1,6 +1,7 @@
 //! Responses from a namespace: the prefix is removed from their keys.
 
 use bytes::Bytes;
+use quorate_kv_api::group::GroupedResult;
 use quorate_kv_api::protocol::{CommandResponse, Response};
 use quorate_kv_api::{DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
 
@@ -51,6 +52,14 @@ fn command(prefix: &Bytes, response: &mut CommandResponse) {
         CommandResponse::Extended(response) => {
             txn(prefix, &mut response.txn);
             response.yielded.iter_mut().for_each(|wait| key(prefix, &mut wait.key));
+        }
+        CommandResponse::Group(group) => {
+            group.yielded.iter_mut().for_each(|wait| key(prefix, &mut wait.key));
+            for result in &mut group.results {
+                if let GroupedResult::Executed(response) = result {
+                    txn(prefix, &mut response.txn);
+                }
+            }
         }
         // Only commands about keys have keys in their responses.
         CommandResponse::Compaction(_)

@@ -1,18 +1,23 @@
 //! Decides how each attempt of a transaction begins, and what follows its end.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::Compare;
+use quorate_kv_api::KeySpan;
 use quorate_kv_api::extended::Turn;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::group::GroupRequest;
+use quorate_kv_api::protocol::CommandRow as _;
 use quorate_types::Instant;
 
 use super::AsyncTransaction;
 use super::commit::{self, CommitVerdict};
 use super::draft::TxnDraft;
-use super::lane::{LaneSeat, TURN_MIN, TurnRequest, TurnStart};
+use super::group::GroupView;
+use super::lane::{LaneSeat, TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
@@ -23,8 +28,13 @@ use crate::client::request::Range;
 pub(super) struct TxnAttempts {
     count: u32,
     count_max: u32,
-    /// Whether it neither continues a draft nor leaves one to others.
-    pub(super) is_alone: bool,
+    /// Whether it is the only one of its group.
+    is_alone: bool,
+    /// Whether its closure blocks, and so cannot be dropped half-way.
+    pub(super) is_blocking: bool,
+    /// Whether the closure is to be dropped, and whether that has happened before.
+    is_interrupted: Arc<AtomicBool>,
+    was_interrupted: bool,
     /// Whether it runs within the closure of another one, and so neither queues nor yields.
     is_nested: bool,
     /// Whether the closure takes longer than others can wait for it.
@@ -40,16 +50,13 @@ pub(super) struct TxnAttempts {
 #[derive(Default)]
 pub(super) struct AttemptState {
     begun: Instant,
-    /// The draft that it continues.
-    pub(super) earlier: Option<Arc<TxnDraft>>,
+    /// What its group has fetched and written.
+    pub(super) view: Option<Arc<GroupView>>,
     /// The single keys that it has read.
     pub(super) keys: Vec<Bytes>,
-    pub(super) requirements: Vec<Compare>,
     /// Those of them that the draft writes.
     changed: Vec<Bytes>,
     pub(super) has_written: bool,
-    /// Whether it would have another effect in a shared commit than in its own.
-    pub(super) cannot_share: bool,
     /// Whether the pinned revision was compacted.
     pub(super) is_compacted: bool,
 }
@@ -70,6 +77,9 @@ impl AsyncTransaction {
             return Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into());
         }
         self.attempts.count += 1;
+        // The last attempt must not fail because another transaction does.
+        self.attempts.is_alone |= self.attempts.count == self.attempts.count_max
+            || self.client.backend.cluster_version() < GroupRequest::SINCE;
         self.attempts.is_nested = super::nesting::is_within_closure();
         self.draft = TxnDraft::default();
         let expected = std::mem::take(&mut self.attempt.keys);
@@ -99,21 +109,45 @@ impl AsyncTransaction {
     ) -> Result<(), Error> {
         let Some(seat) = seat else { return Ok(()) };
         let allowed = (TURN_MIN + self.attempts.took * 3).min(self.client.timeout / 2);
-        let request = TurnRequest { is_alone: self.attempts.is_alone, allowed, timeout };
+        let TxnAttempts { is_alone, is_blocking, was_interrupted, .. } = self.attempts;
+        let needs_complete_view = is_blocking || was_interrupted;
+        let request = TurnRequest { is_alone, needs_complete_view, allowed, timeout };
         match seat.turn(request, expected).await? {
-            TurnStart::Continued(earlier) => {
-                self.draft = TxnDraft::clone(&earlier);
-                self.attempt.earlier = Some(earlier);
+            TurnStart::Continued(view) => {
+                self.draft.revision = view.revision;
+                self.attempt.view = Some(view);
             }
             TurnStart::First(keys) if keys.len() > 1 && !request.is_alone => {
                 self.prefetch(keys).await
             }
             TurnStart::First(_) => {}
         }
-        self.draft.is_local = !request.is_alone;
         self.attempt.begun = self.client.now();
         self.attempts.seat = Some(seat);
         Ok(())
+    }
+
+    /// Returns the flag with which a read asks for the closure to be dropped.
+    pub(super) fn interruption(&self) -> Arc<AtomicBool> {
+        self.attempts.is_interrupted.clone()
+    }
+
+    /// Ends the attempt if a read would miss what the log computes for an earlier transaction. The
+    /// closure gets an error only if it polls the read by itself.
+    pub(super) async fn check_known(&mut self, span: &KeySpan) -> Result<(), Error> {
+        if !self.attempt.view.as_ref().is_some_and(|view| view.lacks(span)) {
+            return Ok(());
+        }
+        self.attempts.was_interrupted = true;
+        poll_fn(|context| {
+            if self.attempts.is_interrupted.swap(true, Ordering::Relaxed) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+        Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into())
     }
 
     /// Commits after the closure has returned. Returns the revision if its result stands, and
@@ -121,7 +155,7 @@ impl AsyncTransaction {
     pub(super) async fn end(&mut self, is_ok: bool) -> Result<Option<i64>, Error> {
         self.attempts.took = self.client.now() - self.attempt.begun;
         self.attempts.is_too_slow = self.attempts.took > self.client.timeout / 2;
-        let has_effect = self.attempt.has_written || !self.attempt.requirements.is_empty();
+        let has_effect = self.attempt.has_written || !self.draft.requirements.is_empty();
         if !is_ok || !has_effect || self.attempt.is_compacted {
             return self.end_without_commit(is_ok).await;
         }
@@ -159,7 +193,7 @@ impl AsyncTransaction {
         if let Some(seat) = self.attempts.seat.take() {
             seat.leave_without_writing(&self.attempt.keys);
         }
-        if self.attempt.is_compacted || self.draft.is_local {
+        if self.attempt.is_compacted || self.draft.has_sources() {
             return Ok(None);
         }
         if is_ok && self.draft.revision.is_none() {
@@ -170,16 +204,14 @@ impl AsyncTransaction {
 
     async fn commit(&mut self) -> CommitVerdict {
         let Self { client, attempt, attempts, .. } = self;
-        let mut draft = std::mem::take(&mut self.draft);
-        draft.requirements.extend_from_slice(&attempt.requirements);
+        let draft = &self.draft;
         attempt.changed = attempt.keys.clone();
         attempt.changed.retain(|key| draft.writes.contains_key(key));
-        let draft = Arc::new(draft);
         // The last attempt yields to no other.
         let may_yield =
             attempts.count < attempts.count_max && draft.revision.is_some() && !attempts.is_nested;
         if let Some(seat) = &attempts.seat {
-            // Transactions that share no commit gain nothing from a common lane.
+            // Transactions that share no command gain nothing from a common lane.
             if (!attempts.is_alone || attempt.changed.len() == 1)
                 && may_yield
                 && let Some(other) = seat.unite(&attempt.changed)
@@ -187,13 +219,17 @@ impl AsyncTransaction {
                 attempts.seat = Some(other);
                 return CommitVerdict::Repeat;
             }
-            if !attempt.fits(client, &draft) {
-                seat.wait_for_next_draft();
+            let txn = draft.request(client);
+            let view = attempt.view.take().unwrap_or_default();
+            let fits = view.has_room_for(&txn, client.backend.limits());
+            if !fits && !view.is_empty() {
+                seat.wait_for_next_group();
                 return CommitVerdict::Repeat;
             }
-            match seat.commit(draft.clone(), attempts.is_alone || attempt.cannot_share).await {
+            let is_last = attempts.is_alone || !fits;
+            match seat.commit(TurnEnd { view, draft, txn, is_last }).await {
                 Some(verdict) => return verdict,
-                None if attempt.earlier.is_some() => return CommitVerdict::Repeat,
+                None if draft.has_sources() => return CommitVerdict::Repeat,
                 None => {}
             }
         } else if may_yield && attempts.queues(attempt) {
@@ -203,7 +239,7 @@ impl AsyncTransaction {
                 return CommitVerdict::Repeat;
             }
         }
-        commit::send(client, &draft, may_yield.then(Turn::default)).await.0
+        commit::send_one(client, &draft.request(client), may_yield.then(Turn::default)).await.0
     }
 }
 
@@ -214,17 +250,6 @@ impl TxnAttempts {
         !self.is_nested
             && !self.is_too_slow
             && (!blocks_many || self.count >= UNQUEUED_ATTEMPTS_MAX)
-    }
-}
-
-impl AttemptState {
-    /// Returns whether the attempt can be committed with the draft that it has continued.
-    fn fits(&self, client: &Client, draft: &TxnDraft) -> bool {
-        self.earlier.as_ref().is_none_or(|earlier| {
-            !self.cannot_share
-                && !self.requirements.iter().any(|compare| earlier.affects(compare))
-                && Command::from(draft.request(client)).validate(client.backend.limits()).is_ok()
-        })
     }
 }
 

@@ -9,7 +9,6 @@ use crate::client::lazy_call::LazyCall;
 use crate::client::request::{delete, put};
 
 /// Runs a transaction as [`Client::transact`] does, with a closure that blocks the calling thread.
-/// It never shares its commit, so it has a revision of its own and is slower under contention.
 ///
 /// # Errors
 ///
@@ -60,7 +59,7 @@ pub fn transact_up_to<T, E: From<Error>>(
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<Transacted<T>, E> {
     let mut tx = Transaction { inner: AsyncTransaction::new(client, attempts_max.max(1)) };
-    tx.inner.attempts.is_alone = true;
+    tx.inner.attempts.is_blocking = true;
     loop {
         LazyCall::new(client, tx.inner.begin()).wait()?;
         let result = super::nesting::call(|| body(&mut tx));

@@ -1,4 +1,4 @@
-//! Sends a draft, and waits for its turn among the processes.
+//! Sends transactions, and waits for their turn among the processes.
 
 use std::future::pending;
 use std::pin::pin;
@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, Turn, TurnWait};
+use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _};
 use quorate_kv_api::{KvError, TxnRequest};
 
-use super::draft::TxnDraft;
+use super::draft::PreparedTxn;
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
 use crate::client::recipes::changes::ChangeFeed;
@@ -28,32 +29,32 @@ pub(super) enum CommitVerdict {
         revision: i64,
         has_yielded: bool,
     },
-    /// Nothing was sent.
+    /// It was not executed.
     Repeat,
-    /// A shared commit was refused, and it is unknown because of which transaction.
+    /// Its group was refused as a whole, which it alone might not be.
     RepeatAlone,
 }
 
-/// Commits a draft under the name `waiter`. If others come first, waits until they are done.
+/// Commits a group under the name `waiter`. If others come first, waits until they are done.
 /// `took` is how long an attempt is expected to take. `round_trip` gets the time of the last
 /// request.
 pub(super) async fn send_in_turn(
     client: &Client,
-    draft: &TxnDraft,
+    group: &[PreparedTxn],
     waiter: u64,
     took: Duration,
     round_trip: &mut Duration,
-) -> CommitVerdict {
+) -> Vec<CommitVerdict> {
     let needs_ms = (NEEDS_MIN + took * 3).as_millis().min(TURN_MS_MAX.into()) as u32;
     let mut turn = Turn { waiter, needs_ms, overtakes: false };
     let mut since = None;
     let mut pause = PAUSE_MIN;
     loop {
         let sent = client.now();
-        let (verdict, wait) = send(client, draft, Some(turn)).await;
+        let (verdicts, wait) = send(client, group, turn).await;
         *round_trip = client.now() - sent;
-        let (CommitVerdict::Conflict { revision, .. }, Some(wait)) = (&verdict, wait) else {
-            return verdict;
+        let (CommitVerdict::Conflict { revision, .. }, Some(wait)) = (&verdicts[0], wait) else {
+            return verdicts;
         };
         // The wait counts from when the queue last moved.
         let moved = since.filter(|(ahead, _)| *ahead <= wait.ahead);
@@ -65,14 +66,10 @@ pub(super) async fn send_in_turn(
         let done = pin!(others_done(client, &wait, *revision));
         match TimeLimit::new(client, Some(limit)).wait(client, done).await {
             Ok(Some(revision)) => {
-                return CommitVerdict::Conflict {
-                    key: wait.key.clone(),
-                    revision,
-                    has_yielded: true,
-                };
+                return vec![conflict(&wait.key, revision, true); group.len()];
             }
             Ok(None) => pause = NEEDS_MIN.min(pause * 2),
-            Err(error) => return CommitVerdict::Failed(error),
+            Err(error) => return vec![CommitVerdict::Failed(error); group.len()],
         }
         turn.overtakes = client.now() >= end;
     }
@@ -94,35 +91,70 @@ async fn others_done(client: &Client, wait: &TurnWait, revision: i64) -> Result<
     pending().await
 }
 
-/// Sends a draft once.
-pub(super) async fn send(
+/// Sends a group once. Returns the verdict of each transaction.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M436, M454))]
+async fn send(
     client: &Client,
-    draft: &TxnDraft,
+    group: &[PreparedTxn],
+    turn: Turn,
+) -> (Vec<CommitVerdict>, Option<TurnWait>) {
+    if let [only] = group {
+        let (verdict, wait) = send_one(client, only, Some(turn)).await;
+        return (vec![verdict], wait);
+    }
+    let for_all = |verdict| vec![verdict; group.len()];
+    let transactions = group.iter().map(|txn| txn.grouped.clone()).collect();
+    let sent = client.backend.submit(GroupRequest { transactions, turn }.into(), client.timeout);
+    let GroupResponse { header, results, yielded } = match sent.await {
+        Ok(response) => response.into_command().expect(IN_KIND),
+        Err(Error::Refused(_)) => return (for_all(CommitVerdict::RepeatAlone), None),
+        Err(error) => return (for_all(CommitVerdict::Failed(error)), None),
+    };
+    if let Some(wait) = &yielded {
+        return (for_all(conflict(&wait.key, header.revision, true)), yielded);
+    }
+    assert_eq!(results.len(), group.len(), "{IN_KIND}");
+    let verdicts = group.iter().zip(results).map(|(txn, result)| match result {
+        GroupedResult::Executed(response) => verdict_of(txn, &response),
+        // All transactions of a group share the room of one response.
+        GroupedResult::Refused(KvError::ResponseTooLarge { .. }) => CommitVerdict::RepeatAlone,
+        GroupedResult::Refused(cause) => CommitVerdict::Failed(cause.into()),
+        GroupedResult::Skipped => CommitVerdict::Repeat,
+    });
+    (verdicts.collect(), None)
+}
+
+/// Sends a transaction without sources once.
+pub(super) async fn send_one(
+    client: &Client,
+    txn: &PreparedTxn,
     turn: Option<Turn>,
 ) -> (CommitVerdict, Option<TurnWait>) {
-    let request = ExtendedRequest { turn, ..draft.request(client) };
-    let first_required = request.txn.compare.len() - draft.requirements.len();
-    let response = match submit(client, &request, first_required).await {
-        Ok(response) => response,
-        Err(error) => return (CommitVerdict::Failed(error), None),
-    };
+    assert!(txn.grouped.sources.is_empty(), "only a group has sources");
+    let request = ExtendedRequest { turn, ..txn.grouped.request.clone() };
+    match submit(client, &request, txn.first_required).await {
+        Ok(response) => (verdict_of(txn, &response), response.yielded),
+        Err(error) => (CommitVerdict::Failed(error), None),
+    }
+}
+
+fn verdict_of(txn: &PreparedTxn, response: &ExtendedResponse) -> CommitVerdict {
     let revision = response.header.revision;
-    let conflict = |key: &Bytes, has_yielded| CommitVerdict::Conflict {
-        key: Bytes::copy_from_slice(key),
-        revision,
-        has_yielded,
-    };
-    let verdict = match (response.failed_comparison.map(|it| it as usize), &response.yielded) {
-        (Some(index), _) if index >= first_required => {
-            let key = request.txn.compare[index].key.to_vec();
-            let index = index - first_required;
+    let compares = &txn.grouped.request.txn.compare;
+    match (response.failed_comparison.map(|it| it as usize), &response.yielded) {
+        (Some(index), _) if index >= txn.first_required => {
+            let key = compares[index].key.to_vec();
+            let index = index - txn.first_required;
             CommitVerdict::Failed(RecipeError::RequirementFailed { index, key }.into())
         }
-        (_, Some(wait)) => conflict(&wait.key, true),
-        (Some(index), None) => conflict(&request.txn.compare[index].key, false),
+        (_, Some(wait)) => conflict(&wait.key, revision, true),
+        (Some(index), None) => conflict(&compares[index].key, revision, false),
         (None, None) => CommitVerdict::Committed(revision),
-    };
-    (verdict, response.yielded)
+    }
+}
+
+fn conflict(key: &[u8], revision: i64, has_yielded: bool) -> CommitVerdict {
+    CommitVerdict::Conflict { key: Bytes::copy_from_slice(key), revision, has_yielded }
 }
 
 /// Gives up the position of a waiter that has nothing to commit.
@@ -138,7 +170,8 @@ async fn submit(
     request: &ExtendedRequest,
     first_required: usize,
 ) -> Result<ExtendedResponse, Error> {
-    let response = if !request.options.is_empty() {
+    let is_ordinary = request.options.is_empty() && request.receipt.is_none();
+    let response = if !is_ordinary {
         client.write(request.clone()).await
     } else if client.backend.cluster_version() < ExtendedRequest::SINCE {
         Err(KvError::NotKnownToAll.into())
@@ -151,7 +184,7 @@ async fn submit(
     match response {
         Ok(CommandResponse::Extended(response)) => Ok(*response),
         Ok(_) => unreachable!("{IN_KIND}"),
-        Err(Error::Refused(KvError::NotKnownToAll)) if request.options.is_empty() => {
+        Err(Error::Refused(KvError::NotKnownToAll)) if is_ordinary => {
             submit_ordinary(client, &request.txn, first_required).await
         }
         Err(error) => Err(error),

@@ -1,4 +1,4 @@
-//! The reads and the buffered writes of transactions that commit together.
+//! The reads and the buffered writes of one transaction.
 //!
 //! # Why a commit is sound
 //!
@@ -16,14 +16,17 @@
 //! mod revision, and S' is a subset of S. Hence both sets are equal: nothing was changed, added or
 //! deleted. As everything that was read is unchanged, the whole transaction could have run at C.
 //!
+//! In a group, a key may have been read from an earlier transaction. By 1 it then has the revision
+//! of that transaction's put, or does not exist after its deletion. 2 leaves such keys out.
+//!
 //! A transaction that writes nothing needs no commit: all that it read is the state at R, which a
 //! quorum confirmed after the transaction had begun.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::extended::{ExtendedRequest, visit_puts};
+use quorate_kv_api::extended::ReceiptKey;
+use quorate_kv_api::group::GroupedTxn;
 use quorate_kv_api::{Compare, KeySpan, OpRequest};
 
 use crate::client::Client;
@@ -34,13 +37,8 @@ use crate::client::txn::Txn;
 pub(super) struct TxnDraft {
     /// The revision of all reads, once the first one has pinned it.
     pub(super) revision: Option<i64>,
-    /// Whether the first read asks no quorum. The draft may then be stale, and must be committed.
-    pub(super) is_local: bool,
-    /// Keys that were fetched in one request, like `reads`. They are compared only once they are
-    /// read.
-    pub(super) prefetched: Arc<BTreeMap<Bytes, (i64, Option<Bytes>)>>,
-    /// The mod revision and the value of each key that was read, alone or in a range.
-    pub(super) reads: BTreeMap<Bytes, (i64, Option<Bytes>)>,
+    /// The keys that were read, alone or in a range.
+    pub(super) reads: BTreeMap<Bytes, KeyRead>,
     /// The ranges that were read: first key and range end.
     pub(super) ranges: BTreeSet<(Bytes, Bytes)>,
     /// The last put or deletion of each key.
@@ -49,6 +47,25 @@ pub(super) struct TxnDraft {
     pub(super) computed: Vec<TxnOp>,
     /// The comparisons of the application. They follow those of the reads.
     pub(super) requirements: Vec<Compare>,
+    /// The result that the commit keeps.
+    pub(super) receipt: Option<Box<ReceiptKey>>,
+}
+
+/// What a read of one key has found.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyRead {
+    /// The mod revision; 0 if the key does not exist, or has a source.
+    pub(super) revision: i64,
+    pub(super) value: Option<Bytes>,
+    /// The transaction of the group that writes the key.
+    pub(super) source: Option<u32>,
+}
+
+/// A transaction that is ready to be sent.
+pub(super) struct PreparedTxn {
+    pub(super) grouped: GroupedTxn,
+    /// The index of the first comparison that is a requirement.
+    pub(super) first_required: usize,
 }
 
 impl TxnDraft {
@@ -57,73 +74,69 @@ impl TxnDraft {
         match self.writes.get(key).map(|op| &op.request.request) {
             Some(Some(OpRequest::Put(put))) => Some(Some(put.value.clone())),
             Some(_) => Some(None),
-            None => self.reads.get(key).map(|(_, value)| value.clone()),
+            None => self.reads.get(key).map(|read| read.value.clone()),
         }
     }
 
-    /// Buffers an operation. Returns whether the draft can still be shared.
-    pub(super) fn write(&mut self, op: TxnOp) -> bool {
+    /// Buffers an operation.
+    pub(super) fn write(&mut self, op: TxnOp) {
         let is_known = op.options.iter().all(|it| !it.is_next && it.addition.is_none());
         let key = match &op.request.request {
             Some(OpRequest::Put(put)) if is_known && !put.ignore_value && !put.ignore_lease => {
                 &put.key
             }
             Some(OpRequest::DeleteRange(delete)) if delete.range_end.is_empty() => &delete.key,
-            _ => {
-                let is_shared = only_appends(&op);
-                self.computed.push(op);
-                return is_shared;
-            }
+            _ => return self.computed.push(op),
         };
         self.writes.insert(key.clone(), op);
-        true
     }
 
-    /// Returns whether a next key of the draft may turn out to be in a span.
-    pub(super) fn appends_to(&self, span: &KeySpan) -> bool {
-        let (KeySpan::Key(start) | KeySpan::From(start) | KeySpan::Range { start, .. }) = span;
-        let mut appends = false;
-        for op in &self.computed {
-            visit_puts(std::slice::from_ref(&op.request), &mut |put| {
-                appends |= span.contains(&put.key) || start.starts_with(&put.key);
-            });
-        }
-        appends
-    }
-
-    /// Returns whether the draft may change the result of a comparison.
-    pub(super) fn affects(&self, compare: &Compare) -> bool {
-        let span = compare.span();
-        self.writes.keys().any(|key| span.contains(key)) || self.appends_to(&span)
+    /// Returns whether the transaction has read a write that is not committed.
+    pub(super) fn has_sources(&self) -> bool {
+        self.reads.values().any(|read| read.source.is_some())
     }
 
     /// Returns the request that commits the draft.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M115))]
-    pub(super) fn request(&self, client: &Client) -> ExtendedRequest {
+    pub(super) fn request(&self, client: &Client) -> PreparedTxn {
         let mut txn = client.txn();
-        for (key, (revision, _)) in &self.reads {
-            txn = txn.when(mod_revision(key.clone()).equals(*revision));
+        let mut sources = Vec::new();
+        for (key, read) in &self.reads {
+            let Some(source) = read.source else { continue };
+            sources.push(source);
+            txn = txn.when(mod_revision(key.clone()).equals(i64::from(read.value.is_some())));
         }
-        for (start, end) in self.ranges.iter().cloned() {
+        for (key, read) in self.reads.iter().filter(|(_, read)| read.source.is_none()) {
+            txn = txn.when(mod_revision(key.clone()).equals(read.revision));
+        }
+        for (start, end) in self.ranges.iter().flat_map(|range| self.without_sources(range)) {
             let read_at = self.revision.expect("a read pins the revision");
             let is_unchanged = mod_revision(start).up_to(end).less(read_at + 1);
             txn = txn.when(is_unchanged);
         }
+        let first_required = txn.request.compare.len();
         txn = self.requirements.iter().cloned().fold(txn, Txn::when);
-        self.writes.values().chain(&self.computed).cloned().fold(txn, Txn::then).into_extended().1
+        txn = self.writes.values().chain(&self.computed).cloned().fold(txn, Txn::then);
+        let (_, mut request) = txn.into_extended();
+        request.receipt.clone_from(&self.receipt);
+        PreparedTxn { grouped: GroupedTxn { request, sources }, first_required }
     }
-}
 
-/// Returns whether an operation only puts next keys, so that it depends on no earlier write.
-fn only_appends(op: &TxnOp) -> bool {
-    let is_unconditional = match &op.request.request {
-        Some(OpRequest::Put(_)) => op.options.len() == 1,
-        Some(OpRequest::Txn(txn)) => {
-            txn.compare.is_empty()
-                && txn.success.len() == op.options.len()
-                && txn.success.iter().all(|op| matches!(op.request, Some(OpRequest::Put(_))))
+    /// Returns the parts of a range between the keys that have a source.
+    fn without_sources(&self, (start, end): &(Bytes, Bytes)) -> Vec<(Bytes, Bytes)> {
+        let span = KeySpan::new(start, end);
+        let within = self.reads.range(start.clone()..).take_while(|(key, _)| span.contains(key));
+        let mut parts = Vec::new();
+        let mut next = start.clone();
+        for (key, _) in within.filter(|(_, read)| read.source.is_some()) {
+            if next < *key {
+                parts.push((next, key.clone()));
+            }
+            next = [&key[..], &[0]].concat().into();
         }
-        _ => false,
-    };
-    is_unconditional && op.options.iter().all(|options| options.is_next)
+        if span.contains(&next) {
+            parts.push((next, end.clone()));
+        }
+        parts
+    }
 }

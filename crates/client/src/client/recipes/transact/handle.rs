@@ -8,7 +8,8 @@ use quorate_kv_api::extended::PutOptions;
 use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, OpRequest, prefix_end};
 
 use super::attempts::{AttemptState, TxnAttempts};
-use super::draft::TxnDraft;
+use super::draft::{KeyRead, TxnDraft};
+use super::group::GroupView;
 use crate::client::Client;
 use crate::client::computed::AddOp;
 use crate::client::error::Error;
@@ -37,16 +38,15 @@ impl AsyncTransaction {
         let key = Bytes::copy_from_slice(key.as_ref());
         self.queue_for(&key).await;
         self.attempt.keys.push(key.clone());
-        self.note_read(&KeySpan::Key(key.clone()));
         if let Some(value) = self.draft.value(&key) {
             return Ok(value);
         }
-        let (revision, value) = match self.draft.prefetched.get(&key) {
-            Some(prefetched) => prefetched.clone(),
+        self.check_known(&KeySpan::Key(key.clone())).await?;
+        let read = match self.attempt.view.as_ref().and_then(|view| view.keys.get(&key)) {
+            Some(known) => known.clone(),
             None => as_read(self.fetch(Range::key(key.clone())).await?.first()),
         };
-        self.draft.reads.insert(key, (revision, value.clone()));
-        Ok(value)
+        Ok(self.draft.reads.entry(key).or_insert(read).value.clone())
     }
 
     /// Reads all keys that start with `prefix`, in ascending order, with their values. A key that
@@ -77,11 +77,14 @@ impl AsyncTransaction {
         let start = Bytes::copy_from_slice(start.as_ref());
         let end = Bytes::copy_from_slice(end.as_ref());
         let span = KeySpan::new(&start, &end);
-        self.note_read(&span);
+        self.check_known(&span).await?;
+        let stored = self.fetch(Range::between(start.clone(), end.clone())).await?;
+        let stored = stored.iter().map(|kv| (&kv.key, as_read(Some(kv))));
+        let pending = self.attempt.view.iter().flat_map(|view| view.written(&span));
         let mut found = BTreeMap::new();
-        for kv in self.fetch(Range::between(start.clone(), end.clone())).await? {
-            self.draft.reads.insert(kv.key.clone(), (kv.mod_revision, Some(kv.value.clone())));
-            found.insert(kv.key, Some(kv.value));
+        for (key, read) in stored.chain(pending.map(|(key, read)| (key, read.clone()))) {
+            found.insert(key.clone(), read.value.clone());
+            self.draft.reads.insert(key.clone(), read);
         }
         self.draft.ranges.insert((start, end));
         for key in self.draft.writes.keys().filter(|key| span.contains(key)) {
@@ -98,7 +101,7 @@ impl AsyncTransaction {
     /// and they must not write a key again.
     pub fn write(&mut self, op: impl Into<TxnOp>) {
         self.attempt.has_written = true;
-        self.attempt.cannot_share |= !self.draft.write(op.into());
+        self.draft.write(op.into());
     }
 
     /// Reads a number, adds to it, and returns the sum. Pass the addition to [`Self::write`]
@@ -127,38 +130,34 @@ impl AsyncTransaction {
     /// [`Guard::held`](crate::recipes::Guard::held). Otherwise the transaction fails with
     /// [`RecipeError::RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
     pub fn require(&mut self, compare: Compare) {
-        self.attempt.requirements.push(compare);
+        self.draft.requirements.push(compare);
     }
 
     /// Returns the mod revision of a key that was read; 0 if there is none.
     #[cfg(feature = "serde")]
     pub(crate) fn revision_of(&self, key: &[u8]) -> i64 {
-        self.draft.reads.get(key).map_or(0, |(revision, _)| *revision)
-    }
-
-    fn note_read(&mut self, span: &KeySpan) {
-        let earlier = self.attempt.earlier.as_ref();
-        self.attempt.cannot_share |= earlier.is_some_and(|earlier| earlier.appends_to(span));
+        self.draft.reads.get(key).map_or(0, |read| read.revision)
     }
 
     /// Reads the keys of several transactions in one request, which pins the revision. After an
     /// error, each transaction reads its own.
     pub(super) async fn prefetch(&mut self, mut keys: Vec<Bytes>) {
         keys.truncate(self.client.backend.limits().txn_ops_max as usize);
-        let read = |txn: Txn, key: &Bytes| txn.then(Range::key(key.clone()).local());
+        let read = |txn: Txn, key: &Bytes| txn.then(Range::key(key.clone()));
         let found = keys.iter().fold(self.client.txn(), read).commit();
         let Ok(found) = found.await else { return };
         let reads = (0..).map(|index| as_read(found.kv(index)));
-        self.draft.prefetched = Arc::new(keys.into_iter().zip(reads).collect());
+        let mut view = GroupView::default();
+        view.keys = keys.into_iter().zip(reads).collect();
+        self.attempt.view = Some(Arc::new(view));
         self.draft.revision = Some(found.header.revision);
     }
 
     /// Reads at the pinned revision. The first read pins it.
     pub(super) async fn fetch(&mut self, range: Range) -> Result<Vec<KeyValue>, Error> {
-        let range = match (self.draft.revision, self.draft.is_local) {
-            (Some(revision), _) => range.revision(revision).at_least(revision),
-            (None, true) => range.local(),
-            (None, false) => range,
+        let range = match self.draft.revision {
+            Some(revision) => range.revision(revision).at_least(revision),
+            None => range,
         };
         let found = self.client.range(range).await.inspect_err(|error| {
             self.attempt.is_compacted |= matches!(error, Error::Refused(KvError::Compacted { .. }));
@@ -168,8 +167,9 @@ impl AsyncTransaction {
     }
 }
 
-fn as_read(found: Option<&KeyValue>) -> (i64, Option<Bytes>) {
-    found.map_or((0, None), |kv| (kv.mod_revision, Some(kv.value.clone())))
+fn as_read(found: Option<&KeyValue>) -> KeyRead {
+    let Some(kv) = found else { return KeyRead::default() };
+    KeyRead { revision: kv.mod_revision, value: Some(kv.value.clone()), source: None }
 }
 
 impl std::fmt::Debug for AsyncTransaction {

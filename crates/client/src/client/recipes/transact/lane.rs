@@ -18,7 +18,8 @@ use quorate_types::{Instant, Task};
 use self::state::LaneState;
 pub(crate) use self::table::LaneTable;
 use super::commit::{CommitVerdict, leave_turn};
-use super::draft::TxnDraft;
+use super::draft::{PreparedTxn, TxnDraft};
+use super::group::GroupView;
 use crate::client::Client;
 use crate::client::background::POLL_INTERVAL;
 use crate::client::error::Error;
@@ -28,21 +29,33 @@ pub(super) const TURN_MIN: Duration = Duration::from_millis(250);
 
 /// What a turn begins with.
 pub(super) enum TurnStart {
-    /// The draft of earlier transactions.
-    Continued(Arc<TxnDraft>),
-    /// No draft, and the keys that the next transactions will probably read.
+    /// The view of a group.
+    Continued(Arc<GroupView>),
+    /// No group, and the keys that the next transactions will probably read.
     First(Vec<Bytes>),
 }
 
 /// What a transaction asks of its turn.
 #[derive(Clone, Copy)]
 pub(super) struct TurnRequest {
-    /// Whether it needs an empty draft.
+    /// Whether it joins no group.
     pub(super) is_alone: bool,
+    /// Whether it joins only a group that can serve every read.
+    pub(super) needs_complete_view: bool,
     /// How long its closure may keep others waiting.
     pub(super) allowed: Duration,
     /// How long it waits while the lane commits nothing.
     pub(super) timeout: Duration,
+}
+
+/// What a turn ends with.
+pub(super) struct TurnEnd<'a> {
+    /// The view on which the closure has run.
+    pub(super) view: Arc<GroupView>,
+    pub(super) draft: &'a TxnDraft,
+    pub(super) txn: PreparedTxn,
+    /// Whether no further transaction may join.
+    pub(super) is_last: bool,
 }
 
 struct Lane {
@@ -77,13 +90,9 @@ impl LaneSeat {
         .await
     }
 
-    /// Passes the draft on, and waits for its commit; `None` if the turn was taken away.
-    pub(super) async fn commit(
-        &self,
-        draft: Arc<TxnDraft>,
-        is_last: bool,
-    ) -> Option<CommitVerdict> {
-        self.update(|state, now| state.pass_on(self.ticket, &self.client, draft, is_last, now))?;
+    /// Joins the group, and waits for its commit; `None` if the turn was taken away.
+    pub(super) async fn commit(&self, end: TurnEnd<'_>) -> Option<CommitVerdict> {
+        self.update(|state, now| state.pass_on(self.ticket, &self.client, end, now))?;
         let verdict = poll_fn(|context| {
             let poll = || self.lane.state.lock().poll_verdict(self.ticket, context.waker());
             if let Poll::Ready(verdict) = poll() {
@@ -96,7 +105,7 @@ impl LaneSeat {
     }
 
     /// Lets the earlier transactions commit without this one.
-    pub(super) fn wait_for_next_draft(&self) {
+    pub(super) fn wait_for_next_group(&self) {
         self.update(|state, _| state.step_back(self.ticket));
     }
 
@@ -127,8 +136,8 @@ impl Lane {
             let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
             let now = client.now();
             let mut state = self.state.lock();
-            if let Poll::Ready((verdict, took)) = polled {
-                state.end_commit(verdict, took, now);
+            if let Poll::Ready((verdicts, took)) = polled {
+                state.end_commit(verdicts, took, now);
                 return state.settle(now);
             }
             if !state.return_commit(work) {

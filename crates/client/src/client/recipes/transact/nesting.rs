@@ -3,7 +3,10 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 thread_local! {
     /// The number of closures that this thread is executing.
@@ -21,9 +24,17 @@ pub(super) fn call<T>(closure: impl FnOnce() -> T) -> T {
     closure()
 }
 
-/// Awaits the future of a closure.
-pub(super) fn run<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
-    poll_fn(move |context| call(|| future.as_mut().poll(context)))
+/// Awaits the future of a closure, or drops it once it has set `is_interrupted`.
+pub(super) async fn run<F: Future>(
+    is_interrupted: Arc<AtomicBool>,
+    future: F,
+) -> Option<F::Output> {
+    let mut future = pin!(future);
+    poll_fn(|context| match call(|| future.as_mut().poll(context)) {
+        _ if is_interrupted.swap(false, Ordering::Relaxed) => Poll::Ready(None),
+        polled => polled.map(Some),
+    })
+    .await
 }
 
 struct DepthGuard;

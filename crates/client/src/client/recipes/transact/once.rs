@@ -1,21 +1,23 @@
-//! Transactions with an idempotency key. The key with the result is read and written like any
-//! other.
+//! Transactions with an idempotency key. The application reads and writes its result like any other
+//! key. That of a user is out of its reach, so the state machine finds and keeps it.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use quorate_kv_api::extended::ReceiptKey;
+use bytes::Bytes;
+use quorate_kv_api::extended::{ExtendedRequest, ReceiptKey};
+use quorate_kv_api::kept::{OWNED_RESULTS_VERSION, is_stand_in};
+use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{KvError, bookkeeping};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted};
-use crate::client::Client;
+use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
 use crate::client::computed::put_with_ttl;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
 use crate::client::txn::IdempotencyKey;
 use crate::client::typed::malformed;
+use crate::client::{Client, IN_KIND};
 
 impl Client {
     /// Runs a transaction as [`Self::transact`] does, at most once for `key`. A repetition from any
@@ -56,7 +58,7 @@ impl Client {
         E: From<Error>,
         F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
     {
-        run(self, receipt_of(&key.into(), &request), body)
+        run(self, receipt_of(self, &key.into(), &request), body)
     }
 }
 
@@ -72,59 +74,152 @@ where
 {
     let mut tx = AsyncTransaction::new(client, ATTEMPTS_MAX);
     LazyCall::new(client, async move {
-        let receipt = receipt?;
-        loop {
+        let mut slot = ResultSlot::new(&tx.client, receipt?);
+        if let Some(first) = slot.ask(&tx.client).await? {
+            return Ok(first);
+        }
+        let error = loop {
             tx.begin().await?;
-            let kept = tx.read(&receipt.key).await;
-            let first = tx.revision_of(&receipt.key);
+            let mut first = None;
+            let Some(kept) = nesting::run(tx.interruption(), slot.read(&mut tx)).await else {
+                continue;
+            };
             let result = match kept {
-                Ok(Some(kept)) => recall(&receipt, &kept, first).map_err(E::from),
-                Ok(None) => {
-                    let result = super::nesting::run(pin!(body.clone()(&mut tx))).await;
-                    result.and_then(|it| Ok(keep(&mut tx, &receipt, it)?))
+                Ok(Some(Transacted { value, revision })) => {
+                    first = Some(revision);
+                    Ok(value)
                 }
+                Ok(None) => match nesting::run(tx.interruption(), body.clone()(&mut tx)).await {
+                    Some(result) => result.and_then(|value| Ok(slot.keep(&mut tx, value)?)),
+                    None => continue,
+                },
                 Err(error) => Err(error.into()),
             };
-            if let Some(revision) = tx.end(result.is_ok()).await? {
-                let revision = if first > 0 { first } else { revision };
-                return Ok(Transacted { value: result?, revision });
+            match (tx.end(result.is_ok()).await, result) {
+                (Ok(None), _) => {}
+                (Ok(Some(revision)), Ok(value)) => {
+                    return Ok(Transacted { value, revision: first.unwrap_or(revision) });
+                }
+                (Ok(Some(_)), Err(error)) => break error,
+                (Err(error @ (Error::Refused(_) | Error::Recipe(_))), _) => break error.into(),
+                (Err(error), _) => return Err(error.into()),
             }
-        }
+        };
+        let client = tx.client.clone();
+        drop(tx);
+        // A repetition may have overtaken this call, and caused its error.
+        slot.ask(&client).await?.ok_or(error)
     })
 }
 
-fn receipt_of(key: &IdempotencyKey, request: &impl Serialize) -> Result<ReceiptKey, Error> {
+/// Where the result of a call is kept.
+struct ResultSlot {
+    receipt: ReceiptKey,
+    /// Whether the state machine finds and keeps the result.
+    is_owned: bool,
+}
+
+impl ResultSlot {
+    fn new(client: &Client, receipt: ReceiptKey) -> Self {
+        let is_owned = !client.backend.caller().is_application()
+            && client.backend.cluster_version() >= OWNED_RESULTS_VERSION;
+        Self { receipt, is_owned }
+    }
+
+    /// Asks the state machine for an owned result.
+    async fn ask<T: DeserializeOwned>(
+        &mut self,
+        client: &Client,
+    ) -> Result<Option<Transacted<T>>, Error> {
+        if !self.is_owned {
+            return Ok(None);
+        }
+        let receipt = ReceiptKey { only_repeats: true, ..self.with_value(Bytes::new()) };
+        let request = ExtendedRequest { receipt: Some(Box::new(receipt)), ..Default::default() };
+        match client.write(request).await {
+            Ok(CommandResponse::Extended(response)) => {
+                let kept = response.txn.kv(0).expect(IN_KIND);
+                self.recall(&kept.value, kept.mod_revision).map(Some)
+            }
+            Ok(_) => unreachable!("{IN_KIND}"),
+            Err(Error::Refused(KvError::KeyNotFound)) => Ok(None),
+            Err(Error::Refused(KvError::NotKnownToAll)) => {
+                self.is_owned = false;
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads a result that is not owned. The cluster version may rise meanwhile.
+    async fn read<T: DeserializeOwned>(
+        &mut self,
+        tx: &mut AsyncTransaction,
+    ) -> Result<Option<Transacted<T>>, Error> {
+        if self.is_owned {
+            return Ok(None);
+        }
+        let mut kept = tx.read(&self.receipt.key).await;
+        let is_elsewhere = match &kept {
+            Ok(kept) => kept.as_deref().is_some_and(is_stand_in),
+            Err(error) => error.is_permission_denied(),
+        };
+        if is_elsewhere && tx.client.backend.caller().is_application() {
+            kept = kept.map(|_| None);
+        } else if is_elsewhere && tx.client.reaches_version(OWNED_RESULTS_VERSION).await {
+            self.is_owned = true;
+            return self.ask(&tx.client).await;
+        }
+        kept?.map(|kept| self.recall(&kept, tx.revision_of(&self.receipt.key))).transpose()
+    }
+
+    /// Keeps a value, and returns it as a repetition will get it.
+    fn keep<T: Serialize + DeserializeOwned>(
+        &self,
+        tx: &mut AsyncTransaction,
+        value: T,
+    ) -> Result<T, Error> {
+        let ReceiptKey { key, digest, ttl_ms, .. } = &self.receipt;
+        let json = serde_json::to_vec(&value).map_err(|it| malformed(key.clone(), 0, it.into()))?;
+        let kept = bookkeeping::marked([&digest[..], &json].concat());
+        if self.is_owned {
+            tx.attempt.has_written = true;
+            tx.draft.receipt = Some(Box::new(self.with_value(json.into())));
+        } else {
+            tx.write(put_with_ttl(key.clone(), kept.clone(), Duration::from_millis(*ttl_ms)));
+        }
+        Ok(self.recall(&kept, 0)?.value)
+    }
+
+    fn with_value(&self, value: Bytes) -> ReceiptKey {
+        ReceiptKey { value: Some(value), ..self.receipt.clone() }
+    }
+
+    fn recall<T: DeserializeOwned>(
+        &self,
+        kept: &[u8],
+        revision: i64,
+    ) -> Result<Transacted<T>, Error> {
+        let ReceiptKey { key, digest, .. } = &self.receipt;
+        let json = bookkeeping::unmarked(kept).strip_prefix(&digest[..]);
+        let json = json.ok_or_else(|| KvError::IdempotencyKeyReused { key: key.to_vec() })?;
+        let value = serde_json::from_slice(json);
+        let value = value.map_err(|cause| malformed(key.clone(), revision, cause.into()))?;
+        Ok(Transacted { value, revision })
+    }
+}
+
+fn receipt_of(
+    client: &Client,
+    key: &IdempotencyKey,
+    request: &impl Serialize,
+) -> Result<ReceiptKey, Error> {
     match serde_json::to_value(request) {
         Ok(mut request) => {
             // Hash maps have another order in each process.
             request.sort_all_objects();
-            Ok(key.receipt(request.to_string().as_bytes())?)
+            Ok(key.receipt(client, request.to_string().as_bytes())?)
         }
-        Err(cause) => Err(malformed(key.receipt(b"")?.key, 0, cause.into())),
+        Err(cause) => Err(malformed(key.receipt(client, b"")?.key, 0, cause.into())),
     }
-}
-
-/// Keeps a value, and returns it as a repetition will get it.
-fn keep<T: Serialize + DeserializeOwned>(
-    tx: &mut AsyncTransaction,
-    receipt: &ReceiptKey,
-    value: T,
-) -> Result<T, Error> {
-    let mut kept = receipt.digest.to_vec();
-    serde_json::to_writer(&mut kept, &value)
-        .map_err(|cause| malformed(receipt.key.clone(), 0, cause.into()))?;
-    let ttl = Duration::from_millis(receipt.ttl_ms);
-    tx.write(put_with_ttl(receipt.key.clone(), bookkeeping::marked(&kept), ttl));
-    recall(receipt, &kept, 0)
-}
-
-fn recall<T: DeserializeOwned>(
-    receipt: &ReceiptKey,
-    kept: &[u8],
-    revision: i64,
-) -> Result<T, Error> {
-    let json = bookkeeping::unmarked(kept).strip_prefix(&receipt.digest[..]);
-    let json = json.ok_or_else(|| KvError::IdempotencyKeyReused { key: receipt.key.to_vec() })?;
-    serde_json::from_slice(json)
-        .map_err(|cause| malformed(receipt.key.clone(), revision, cause.into()))
 }

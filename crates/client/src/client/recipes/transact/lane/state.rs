@@ -7,26 +7,33 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::group::GROUP_COUNT_MAX;
 use quorate_types::Instant;
 use quorate_types::errors::StopCause;
 
-use super::{TURN_MIN, TurnRequest, TurnStart};
+use super::{TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipes::transact::commit::{CommitVerdict, send_in_turn};
-use crate::client::recipes::transact::draft::TxnDraft;
+use crate::client::recipes::transact::draft::PreparedTxn;
+use crate::client::recipes::transact::group::GroupView;
 
-/// Returns the verdict, and the time of the last request.
-type CommitWork = Pin<Box<dyn Future<Output = (CommitVerdict, Duration)> + Send>>;
+/// Returns the verdicts, and the time of the last request.
+type CommitWork = Pin<Box<dyn Future<Output = (Vec<CommitVerdict>, Duration)> + Send>>;
 
 /// At most one of `running` and `commit` is set.
 #[derive(Default)]
 pub(super) struct LaneState {
     seats: BTreeMap<u64, SeatState>,
     ticket_last: u64,
+    /// The last ticket before the group's first read. A later caller may know of writes that the
+    /// view lacks, and waits for the next group.
+    ticket_last_current: u64,
+    /// Limits groups after a failure, because all that have built on it run again.
+    count_max: Option<usize>,
     queue: BTreeSet<u64>,
     running: Option<RunningTurn>,
-    group: Option<DraftGroup>,
+    group: Option<OpenGroup>,
     commit: Option<GroupCommit>,
     /// The name under which the lane may be waiting in the state machine.
     waiter: Option<u64>,
@@ -54,11 +61,12 @@ struct RunningTurn {
     until: Instant,
 }
 
-/// Transactions whose closures have run on one draft.
-struct DraftGroup {
+/// Transactions whose closures have run on one view.
+struct OpenGroup {
     /// The handle with the longest timeout.
     client: Client,
-    draft: Arc<TxnDraft>,
+    view: Arc<GroupView>,
+    transactions: Vec<PreparedTxn>,
     tickets: Vec<u64>,
     begun: Instant,
     /// From then on, no further closure joins.
@@ -102,7 +110,10 @@ impl LaneState {
         if self.is_stopped {
             return Poll::Ready(Err(STOPPED));
         }
-        if request.is_alone && self.group.is_some() {
+        let is_unfit = |group: &OpenGroup| {
+            request.is_alone || request.needs_complete_view && !group.view.is_complete()
+        };
+        if self.group.as_ref().is_some_and(is_unfit) {
             self.step_back(ticket);
         }
         let seat = self.seats.get_mut(&ticket).expect(SEATED);
@@ -110,8 +121,11 @@ impl LaneState {
             seat.waker = None;
             running.until = now + request.allowed + self.round_trip * 2;
             return Poll::Ready(Ok(match &self.group {
-                Some(group) => TurnStart::Continued(group.draft.clone()),
-                None => TurnStart::First(self.expected_reads(ticket)),
+                Some(group) => TurnStart::Continued(group.view.clone()),
+                None => {
+                    self.ticket_last_current = self.ticket_last;
+                    TurnStart::First(self.expected_reads(ticket))
+                }
             }));
         }
         seat.timeout = request.timeout;
@@ -137,34 +151,36 @@ impl LaneState {
         keys.filter(|key| seen.insert(*key)).take(EXPECTED_MAX).cloned().collect()
     }
 
-    /// Ends a turn with a draft; returns `None` if the turn was taken away.
+    /// Ends a turn with a transaction; returns `None` if the turn was taken away.
     pub(super) fn pass_on(
         &mut self,
         ticket: u64,
         client: &Client,
-        draft: Arc<TxnDraft>,
-        is_closed: bool,
+        end: TurnEnd<'_>,
         now: Instant,
     ) -> Option<()> {
         let begun = self.running.take_if(|running| running.ticket == ticket)?.begun;
-        let mut group = match self.group.take() {
-            Some(group) => DraftGroup { draft, is_closed, ..group },
-            None => DraftGroup {
-                client: client.clone(),
-                draft,
-                tickets: vec![],
-                begun,
-                closes: now + GROUP_AGE_MAX + self.round_trip * 2,
-                is_closed,
-            },
-        };
+        let TurnEnd { view, draft, txn, is_last } = end;
+        // This drops the transaction's reference to the view, so the view is not copied.
+        let group = self.group.get_or_insert_with(|| OpenGroup {
+            client: client.clone(),
+            view,
+            transactions: Vec::new(),
+            tickets: Vec::new(),
+            begun,
+            closes: now + GROUP_AGE_MAX + self.round_trip * 2,
+            is_closed: false,
+        });
+        Arc::make_mut(&mut group.view).add(draft, &txn);
         group.client.timeout = group.client.timeout.max(client.timeout);
+        group.transactions.push(txn);
         group.tickets.push(ticket);
-        self.group = Some(group);
+        group.is_closed =
+            is_last || group.tickets.len() >= self.count_max.unwrap_or(GROUP_COUNT_MAX);
         Some(())
     }
 
-    /// Ends a turn without a draft, and lets the group commit before the next one.
+    /// Ends a turn without a transaction, and lets the group commit before the next one.
     pub(super) fn step_back(&mut self, ticket: u64) {
         if self.running.take_if(|running| running.ticket == ticket).is_some() {
             self.group.iter_mut().for_each(|group| group.is_closed = true);
@@ -182,10 +198,12 @@ impl LaneState {
     }
 
     /// Starts the next turn or the commit if the lane is free. Returns all wakers to call.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M452))]
     pub(super) fn settle(&mut self, now: Instant) -> Vec<Waker> {
         if self.running.is_none() && self.commit.is_none() {
-            let is_complete = |group: &mut DraftGroup| {
-                group.is_closed || self.queue.is_empty() || now >= group.closes
+            let is_complete = |group: &mut OpenGroup| {
+                let has_next = self.queue.first().is_some_and(|it| *it <= self.ticket_last_current);
+                group.is_closed || !has_next || now >= group.closes
             };
             if let Some(group) = self.group.take_if(is_complete) {
                 self.begin_commit(group, now);
@@ -197,13 +215,13 @@ impl LaneState {
         std::mem::take(&mut self.to_wake)
     }
 
-    fn begin_commit(&mut self, group: DraftGroup, now: Instant) {
-        let DraftGroup { client, draft, tickets, begun, .. } = group;
+    fn begin_commit(&mut self, group: OpenGroup, now: Instant) {
+        let OpenGroup { client, transactions, tickets, begun, .. } = group;
         let waiter = *self.waiter.get_or_insert_with(|| client.random().max(1));
         let took = (now.saturating_since(begun) + self.round_trip) * (1 + self.losses);
         let work = Box::pin(async move {
             let mut round_trip = Duration::ZERO;
-            (send_in_turn(&client, &draft, waiter, took, &mut round_trip).await, round_trip)
+            (send_in_turn(&client, &transactions, waiter, took, &mut round_trip).await, round_trip)
         });
         let waker = Waker::noop().clone();
         self.commit = Some(GroupCommit { tickets, work: Some(work), waker, was_wanted: false });
@@ -225,28 +243,19 @@ impl LaneState {
         commit.was_wanted
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M436))]
-    pub(super) fn end_commit(&mut self, mut verdict: CommitVerdict, took: Duration, now: Instant) {
+    pub(super) fn end_commit(
+        &mut self,
+        verdicts: Vec<CommitVerdict>,
+        took: Duration,
+        now: Instant,
+    ) {
         let GroupCommit { tickets, .. } = self.commit.take().expect(BORROWED);
         self.round_trip = took.min(ROUND_TRIP_MAX);
-        let is_shared = tickets.len() > 1;
-        match verdict {
-            CommitVerdict::Committed(_) => {
-                self.waiter = None;
-                self.losses = 0;
-            }
-            CommitVerdict::Conflict { has_yielded, .. } => {
-                self.losses += u32::from(!has_yielded);
-            }
-            CommitVerdict::Failed(Error::Refused(_) | Error::Recipe(_)) if is_shared => {
-                verdict = CommitVerdict::RepeatAlone;
-            }
-            CommitVerdict::Failed(_) | CommitVerdict::Repeat | CommitVerdict::RepeatAlone => {}
-        }
-        if !matches!(verdict, CommitVerdict::Failed(Error::TimedOut | Error::OutcomeUnknown)) {
+        self.learn(&verdicts);
+        if !matches!(verdicts[0], CommitVerdict::Failed(Error::TimedOut | Error::OutcomeUnknown)) {
             self.progressed = now;
         }
-        for ticket in tickets {
+        for (ticket, verdict) in tickets.into_iter().zip(verdicts) {
             let Some(seat) = self.seats.get_mut(&ticket) else { continue };
             seat.verdict = Some(verdict.clone());
             match verdict {
@@ -255,6 +264,27 @@ impl LaneState {
                 _ => _ = self.queue.insert(ticket),
             }
         }
+    }
+
+    /// Adapts the next turn and the size of the next group to the last commit.
+    fn learn(&mut self, verdicts: &[CommitVerdict]) {
+        use CommitVerdict::{Committed, Conflict, Repeat, RepeatAlone};
+        let committed = verdicts.iter().filter(|it| matches!(it, Committed(_))).count();
+        if committed > 0 {
+            self.waiter = None;
+            self.losses = 0;
+        } else if let Conflict { has_yielded, .. } = verdicts[0] {
+            self.losses += u32::from(!has_yielded);
+            // That is how processes ask for their turns.
+            if has_yielded || self.losses == 1 {
+                return;
+            }
+        }
+        let count_max = match verdicts.iter().any(|it| matches!(it, Repeat | RepeatAlone)) {
+            true => Some(2 * committed + 1),
+            false => self.count_max.map(|count| count + committed),
+        };
+        self.count_max = count_max.filter(|count| *count < GROUP_COUNT_MAX);
     }
 
     /// Takes the turn from a slow closure that others wait for, and wakes callers that time out.
@@ -307,7 +337,7 @@ impl SeatState {
     }
 }
 
-/// As many keys as a draft may read by default.
+/// As many keys as a transaction may read by default.
 const EXPECTED_MAX: usize = 128;
 
 /// Seconds of work for a fast lane. Further callers would only wait longer.
@@ -321,7 +351,7 @@ const BORROWED: &str = "only the thread that polls a commit ends it";
 /// A commit that has waited for an election says little about the next one.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// How long further closures join a draft if commits take no time.
+/// How long further closures join a group if commits take no time.
 const GROUP_AGE_MAX: Duration = Duration::from_millis(25);
 
 /// A lane outlasts its callers, because those of a busy key come again.

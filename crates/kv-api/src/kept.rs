@@ -1,0 +1,38 @@
+//! The results that the state keeps for receipts and for idempotency keys.
+//!
+//! For the crates of this workspace; applications must not use this module.
+
+use bytes::Bytes;
+use quorate_types::codec::{Output, Record};
+use quorate_types::positional::Wire;
+
+use crate::bookkeeping;
+
+/// The cluster version from which results are kept as protobuf, and belong to their users.
+pub const OWNED_RESULTS_VERSION: u32 = 7;
+
+/// The start of the keys with the results of users. It sorts before the keys that are usually
+/// granted.
+pub const OWNED_PREFIX: &str = "!quorate/results/";
+
+/// Appends a result as all members of a cluster version encode it.
+pub fn append(result: &(impl Record + Wire), cluster_version: u32, out: &mut Vec<u8>) {
+    match cluster_version {
+        ..OWNED_RESULTS_VERSION => result.put(out),
+        _ => result.write_fields(&mut Output::stored(out)),
+    }
+}
+
+/// Returns the value that stands in an idempotency key for a result below [`OWNED_PREFIX`]. It has
+/// the size of the result, so that the limits of the key's prefix count that. A worker of release
+/// 0.1.2 takes it for the result of another request, and so does not repeat this one.
+pub fn stand_in(size: usize) -> Bytes {
+    bookkeeping::marked(vec![0; size.max(NO_DIGEST.len())])
+}
+
+/// Returns whether a value is a [`stand_in`].
+pub fn is_stand_in(value: &[u8]) -> bool {
+    value.starts_with(&NO_DIGEST) && bookkeeping::is_marked(value)
+}
+
+const NO_DIGEST: [u8; 20] = [0; 20];

@@ -1,0 +1,52 @@
+//! Groups in the model: the commands that single callers would have sent, one after the other.
+
+use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
+use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
+use quorate_kv_api::{Caller, TxnRequest};
+use quorate_types::CommandId;
+
+use super::{CommandEffect, Model, header};
+
+impl Model {
+    pub(super) fn group(
+        &mut self,
+        caller: &Caller,
+        group: &GroupRequest,
+        id: CommandId,
+    ) -> CommandEffect {
+        let before = self.revision;
+        let all = group.requests().map(|request| request.txn.clone());
+        let permitted = all.filter(|txn| self.check_caller(caller, &txn.clone().into()).is_ok());
+        let success = permitted.flat_map(|txn| txn.success).collect();
+        let mut contended = TxnRequest { success, ..TxnRequest::default() };
+        // Only the results show whether the group keeps its position.
+        let queue = self.turns.clone();
+        let yielded = self.take_turn(group.turn, &contended, None);
+        self.turns = queue;
+        let mut results = Vec::new();
+        let mut failed = None;
+        for grouped in &group.transactions {
+            let Some(request) = grouped.clone().resolved(&results).filter(|_| yielded.is_none())
+            else {
+                results.push(GroupedResult::Skipped);
+                continue;
+            };
+            let command = Some(Command::Extended(request.clone()));
+            let single = Proposal { command, since: 0, caller: caller.clone(), tag: None };
+            results.push(match self.execute(&single, id).result {
+                Ok(CommandResponse::Extended(response)) => {
+                    if failed.is_none() {
+                        failed = response.failed_comparison.map(|index| index as usize);
+                        contended.compare = request.txn.compare;
+                    }
+                    GroupedResult::Executed(response)
+                }
+                other => GroupedResult::Refused(other.expect_err("responses are in kind")),
+            });
+        }
+        let has_committed = results.iter().any(|result| result.revision().is_some());
+        self.take_turn(group.turn, &contended, failed.filter(|_| !has_committed));
+        let response = GroupResponse { header: header(self.revision), results, yielded };
+        CommandEffect { result: Ok(response.into()), changed: self.revision > before }
+    }
+}
