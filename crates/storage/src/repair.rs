@@ -19,7 +19,7 @@ pub struct Repair {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Remedy {
-    /// A checksum located a single flipped bit, which was corrected.
+    /// A single flipped bit was corrected, because other data show its right value.
     BitCorrected,
     /// The file was written again, from memory or from another file.
     Rewritten,

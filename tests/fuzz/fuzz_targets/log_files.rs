@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use libfuzzer_sys::fuzz_target;
 use quorate_fuzz::pieces;
-use quorate_storage::{HardState, LogState, Remedy, Repair, StorageError};
+use quorate_storage::{HardState, LogState, StorageError};
 
 /// The parts of the crate's module with this name that the check needs.
 mod files {
@@ -25,18 +25,8 @@ mod files {
     pub fn sync_folder(_path: &Path) -> Result<(), StorageError> {
         Ok(())
     }
-
-    pub fn read_file(_path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-        unreachable!("the check reads no small files")
-    }
-
-    pub fn replace_file(_folder: &Path, _name: &str, _content: &[u8]) -> Result<(), StorageError> {
-        unreachable!("the check writes no small files")
-    }
 }
 
-#[path = "../../../crates/storage/src/bit_flip.rs"]
-mod bit_flip;
 #[path = "../../../crates/storage/src/raft_engine_log/meta.rs"]
 mod meta;
 #[path = "../../../crates/storage/src/raft_engine_log/record.rs"]

@@ -31,7 +31,9 @@ pub(crate) fn open(config: &Config, path: &Path) -> Result<OpenData, OpenError> 
     check_seal(read_seal(&path)?, &path)?;
     let disk = Reserve::in_folder(&path, RESERVE_SIZE).into_disk()?;
     let identified = || -> Result<_, OpenError> {
-        Ok((IdentityFile::correct(&path)?, identify(config, &folder)?))
+        let found = (IdentityFile::correct(&path)?, identify(config, &folder)?);
+        IdentityFile::copy(&path)?;
+        Ok(found)
     };
     let (corrected, (identity, owner)) = with_loans(&*disk, identified)?;
     let mut data = open_stores(config, folder, identity, owner, disk)?;

@@ -108,12 +108,21 @@ impl IdentityFile {
         Self::from_text(&String::from_utf8_lossy(&bytes), &path).map(Some)
     }
 
-    /// Corrects a single flipped bit in `folder/IDENTITY`. The folder must be locked.
+    /// Corrects a flipped bit in `folder/IDENTITY` that its copy shows. The folder must be locked.
     pub(crate) fn correct(folder: &Path) -> Result<Option<Repair>, StorageError> {
-        correct_small_file(&folder.join(NAME), |text| {
-            let (body, sum) = text.split_at(text.len().saturating_sub("crc32c 00000000\n".len()));
+        let is_valid = |copy: &Vec<u8>| {
+            let (body, sum) = copy.split_at(copy.len().saturating_sub("crc32c 00000000\n".len()));
             sum == format!("crc32c {:08x}\n", crc32c::crc32c(body)).as_bytes()
-        })
+        };
+        let copy = read_file(&folder.join(COPY_NAME))?.filter(is_valid);
+        copy.map_or(Ok(None), |copy| correct_small_file(&folder.join(NAME), &copy))
+    }
+
+    /// Brings the copy of a valid `folder/IDENTITY` up to date.
+    pub(crate) fn copy(folder: &Path) -> Result<(), StorageError> {
+        let copy = read_file(&folder.join(COPY_NAME))?;
+        let content = read_file(&folder.join(NAME))?.filter(|it| Some(it) != copy.as_ref());
+        content.map_or(Ok(()), |content| replace_file(folder, COPY_NAME, &content))
     }
 
     /// Writes `folder/IDENTITY` again if it is damaged. The folder must be locked.
@@ -207,6 +216,7 @@ const RESTORED: &str = "restored-from ";
 const MISSING: &str = "missing line";
 
 const NAME: &str = "IDENTITY";
+const COPY_NAME: &str = "IDENTITY-COPY";
 const HEADER: &str = "quorate identity";
 /// The newest version, for bootstrap members of which some have several addresses.
 const FORMAT_VERSION: u32 = 4;

@@ -1,28 +1,17 @@
-//! Correction of flipped bits in the files of a closed log.
+//! Correction of the headers in the files of a closed log. The content of a record is never changed:
+//! nothing but its own checksum could confirm the change.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 
-use super::record::{FILE_HEADER_SIZE, Record, file_header};
+use super::record::{FILE_HEADER_SIZE, HEADER_SIZE, Record, file_header};
 use super::tail_check::NumberedFile;
-use crate::bit_flip::{corrected, try_bits};
+use crate::bit_flip::{corrected, flips};
 use crate::{Remedy, Repair, StorageError};
 
-/// Up to this size of a record, CRC-32 never mistakes two flipped bits for one, and other damage
-/// once in 47,000 cases. That is also rare enough for records that a crash may have torn.
-pub(super) const CERTAIN_SIZE_MAX: usize = 11 << 10;
-
-/// Up to this size, it mistakes other damage for a flipped bit at most once in 1,000 cases. Such
-/// records are corrected only if they are known to be damaged, and cannot be dropped.
-pub(super) const LIKELY_SIZE_MAX: usize = 512 << 10;
-
-/// Corrects the file's header if `offset` is 0, and otherwise one bit of the record there, in a
-/// part of at most `size_max` bytes. Returns `None` if that does not make it valid.
-pub(super) fn correct(
-    file: &NumberedFile,
-    offset: u64,
-    size_max: usize,
-) -> Result<Option<Repair>, StorageError> {
+/// Corrects the file's header if `offset` is 0, and otherwise one bit of the sizes that precede the
+/// record there. Returns `None` unless the record's unchanged content then matches its checksums.
+pub(super) fn correct(file: &NumberedFile, offset: u64) -> Result<Option<Repair>, StorageError> {
     let path = &file.path;
     let mut open = file.open()?;
     let mut bytes = Vec::new();
@@ -38,7 +27,7 @@ pub(super) fn correct(
             return Ok(None);
         };
         let good = file_header();
-        let flips: u32 = header.iter().zip(&good).map(|(a, b)| (a ^ b).count_ones()).sum();
+        let flips = flips(header, &good);
         if flips == 0 || flips > 1 && !Record::is_at(records, file.number) {
             return Ok(None);
         }
@@ -48,12 +37,14 @@ pub(super) fn correct(
     if Record::is_at(&bytes, file.number) {
         return Ok(None);
     }
-    let suspects = Record::suspect_bits(&bytes, file.number, size_max);
-    let Some(bit) = try_bits(&mut bytes, suspects, |bytes| Record::is_at(bytes, file.number))
-    else {
-        return Ok(None);
-    };
-    let at = offset + (bit / 8) as u64;
-    write(&[bytes[bit / 8]], at)?;
-    Ok(Some(corrected(path, at)))
+    for bit in 0..HEADER_SIZE.min(bytes.len()) * 8 {
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        if Record::is_at(&bytes, file.number) {
+            let at = offset + (bit / 8) as u64;
+            write(&[bytes[bit / 8]], at)?;
+            return Ok(Some(corrected(path, at)));
+        }
+        bytes[bit / 8] ^= 1 << (bit % 8);
+    }
+    Ok(None)
 }

@@ -40,8 +40,12 @@ impl LogOwner {
         let folder = self.watermark.parent().filter(|folder| !folder.as_os_str().is_empty());
         let name = self.watermark.file_name().and_then(|name| name.to_str());
         let name = name.expect("the watermark is a file with a name in UTF-8");
-        let line = seal(&format!("{VERSION} {} {record:016}", self.data_id));
-        replace_file(folder.unwrap_or(Path::new(".")), name, line.as_bytes())
+        replace_file(folder.unwrap_or(Path::new(".")), name, self.line(record).as_bytes())
+    }
+
+    /// Returns the content of the watermark for a record.
+    pub(super) fn line(&self, record: u64) -> String {
+        seal(&format!("{VERSION} {} {record:016}", self.data_id))
     }
 
     /// Returns the number recorded last, or `None` without a watermark.

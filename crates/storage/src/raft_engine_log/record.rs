@@ -21,7 +21,6 @@
 use std::io::{self, BufRead};
 
 use super::meta::{LogMeta, META_KEY, META_REGION, META_SIZE, META_SIZE_OLD};
-use crate::bit_flip::locate;
 
 /// A valid record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,20 +79,6 @@ impl Record {
     pub(super) fn layout(bytes: &[u8]) -> Option<(usize, usize)> {
         let frame = RecordHeader::parse(bytes.first_chunk()?, bytes.len() as u64).ok()?;
         usize::try_from(frame.size).ok().zip(usize::try_from(frame.items).ok())
-    }
-
-    /// Returns the bits whose flip may have made the record at the start of `bytes` invalid. Parts
-    /// of more than `size_max` bytes are not searched.
-    pub(super) fn suspect_bits(bytes: &[u8], file_number: u64, size_max: usize) -> Vec<usize> {
-        let mut bits: Vec<usize> = (0..HEADER_SIZE.min(bytes.len()) * 8).collect();
-        let Some((size, items)) = Self::layout(bytes) else { return bits };
-        for (part, signature) in [(HEADER_SIZE..items, 0), (items..size, signature(file_number))] {
-            if part.len() <= size_max {
-                let first = part.start * 8;
-                bits.extend(locate(&bytes[part], signature).map(|bit| first + bit));
-            }
-        }
-        bits
     }
 
     /// Returns whether `bytes` begin with a valid record.

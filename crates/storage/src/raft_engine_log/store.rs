@@ -460,7 +460,7 @@ pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
 }
 
 /// Checks the files in `path` and that they are the owner's newest log, then repairs the effects of
-/// a crash. Returns the meta of the last record. With `repairs`, it corrects flipped bits.
+/// a crash. Returns the meta of the last record. With `repairs`, it corrects headers.
 fn check_files(
     path: &Path,
     owner: Option<&LogOwner>,

@@ -195,12 +195,13 @@ fn repair(member: &Member, applied: u64) -> Result<(RaftEngineLog, Vec<PathBuf>)
 }
 
 #[test]
-fn a_flipped_bit_in_the_log_or_the_watermark_is_corrected() {
+fn a_flipped_bit_in_a_header_or_the_watermark_is_corrected() {
     let member = Member::found(1);
     let state = member.live();
     for file in [member.path().join("0000000000000001.raftlog"), member.owner().watermark] {
         let whole = fs::read(&file).unwrap();
-        for offset in (0..whole.len()).step_by(whole.len() / 40) {
+        // The headers of the file and of its first record.
+        for offset in 0..whole.len().min(69 + 16) {
             let mut damaged = whole.clone();
             damaged[offset] ^= 1 << (offset % 8);
             fs::write(&file, damaged).unwrap();
@@ -210,6 +211,25 @@ fn a_flipped_bit_in_the_log_or_the_watermark_is_corrected() {
             assert_eq!(fs::read(&file).unwrap(), whole);
         }
     }
+}
+
+#[test]
+fn damage_that_looks_like_a_flipped_bit_is_not_corrected() {
+    let member = Member::found(1);
+    member.live();
+    let file = member.path().join("0000000000000001.raftlog");
+    let mut damaged = fs::read(&file).unwrap();
+    let entry = damaged.windows(3).rposition(|bytes| bytes == [90, 7, 7]).unwrap() + 1;
+    // The polynomial of CRC-32 leaves the checksum alone, and the last byte flips one bit.
+    for (byte, change) in damaged[entry..].iter_mut().zip([0x41, 0x06, 0x71, 0xdb, 0x01, 0x10]) {
+        *byte ^= change;
+    }
+    fs::write(&file, &damaged).unwrap();
+    assert_eq!(repair(&member, 0).map(drop).unwrap_err().corruption().unwrap().0, file);
+    // After a crash, the record is a torn one.
+    member.owner().found().unwrap();
+    let (log, repaired) = repair(&member, 0).unwrap();
+    assert_eq!((log.state().last.get(), repaired), (9, Vec::new()));
 }
 
 #[test]

@@ -57,6 +57,7 @@ const DEPTH_MAX: usize = 3;
 const OF_QUORATE: &[(&str, &str)] = &[
     ("LOCK", "locked while a member uses the folder"),
     ("IDENTITY", "the member and cluster that the folder belongs to"),
+    ("IDENTITY-COPY", "shows which bit of IDENTITY has flipped"),
     ("WATERMARK", "a log record that is known to be durable; detects a lost log"),
     ("UNFINISHED", "names an incomplete operation; no member opens the folder"),
     ("REGISTRATION", "the id under which the member registered for discovery"),

@@ -7,12 +7,11 @@ use quorate_types::LogPosition;
 use super::RaftEngineLog;
 use crate::bit_flip::correct_small_file;
 use crate::files::lock_file;
-use crate::raft_engine_log::correction::{CERTAIN_SIZE_MAX, LIKELY_SIZE_MAX, correct};
+use crate::raft_engine_log::correction::correct;
 use crate::raft_engine_log::rebuild::DraftFile;
 use crate::raft_engine_log::salvage::{SalvagedLog, salvage};
 use crate::raft_engine_log::tail_check::{CheckedLog, NumberedFile, check, missing_file};
 use crate::raft_engine_log::{LogOwner, RaftEngineLogOptions};
-use crate::sealed::unseal;
 use crate::{Remedy, Repair, StorageError};
 
 impl RaftEngineLog {
@@ -34,7 +33,7 @@ impl RaftEngineLog {
             return Ok((Self::open_with(path, options, None, None)?, Vec::new()));
         };
         let mut repairs = Vec::new();
-        repairs.extend(correct_small_file(&owner.watermark, |line| unseal(line).is_some())?);
+        repairs.extend(correct_watermark(path, owner)?);
         loop {
             let error = match Self::open_with(path, options, None, Some(&mut repairs)) {
                 Ok(log) => return Ok((log, repairs)),
@@ -48,6 +47,14 @@ impl RaftEngineLog {
             repairs.push(repair_closed(path, owner, applied(), error)?);
         }
     }
+}
+
+/// Corrects a watermark that the last record of the log confirms.
+fn correct_watermark(path: &Path, owner: &LogOwner) -> Result<Option<Repair>, StorageError> {
+    let last = owner.noted().err().and_then(|_| check(path, 0).ok()?.last);
+    last.map_or(Ok(None), |last| {
+        correct_small_file(&owner.watermark, owner.line(last.number).as_bytes())
+    })
 }
 
 /// Repairs the `damage` that opening has found, or returns it.
@@ -73,15 +80,11 @@ fn repair_closed(
         let StorageError::Corrupt { path, detail, .. } = damage else { return Err(damage) };
         return Ok(Repair::new(path, detail, Remedy::LogRebuilt));
     }
-    let Some((file, offset)) = damage.corruption() else { return Err(damage) };
-    let Some(file) = NumberedFile::at(file) else {
-        return Err(damage);
-    };
-    correct(&file, offset, LIKELY_SIZE_MAX)?.ok_or(damage)
+    Err(damage)
 }
 
-/// Checks the files, and corrects the flipped bits that are certain. That includes one in the last
-/// record before a crash, which would pass for a torn one.
+/// Checks the files, and corrects their headers. That includes the header of the last record before a
+/// crash, which would pass for a torn one.
 pub(super) fn check_correcting(
     path: &Path,
     noted: u64,
@@ -100,7 +103,7 @@ pub(super) fn check_correcting(
         };
         let before = repairs.len();
         for (file, offset) in locations {
-            repairs.extend(correct(&file, offset, CERTAIN_SIZE_MAX)?);
+            repairs.extend(correct(&file, offset)?);
         }
         if repairs.len() == before {
             return checked;
