@@ -165,6 +165,11 @@ impl Dispatcher {
         self.with_session(|session, now| session.advance(now, actions))
     }
 
+    /// Returns whether a write is in flight.
+    pub fn has_writes(&self) -> bool {
+        self.session.lock().requests.has_writes()
+    }
+
     /// Replaces the addresses at which it looks for members.
     pub fn set_addresses(&self, addresses: Vec<String>) {
         self.session.lock().router.addresses.set_given(addresses);

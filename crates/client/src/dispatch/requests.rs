@@ -154,6 +154,10 @@ pub(super) struct RequestTable {
     /// The highest log index that a member has applied.
     pub(super) index_seen: u64,
     unsent_writes: BTreeSet<u64>,
+    /// The writes between two copies. Later ones wait for them.
+    paused_writes: BTreeSet<u64>,
+    /// The last write that has succeeded, except for urgent ones, which may overtake others.
+    succeeded_last: u64,
     unsent_others: VecDeque<u64>,
     /// The sequences of the open writes.
     sequences: SequenceMap<()>,
@@ -176,6 +180,8 @@ impl RequestTable {
             revision_seen: 0,
             index_seen: 0,
             unsent_writes: BTreeSet::new(),
+            paused_writes: BTreeSet::new(),
+            succeeded_last: 0,
             unsent_others: VecDeque::new(),
             sequences: SequenceMap::default(),
             sequence_last: 0,
@@ -225,6 +231,10 @@ impl RequestTable {
         if let Body::Write(write) = &request.body {
             self.sequences.remove(write.sequence);
             self.unsent_writes.remove(&id);
+            self.paused_writes.remove(&id);
+            if result.is_ok() && !Command::is_urgent(&write.payload) {
+                self.succeeded_last = self.succeeded_last.max(id);
+            }
             self.size -= write.payload.len();
         }
         if self.ended.is_empty() {
@@ -247,10 +257,15 @@ impl RequestTable {
         let request = self.open.get_mut(id).expect("the request is open");
         request.link = None;
         request.paused_until = paused_until;
-        self.next_look = self.next_look.min(request.expiry());
+        self.next_look =
+            self.next_look.min(request.expiry()).min(paused_until.unwrap_or(Instant::MAX));
         match (paused_until, &request.body) {
-            (Some(end), _) => self.next_look = self.next_look.min(end),
-            (None, Body::Write(_)) => drop(self.unsent_writes.insert(id)),
+            (Some(_), Body::Write(_)) => drop(self.paused_writes.insert(id)),
+            (Some(_), _) => {}
+            (None, Body::Write(_)) => {
+                self.paused_writes.remove(&id);
+                self.unsent_writes.insert(id);
+            }
             (None, _) => self.unsent_others.push_back(id),
         }
     }
@@ -280,17 +295,25 @@ impl RequestTable {
         }
         let due = |it: &Request| it.paused_until.unwrap_or(Instant::MAX).min(it.expiry());
         let ids: Vec<u64> = self.open.iter().filter(|it| due(it.1) <= now).map(|it| it.0).collect();
+        let is_sent = |it: &Request| matches!(it.body, Body::Write(_)) && it.link.is_some();
+        let sent_last = self.open.iter().filter(|it| is_sent(it.1)).map(|it| it.0).max();
         for id in ids {
             let request = self.open.get(id).expect("the request is open");
             match request.expiry() <= now {
                 true if request.is_in_doubt() => self.end(id, Err(Error::OutcomeUnknown)),
                 true => self.end(id, Err(error())),
+                // Only their replies show whether later writes have overtaken it.
+                false if self.paused_writes.contains(&id) && sent_last > Some(id) => {}
                 false => self.queue(id, None),
             }
         }
         self.unsent_others.retain(|id| self.open.get(*id).is_some());
         let next = self.open.iter().map(|it| due(it.1)).min().unwrap_or(Instant::MAX);
         self.next_look = next.max(now + LOOK_INTERVAL_MIN);
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        !self.sequences.is_empty()
     }
 
     pub(super) fn next_look(&self) -> Instant {
@@ -312,6 +335,7 @@ impl RequestTable {
             self.send_one(id, router, now);
         }
         while router.route(false).is_some_and(|(_, link)| link.queue.size() < QUEUED_SIZE_MAX)
+            && self.paused_writes.first().is_none_or(|it| self.unsent_writes.first() < Some(it))
             && let Some(id) = self.unsent_writes.pop_first()
         {
             router.count_write(now);
@@ -338,6 +362,10 @@ impl RequestTable {
             Body::Write(write) => {
                 let floor = self.sequences.first_key().expect("this write is open");
                 let after_index = *write.after_index.get_or_insert(self.index_seen);
+                // It must not follow a later write. The withdrawal finds out whether it came before.
+                if id < self.succeeded_last && !Command::is_urgent(&write.payload) {
+                    write.refusal.get_or_insert_with(|| Box::new(Error::Overloaded));
+                }
                 let payload = match write.refusal {
                     Some(_) => Command::from(WithdrawRequest {}).to_payload(),
                     None => write.payload.clone(),

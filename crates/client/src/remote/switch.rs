@@ -1,6 +1,7 @@
 //! A client whose requests go to one of several other clients, as its owner decides.
 
 mod backend;
+mod route;
 
 use std::collections::VecDeque;
 use std::io;
@@ -8,12 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_kv_api::Limits;
 use quorate_kv_api::protocol::Response;
 use quorate_types::{ClusterId, Instant, Task};
 
 use self::backend::SwitchBackend;
+pub use self::route::Route;
 use super::runtime::ThreadRuntime;
 use crate::client::Client;
 use crate::client::backend::{Runtime as _, TaskKind};
@@ -21,19 +23,12 @@ use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::remote_error::RemoteError;
 
-/// Where requests go at present.
-#[derive(Debug)]
-pub struct Route {
-    /// The cluster behind `client`.
-    pub cluster: ClusterId,
-    /// An unrestricted handle.
-    pub client: Client,
-}
-
 /// The owner's end of a client that outlives its routes. It has its own clock and tasks.
 ///
 /// The client belongs to the cluster of its first request. Revisions, locks and watches mean
 /// nothing in another one, so a route to another cluster ends it.
+///
+/// Writes keep their order: they enter a new route when those on the former one have ended.
 pub struct Switch {
     runtime: Arc<ThreadRuntime>,
     limits: Limits,
@@ -48,8 +43,26 @@ struct SwitchState {
     /// The cluster to which a request has gone.
     cluster: Option<ClusterId>,
     failure: Option<Error>,
-    /// The requests that wait for a route, in their order, with their deadlines.
-    parked: VecDeque<(Instant, Sender)>,
+    /// The requests that wait for a route, in their order.
+    parked: VecDeque<ParkedRequest>,
+    /// The route of the latest writes, and their last deadline.
+    written: Option<(Arc<Route>, Instant)>,
+    /// Whether a thread is sending parked requests. Others queue behind them.
+    is_releasing: bool,
+    has_task: bool,
+}
+
+struct ParkedRequest {
+    order: RequestOrder,
+    deadline: Instant,
+    send: Sender,
+}
+
+/// Whether a request may overtake earlier writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestOrder {
+    Any,
+    AfterWrites,
 }
 
 /// Sends a request on a route, or fails it.
@@ -86,25 +99,54 @@ impl Switch {
 
     /// Sends further requests on `route`. Returns the former one: once the caller has its only
     /// reference, no request is about to enter it, and no caller awaits a write on it.
-    pub fn set_route(&self, route: Option<Route>) -> Option<Arc<Route>> {
-        let Some(route) = route.map(Arc::new) else { return self.state.lock().route.take() };
-        loop {
-            let mut state = self.state.lock();
-            if state.cluster.is_some_and(|cluster| cluster != route.cluster) {
-                drop(state);
-                self.end(RemoteError::HistoryLost.into());
-                return None;
-            }
-            if state.failure.is_some() {
-                return None;
-            }
-            if state.parked.is_empty() {
-                return state.route.replace(route);
-            }
-            state.cluster = Some(route.cluster);
-            let parked = std::mem::take(&mut state.parked);
+    pub fn set_route(self: &Arc<Self>, route: Option<Route>) -> Option<Arc<Route>> {
+        let mut state = self.state.lock();
+        if route.as_ref().zip(state.cluster).is_some_and(|(route, seen)| route.cluster != seen) {
             drop(state);
-            parked.into_iter().for_each(|(_, send)| send(Ok(&route)));
+            self.end(RemoteError::HistoryLost.into());
+            return None;
+        }
+        if state.failure.is_some() {
+            return None;
+        }
+        let former = std::mem::replace(&mut state.route, route.map(Arc::new));
+        self.release(&mut state);
+        self.start_task(state);
+        former
+    }
+
+    /// Sends the parked requests that need not wait any longer.
+    fn release(&self, state: &mut MutexGuard<'_, SwitchState>) {
+        if std::mem::replace(&mut state.is_releasing, true) {
+            return;
+        }
+        loop {
+            let former = state.take_drained(self.runtime.now());
+            let mut due = Vec::new();
+            for request in std::mem::take(&mut state.parked) {
+                match state.enter(request.order, request.deadline) {
+                    Some(route) => due.push((request, route)),
+                    None => state.parked.push_back(request),
+                }
+            }
+            if due.is_empty() && former.is_none() {
+                break;
+            }
+            MutexGuard::unlocked(state, || {
+                drop(former);
+                for (request, route) in due {
+                    (request.send)(Ok(&route));
+                    request.order.note_sent(&route);
+                }
+            });
+        }
+        state.is_releasing = false;
+    }
+
+    fn start_task(self: &Arc<Self>, mut state: MutexGuard<'_, SwitchState>) {
+        if state.needs_task() && !std::mem::replace(&mut state.has_task, true) {
+            drop(state);
+            self.runtime.spawn(TaskKind::Own, Box::new(ParkedTask(self.clone()))).detach();
         }
     }
 
@@ -113,10 +155,10 @@ impl Switch {
         let mut state = self.state.lock();
         let error = state.failure.get_or_insert(error).clone();
         let parked = std::mem::take(&mut state.parked);
-        let route = state.route.take();
+        let routes = (state.route.take(), state.written.take());
         drop(state);
-        drop(route);
-        parked.into_iter().for_each(|(_, send)| send(Err(error.clone())));
+        drop(routes);
+        parked.into_iter().for_each(|it| (it.send)(Err(error.clone())));
         self.runtime.stop();
     }
 
@@ -135,13 +177,18 @@ impl Switch {
     /// Starts a request on the route, now or as soon as there is one. `start` gets the time left.
     fn send<T: Send + Unpin + 'static>(
         self: &Arc<Self>,
+        order: RequestOrder,
         timeout: Duration,
         start: impl FnOnce(&Arc<Route>, Duration) -> Pending<T> + Send + 'static,
     ) -> Pending<T> {
+        let deadline = self.runtime.now() + timeout;
         let mut state = self.state.lock();
-        if let Some(route) = state.use_route() {
+        let is_next = order == RequestOrder::Any || state.parked.is_empty() && !state.is_releasing;
+        if is_next && let Some(route) = state.enter(order, deadline) {
             drop(state);
-            return start(&route, timeout);
+            let pending = start(&route, timeout);
+            order.note_sent(&route);
+            return pending;
         }
         if let Some(error) = &state.failure {
             return Pending::ready(Err(error.clone()));
@@ -149,7 +196,6 @@ impl Switch {
         if state.parked.len() >= PARKED_MAX {
             return Pending::ready(Err(Error::Overloaded));
         }
-        let deadline = self.runtime.now() + timeout;
         let (promise, routed) = self.runtime.promise();
         let slot = Arc::new(Mutex::new(None));
         let started = slot.clone();
@@ -160,12 +206,8 @@ impl Switch {
                 Response::Done
             }));
         };
-        state.parked.push_back((deadline, Box::new(send)));
-        let is_first = state.parked.len() == 1;
-        drop(state);
-        if is_first {
-            self.runtime.spawn(TaskKind::Own, Box::new(ParkedExpiry(self.clone()))).detach();
-        }
+        state.parked.push_back(ParkedRequest { order, deadline, send: Box::new(send) });
+        self.start_task(state);
         Pending::steps(self.runtime.clone(), async move {
             routed.await?;
             let started = slot.lock().take();
@@ -194,20 +236,59 @@ impl SwitchState {
         self.cluster = Some(route.cluster);
         Some(route)
     }
+
+    /// Returns the route of a request, unless it has to wait. [`RequestOrder::note_sent`] follows.
+    fn enter(&mut self, order: RequestOrder, deadline: Instant) -> Option<Arc<Route>> {
+        if order == RequestOrder::Any {
+            return self.use_route();
+        }
+        let route = self.use_route().filter(|_| !self.is_draining())?;
+        route.entering.fetch_add(1, Ordering::SeqCst);
+        let (_, last) = self.written.get_or_insert_with(|| (route.clone(), deadline));
+        *last = deadline.max(*last);
+        Some(route)
+    }
+
+    /// Returns whether writes may be in flight on a former route.
+    fn is_draining(&self) -> bool {
+        let is_current = |route| self.route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
+        self.written.as_ref().is_some_and(|(route, _)| !is_current(route))
+    }
+
+    /// Removes a former route once its writes have ended.
+    fn take_drained(&mut self, now: Instant) -> Option<(Arc<Route>, Instant)> {
+        let is_draining = self.is_draining();
+        self.written.take_if(|(route, last)| is_draining && (now >= *last || !route.has_writes()))
+    }
+
+    fn needs_task(&self) -> bool {
+        !self.parked.is_empty() || self.is_draining()
+    }
 }
 
-/// Ends the requests that have waited for a route until their deadline.
-struct ParkedExpiry(Arc<Switch>);
+impl RequestOrder {
+    fn note_sent(self, route: &Route) {
+        if self == Self::AfterWrites {
+            route.entering.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+}
 
-impl Task for ParkedExpiry {
+/// Ends parked requests at their deadlines, and sends them when a former route has drained.
+struct ParkedTask(Arc<Switch>);
+
+impl Task for ParkedTask {
     fn step(&mut self, now: Instant) -> Option<Instant> {
         let mut state = self.0.state.lock();
         let parked = std::mem::take(&mut state.parked).into_iter();
-        let (late, waiting): (VecDeque<_>, _) = parked.partition(|(deadline, _)| *deadline <= now);
+        let (late, waiting): (VecDeque<_>, _) = parked.partition(|it| it.deadline <= now);
         state.parked = waiting;
-        let next = (!state.parked.is_empty()).then(|| now + EXPIRY_INTERVAL);
+        self.0.release(&mut state);
+        state.has_task = state.needs_task();
+        let pause = if state.is_draining() { DRAIN_INTERVAL } else { EXPIRY_INTERVAL };
+        let next = state.has_task.then(|| now + pause);
         drop(state);
-        late.into_iter().for_each(|(_, send)| send(Err(Error::TimedOut)));
+        late.into_iter().for_each(|it| (it.send)(Err(Error::TimedOut)));
         next
     }
 }
@@ -216,3 +297,4 @@ impl Task for ParkedExpiry {
 const PARKED_MAX: usize = 65_536;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(5);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_client::remote::switch::Route;
 use quorate_kv_api::{COMMANDS_VERSION, Member as MemberRecord};
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::driver::{Driver, DriverConfig, Duty};
@@ -207,6 +208,13 @@ impl Node {
     /// ```
     pub fn operator(&self) -> Operator {
         self.operator.clone()
+    }
+
+    /// Returns the route of a replica to this member.
+    pub(crate) fn route(&self) -> Route {
+        let member = self.member().clone();
+        let has_writes = move || member.driver.has_commands() && member.stop_error().is_none();
+        Route::new(self.cluster_id(), self.client(), has_writes)
     }
 
     pub(crate) fn member(&self) -> &Arc<Member> {

@@ -132,6 +132,13 @@ impl<R: Send + 'static> Driver<R> {
         )
     }
 
+    /// Returns whether a proposed command has not ended. Applications must not use this.
+    #[doc(hidden)]
+    pub fn has_commands(&self) -> bool {
+        // Reads have no payload.
+        [&self.callers, &self.urgent_callers].iter().any(|callers| callers.read().1.bytes() > 0)
+    }
+
     /// Requests a linearizable read. When the completion succeeds, this member's applied state
     /// contains everything that was reported to any caller before this call.
     pub fn read(&self, timeout: Duration) -> Completion<Result<(), ProposeError>> {

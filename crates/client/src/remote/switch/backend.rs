@@ -9,7 +9,7 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
 use quorate_types::Instant;
 
-use super::{Route, Switch};
+use super::{RequestOrder, Route, Switch};
 use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
@@ -45,7 +45,9 @@ impl SwitchBackend {
             _ => {}
         }
         let backend = self.clone();
-        self.switch.send(timeout, move |route, left| backend.on(route).query(query, left))
+        self.switch.send(RequestOrder::Any, timeout, move |route, left| {
+            backend.on(route).query(query, left)
+        })
     }
 
     /// Starts a query again, once the owner has had time to leave a member that has stopped.
@@ -62,6 +64,8 @@ impl SwitchBackend {
 impl Backend for SwitchBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let backend = self.clone();
+        let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
+        let order = if is_renewal { RequestOrder::Any } else { RequestOrder::AfterWrites };
         let submit = move |route: &Arc<Route>, left| {
             let held = route.clone();
             backend.on(route).submit(command, left).then(move |response| {
@@ -70,7 +74,7 @@ impl Backend for SwitchBackend {
             })
         };
         let seen = self.switch.revision_seen.load(Ordering::Relaxed);
-        let pending = self.switch.send(timeout, submit);
+        let pending = self.switch.send(order, timeout, submit);
         Pending::waiting(Box::new(RoutedRequest {
             backend: self.clone(),
             pending,
@@ -100,7 +104,7 @@ impl Backend for SwitchBackend {
             if let Some(pause) = pause {
                 pause.await?;
             }
-            let status = switch.send(STATUS_TIMEOUT, move |route, _| {
+            let status = switch.send(RequestOrder::Any, STATUS_TIMEOUT, move |route, _| {
                 let clock = route.client.runtime();
                 route
                     .client

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
 use quorate_client::error::RemoteError;
-use quorate_client::protocol::{FrameQueue, Lane, MemberMessage};
+use quorate_client::protocol::{ClientMessage, FrameQueue, Lane, MemberMessage, MessageReader};
 use quorate_client::remote::switch::{Route, Switch};
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
@@ -103,6 +103,29 @@ impl Network {
         self.dispatcher.closed(link, LinkFailure::Broken("reset".into()));
         self.loses_replies = false;
         connection
+    }
+
+    /// Passes a message to the client that the member has not sent.
+    fn forge(&self, message: &MemberMessage) {
+        let mut queue = FrameQueue::default();
+        queue.set_version(2);
+        queue.push(Lane::Quick, message);
+        let mut bytes = Vec::new();
+        queue.drain(&mut bytes, usize::MAX);
+        self.dispatcher.received(*self.connections.keys().next().unwrap(), &bytes);
+    }
+
+    /// Loses the write that the client sends next, and returns its id.
+    fn intercept(&mut self) -> u64 {
+        let mut reader = MessageReader::default();
+        loop {
+            self.held = Some(Vec::new());
+            self.step();
+            reader.receive(&self.held.take().unwrap());
+            if let Some(ClientMessage::Write(head, _)) = reader.read(0).unwrap() {
+                return head.id;
+            }
+        }
     }
 
     fn version(&self, key: &'static str) -> Option<i64> {
@@ -231,7 +254,7 @@ fn a_cluster_that_was_created_again_ends_the_client() {
 #[test]
 fn a_switch_ends_when_its_cluster_goes_back_in_time() {
     let nodes = [open(), open()];
-    let route = |node: &Node| Some(Route { cluster: node.cluster_id(), client: node.client() });
+    let route = |node: &Node| Some(node.route());
     assert_eq!(nodes[0].cluster_id(), nodes[1].cluster_id());
     let switch = Switch::start(Default::default()).unwrap();
     let client = switch.client(Duration::from_secs(60));
@@ -245,7 +268,7 @@ fn a_switch_ends_when_its_cluster_goes_back_in_time() {
 #[test]
 fn local_reads_of_a_switch_wait_for_a_route_that_is_behind() {
     let nodes = [open(), open()];
-    let route = |node: &Node| Some(Route { cluster: node.cluster_id(), client: node.client() });
+    let route = |node: &Node| Some(node.route());
     let switch = Switch::start(Default::default()).unwrap();
     let client = switch.client(Duration::from_secs(60));
     switch.set_route(route(&nodes[0]));
@@ -267,12 +290,90 @@ fn a_confirmed_revision_below_a_seen_one_ends_the_client() {
     let mut network = Network::new(ClientLimits::default());
     // The reply to a request that has ended shows the client a revision that the member lacks.
     let header = CommandResponse::Header(ResponseHeader::at(9));
-    let mut queue = FrameQueue::default();
-    queue.push(Lane::Quick, &MemberMessage::Reply(0, Ok(header.into())));
-    let mut bytes = Vec::new();
-    queue.drain(&mut bytes, usize::MAX);
-    network.dispatcher.received(*network.connections.keys().next().unwrap(), &bytes);
+    network.forge(&MemberMessage::Reply(0, Ok(header.into())));
     assert!(matches!(network.finish(network.client.put("k", "v")), Err(Error::OutcomeUnknown)));
     let result = network.finish(network.client.get("k"));
     assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+}
+
+#[test]
+fn later_writes_wait_for_one_that_pauses() {
+    let forgotten = KvError::Receipt(quorate_kv_api::receipts::ReceiptFault::Forgotten);
+    let stopped = Error::Stopped(crate::error::StopCause::Closed);
+    for error in [Error::OutcomeUnknown, forgotten.into(), stopped] {
+        let mut network = Network::new(ClientLimits::default());
+        let first = network.client.put("k", "first");
+        let id = network.intercept();
+        network.forge(&MemberMessage::Reply(id, Err(error)));
+        let second = network.client.put("k", "second");
+        let revisions = [first, second].map(|put| network.finish(put).unwrap().header.revision);
+        assert_eq!(revisions, [2, 3]);
+    }
+}
+
+#[test]
+fn a_write_that_a_later_one_has_overtaken_fails_without_effect() {
+    let mut network = Network::new(ClientLimits::default());
+    let first = network.client.put("k", "first");
+    network.intercept();
+    network.finish(network.client.put("k", "second")).unwrap();
+    network.disconnect();
+    assert!(matches!(network.finish(first), Err(Error::Overloaded)));
+    assert_eq!(network.version("k"), Some(1));
+}
+
+#[test]
+fn writes_enter_a_new_route_after_those_on_the_former_one() {
+    let mut network = Network::new(ClientLimits::default());
+    let switch = Switch::start(Default::default()).unwrap();
+    let client = switch.client(Duration::from_secs(60));
+    let remote = network.dispatcher.clone();
+    let cluster = network.node.cluster_id();
+    switch.set_route(Some(Route::new(cluster, remote.client(), move || remote.has_writes())));
+    let _abandoned = client.put("k", "first").wait_timeout(Duration::ZERO);
+    switch.set_route(Some(network.node.route()));
+    let second = client.put("k", "second");
+    client.lease_keep_alive(7).wait().map(drop).unwrap_or_else(|it| assert!(!it.is_retryable()));
+    assert_eq!(client.get("k").wait().unwrap(), None, "reads and renewals do not wait");
+    assert_eq!(network.finish(second).unwrap().header.revision, 3);
+}
+
+#[test]
+fn an_unknown_reply_ends_only_its_request() {
+    let mut network = Network::new(ClientLimits::default());
+    let put = network.client.put("k", "v");
+    let id = network.intercept();
+    network.forge(&MemberMessage::Unrecognized(0));
+    network.forge(&MemberMessage::Unrecognized(id));
+    assert!(network.finish(put).unwrap_err().is_outcome_unknown());
+    network.finish(network.client.put("k", "v")).unwrap();
+}
+
+#[test]
+fn a_member_speaks_the_newest_version_that_both_sides_know() {
+    let network = Network::new(ClientLimits::default());
+    for (version, agreed) in [(1, 1), (2, 2), (9, 2)] {
+        let mut connection =
+            network.host.connection(ClientIdentity::Application, Waker::noop().clone());
+        let mut queue = FrameQueue::default();
+        let hello = quorate_client::protocol::Hello { version, client: (1, 2), login: None };
+        queue.push(Lane::Quick, &ClientMessage::Hello(hello));
+        queue.set_version(2);
+        queue.push(Lane::Quick, &ClientMessage::Unrecognized(5));
+        let mut bytes = Vec::new();
+        queue.drain(&mut bytes, usize::MAX);
+        connection.receive(&std::mem::take(&mut bytes));
+        while bytes.is_empty() {
+            connection.advance(&mut bytes).expect("the connection stays open");
+        }
+        let mut reader = MessageReader::default();
+        reader.receive(&bytes);
+        let mut next = || reader.read::<MemberMessage>(0).unwrap().unwrap();
+        assert!(matches!(next(), MemberMessage::Welcome(it) if it.version == agreed));
+        let refusal = next();
+        assert!(matches!(
+            refusal,
+            MemberMessage::Reply(5, Err(Error::Refused(KvError::NotKnownToAll)))
+        ));
+    }
 }

@@ -49,14 +49,13 @@ impl Routes {
                 let failed = |error: &_| warn!(%error, "cannot start a remote client");
                 let Ok(remote) = started.inspect_err(failed) else { return };
                 remote.set_addresses(addresses.clone());
-                let route = Route { cluster: *cluster, client: remote.client() };
-                self.remote = Some(remote);
-                Some(route)
+                self.remote = Some(remote.clone());
+                Some(Route::new(*cluster, remote.client(), move || remote.has_writes()))
             }
             _ => {
                 self.remote = None;
                 let node = node.filter(|_| choice == RouteChoice::Local);
-                node.map(|node| Route { cluster: node.cluster_id(), client: node.client() })
+                node.map(Node::route)
             }
         };
         let former = self.switch.set_route(route);
