@@ -95,6 +95,7 @@ pub(crate) struct Member {
     pub(crate) timers: Arc<Timers>,
     /// What the background maintenance waits on between its steps.
     pub(crate) housekeeping: Arc<Timers>,
+    pub(crate) ttl_clocks: maintenance::closing::TtlClocks,
     pub(crate) foreign_tasks: ForeignTasks,
     /// The progress of the content hash that the background maintenance computes.
     pub(crate) hashing: Mutex<Option<(i64, i64)>>,

@@ -93,6 +93,12 @@ impl Lessor {
         self.timing.lock().tick(now, term, leads)
     }
 
+    /// Returns the commands that a member proposes before it closes. Applications must not use it.
+    #[doc(hidden)]
+    pub fn commands_at_close(&self, now: Instant) -> Vec<Command> {
+        self.timing.lock().at_close(now)
+    }
+
     /// Returns the earliest time at which a tick of the leader has something to do;
     /// [`Instant::ZERO`] if there are new or renewed leases, `None` if there is nothing to wait
     /// for. Changes of leadership are not taken into account.

@@ -85,11 +85,13 @@ struct TimedLease {
     stamp: Option<LeaseStamp>,
     /// Whether a new term has restarted its time since its last renewal.
     is_extended: bool,
+    /// When it ends without any extension, unless it was renewed after the store was opened.
+    plain_expiry: Option<Instant>,
 }
 
 impl TimedLease {
     fn new(lease: Lease) -> Self {
-        Self { lease, stamp: None, is_extended: false }
+        Self { lease, stamp: None, is_extended: false, plain_expiry: None }
     }
 }
 
@@ -183,6 +185,29 @@ impl ExpirySchedule {
         commands
     }
 
+    /// Returns the commands that record this run of the member for the leases that were not renewed
+    /// in it. Each start extends those, so a series of short runs would never end them.
+    pub(crate) fn at_close(&self, now: Instant) -> Vec<Command> {
+        let of_nodes = self.subject == TtlKind::Nodes;
+        let mut commands = Vec::new();
+        let mut checkpoints = Vec::new();
+        for (&id, TimedLease { lease, plain_expiry, .. }) in &self.leases {
+            let Some(expiry) = plain_expiry else { continue };
+            let renewed_at = lease.renewed_at.get();
+            let recorded = lease.remaining_ttl.unwrap_or(lease.granted_ttl);
+            let remaining_ttl = seconds_up(expiry.saturating_since(now)).max(1);
+            if remaining_ttl < recorded {
+                checkpoints.push(LeaseCheckpoint { id, remaining_ttl, renewed_at });
+            } else if *expiry <= now && commands.len() < self.settings.expiries_max {
+                commands.push(LeaseExpireRequest { id, renewed_at, of_node: of_nodes }.into());
+            }
+        }
+        for some in checkpoints.chunks(CHECKPOINTS_MAX) {
+            commands.push(LeaseCheckpointRequest { checkpoints: some.to_vec(), of_nodes }.into());
+        }
+        commands
+    }
+
     /// Proposes no expiry of a lease before its granted time has passed again.
     pub(crate) fn postpone(&mut self, id: i64, now: Instant) {
         if let Some(TimedLease { lease, stamp: Some(stamp), .. }) = self.leases.get_mut(&id) {
@@ -253,6 +278,9 @@ impl ExpirySchedule {
                 Some(stamp) if timed.is_extended => stamp,
                 _ => LeaseStamp::new(self.settings.frequent_interval(&timed.lease), now, extended),
             };
+            if self.term.is_none() {
+                timed.plain_expiry = Some(now + time_to_live);
+            }
             timed.is_extended = self.term.is_some();
             timed.stamp = Some(stamp);
             expiries.push((stamp.propose_at, id));

@@ -10,6 +10,7 @@ use crate::client::liveness::Liveness;
 use crate::client::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
+use crate::member::maintenance::closing::LastCommands;
 
 /// Starts a transfer of leadership to `to`, and waits until there is a new leader; see
 /// [`Node::transfer_leader`](crate::Node::transfer_leader).
@@ -61,6 +62,7 @@ pub(crate) struct HandOver {
     part: Duration,
     /// The time to try the next candidate.
     next: Instant,
+    last_commands: Option<LastCommands>,
 }
 
 impl HandOver {
@@ -73,12 +75,17 @@ impl HandOver {
         let part = member.election_timeout / u32::try_from(others.len().max(1)).unwrap_or(u32::MAX);
         let sync = member.driver.last_sync().min(member.election_timeout * SYNC_TIMEOUTS_MAX);
         let part = part + sync * TRANSFER_SYNCS;
-        Self { member, others, part, next: Instant::ZERO }
+        Self { member, others, part, next: Instant::ZERO, last_commands: None }
     }
 }
 
 impl Task for HandOver {
     fn step(&mut self, now: Instant) -> Option<Instant> {
+        let commands =
+            self.last_commands.get_or_insert_with(|| LastCommands::propose(&self.member));
+        if !commands.have_ended(now) {
+            return Some(now + POLL_INTERVAL);
+        }
         let driver = &self.member.driver;
         let leader = driver.probe().leader;
         let is_over = leader.is_some_and(|leader| leader != self.member.member_id);

@@ -3,6 +3,7 @@
 
 pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
+pub(crate) mod closing;
 pub(crate) mod damage_alarm;
 mod expiry;
 pub(crate) mod growth;
@@ -58,7 +59,7 @@ pub struct Maintenance {
     comparer: HashChecker,
     damage_alarm: DamageAlarm,
     idle_clients: idle_clients::IdleClients,
-    expiry: expiry::ExpiryTicker,
+    expiry: Arc<parking_lot::Mutex<expiry::ExpiryTicker>>,
     membership: Option<MembershipMaintenance>,
     replacement: Option<VoterReplacer>,
     /// It needs the time of day, so only the thread of a member calls it.
@@ -137,7 +138,7 @@ impl Maintenance {
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
             comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
             idle_clients: idle_clients::IdleClients::default(),
-            expiry: expiry::ExpiryTicker::new(config.member),
+            expiry: Arc::new(expiry::ExpiryTicker::new(config.member).into()),
             membership: None,
             replacement: None,
             history: None,
@@ -248,7 +249,8 @@ impl Maintenance {
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
-        let (tick, next_tick) = self.expiry.step(now, leadership.leads, self.reader.expiry_clock());
+        let (tick, next_tick) =
+            self.expiry.lock().step(now, leadership.leads, self.reader.expiry_clock());
         commands.extend(tick.map(Command::from));
         next = next.min(next_tick);
         if let Some(keeper) = &mut self.membership {

@@ -29,6 +29,7 @@ use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::leadership::HandOver;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
+use crate::member::maintenance::closing::LastCommands;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::monitoring::inquiry::InquiryState;
@@ -166,6 +167,7 @@ impl Node {
             recent_size: Mutex::default(),
             space_quota,
             room,
+            ttl_clocks: maintenance.ttl_clocks(),
             foreign_tasks: ForeignTasks::default(),
             hashing: Mutex::default(),
             collection_due: Mutex::default(),
@@ -337,6 +339,9 @@ impl Node {
             clients.drain();
         }
         let Some(ending) = self.owner.end(flushes) else { return };
+        if may_wait {
+            LastCommands::propose(self.member()).wait(self.member());
+        }
         self.member().driver.halt();
         if Duty::of_this_thread() == Duty::None {
             // Callers that need the result use `close`.

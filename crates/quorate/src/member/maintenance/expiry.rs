@@ -35,9 +35,7 @@ impl ExpiryTicker {
         clock: ExpiryClock,
     ) -> (Option<TickRequest>, Instant) {
         let seen = std::mem::replace(&mut self.seen, clock);
-        let is_own = clock.member == self.member.get()
-            && self.proposed.is_some_and(|(tick, _)| clock.time_ms <= tick.time_ms);
-        if clock.time_ms != seen.time_ms && !is_own {
+        if clock.time_ms != seen.time_ms && !self.has_set(&clock) {
             self.origin = None;
             self.proposed = None;
             return (None, now + MILLISECOND);
@@ -46,7 +44,8 @@ impl ExpiryTicker {
         if !leads || clock.count == 0 {
             return (None, Instant::MAX);
         }
-        let due = since + Duration::from_millis(next_tick_ms(&clock).saturating_sub(origin_ms));
+        let due = since
+            + Duration::from_millis(next_tick_ms(&clock, origin_ms).saturating_sub(origin_ms));
         if now < due {
             return (None, due);
         }
@@ -66,17 +65,32 @@ impl ExpiryTicker {
         self.proposed = Some((tick, now));
         (Some(tick), now + pause)
     }
+
+    /// Returns the tick that records the time up to `now`, which is later than `clock` was read.
+    pub(super) fn last_tick(&self, now: Instant, clock: ExpiryClock) -> Option<TickRequest> {
+        let is_counted = clock.time_ms == self.seen.time_ms || self.has_set(&clock);
+        let (origin_ms, since) = self.origin.filter(|_| is_counted && clock.count > 0)?;
+        let time_ms = origin_ms.saturating_add(now.saturating_since(since).as_millis() as u64);
+        Some(TickRequest { previous_ms: clock.time_ms, time_ms, serial_last: clock.serial_last })
+    }
+
+    /// Returns whether a reading was counted from the present origin.
+    fn has_set(&self, clock: &ExpiryClock) -> bool {
+        clock.member == self.member.get()
+            && self.proposed.is_some_and(|(tick, _)| clock.time_ms <= tick.time_ms)
+    }
 }
 
 /// Returns the reading at which the next tick is due.
-fn next_tick_ms(clock: &ExpiryClock) -> u64 {
+fn next_tick_ms(clock: &ExpiryClock, origin_ms: u64) -> u64 {
     let pause_ms = PAUSE.as_millis() as u64;
     let wait_ms = match clock.due_ms {
         _ if has_backlog(clock) => 1,
         Some(due_ms) if clock.serial_started == clock.serial_last => {
-            // A restart of all members loses the time since the last tick.
+            // A crash of all members loses the time since the last tick: at most half of their run.
+            let counted_ms = clock.time_ms.saturating_sub(origin_ms);
             let left_ms = due_ms - clock.time_ms;
-            left_ms.clamp(pause_ms, (left_ms / 8).clamp(1_000, 60_000))
+            left_ms.clamp(pause_ms, (left_ms / 8).min(counted_ms).clamp(1_000, 60_000))
         }
         _ => pause_ms,
     };

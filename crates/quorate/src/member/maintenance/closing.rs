@@ -1,0 +1,60 @@
+//! Records the time that has passed when a member closes. If all members close, they count on from
+//! what the log says.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_mvcc::Lessor;
+use quorate_types::Instant;
+
+use super::Maintenance;
+use super::expiry::ExpiryTicker;
+use crate::member::{Member, PendingCommand};
+
+/// What measures the times to live of keys, leases and v2 nodes.
+pub(crate) struct TtlClocks {
+    ticker: Arc<Mutex<ExpiryTicker>>,
+    lessors: [Lessor; 2],
+}
+
+/// The commands that a closing member awaits. Without a quorum it gives them up.
+pub(crate) struct LastCommands {
+    pending: Vec<PendingCommand>,
+    deadline: Instant,
+}
+
+impl Maintenance {
+    pub(crate) fn ttl_clocks(&self) -> TtlClocks {
+        TtlClocks { ticker: self.expiry.clone(), lessors: self.lessors.clone() }
+    }
+}
+
+impl LastCommands {
+    pub(crate) fn propose(member: &Member) -> Self {
+        let clock = member.reader().ok().map(|reader| reader.expiry_clock());
+        let now = member.driver.now();
+        let mut commands = Vec::new();
+        if let Some(clock) = clock.filter(|_| member.driver.probe().leader.is_some()) {
+            let TtlClocks { ticker, lessors } = &member.ttl_clocks;
+            commands.extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now)));
+            commands.extend(ticker.lock().last_tick(now, clock).map(Into::into));
+        }
+        let pending = commands.iter().map(|command| member.propose(command, TIMEOUT)).collect();
+        Self { pending, deadline: now + TIMEOUT }
+    }
+
+    pub(crate) fn have_ended(&mut self, now: Instant) -> bool {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        self.pending.retain_mut(|it| std::pin::Pin::new(it).poll(&mut context).is_pending());
+        self.pending.is_empty() || now >= self.deadline
+    }
+
+    pub(crate) fn wait(self, member: &Member) {
+        for mut pending in self.pending {
+            let _ended = pending.wait_timeout(self.deadline.saturating_since(member.driver.now()));
+        }
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(1);
