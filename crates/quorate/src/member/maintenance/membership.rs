@@ -67,8 +67,9 @@ impl MembershipMaintenance {
         }
         let moved = self.given.as_ref().and_then(|given| given.publication(&members));
         let publications: Vec<Command> = self.publish(&members).into_iter().chain(moved).collect();
-        if !publications.is_empty() || !members.are_kept() {
-            // Clients or other members cannot find this one yet.
+        let may_rise = leads && members.version() < COMMANDS_VERSION && now < began + RISING_WITHIN;
+        if !publications.is_empty() || !members.are_kept() || may_rise {
+            // Clients or other members cannot find this one yet, or wait for the version.
             self.next = now + BEGINNING_INTERVAL;
         }
         if !publications.is_empty() && now >= self.next_publication {
@@ -121,7 +122,7 @@ pub(crate) fn registration(members: &[Member], reported: &[BootstrapMember]) -> 
     let register = |member: &Member| {
         let reported = reported.iter().find(|reported| reported.id.get() == member.id);
         version =
-            version.min(reported.and_then(|reported| reported.version).unwrap_or(RELEASED_VERSION));
+            version.min(reported.and_then(|reported| reported.version).unwrap_or(ASSUMED_VERSION));
         let Some(BootstrapMember { version: Some(known), origin: Some(origin), .. }) = reported
         else {
             return member.clone();
@@ -152,9 +153,10 @@ fn raise_version(members: &Members) -> Option<Command> {
     (version > members.version()).then(|| VersionRequest { version }.into())
 }
 
-/// The minimum version that every released program supports. It is assumed for bootstrap members
-/// that have not reported theirs.
-const RELEASED_VERSION: u32 = 2;
+/// The version that is assumed for bootstrap members that have not reported theirs: that of release
+/// 0.1.2, with which every call of a client works. An earlier release stops at the first command of
+/// the log, before it has any state.
+const ASSUMED_VERSION: u32 = 6;
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -162,6 +164,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// The interval until the cluster has recorded the client URLs of this member, which is not ready
 /// before.
 const BEGINNING_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The members of a new cluster usually start within this time.
+const RISING_WITHIN: Duration = Duration::from_secs(3);
 
 /// Members that have been silent for this long are assumed to support the version of the others.
 const AWAY: Duration = Duration::from_secs(30);
