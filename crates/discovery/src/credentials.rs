@@ -69,7 +69,7 @@ impl Credentials {
         let mut config = match &self.certificate {
             Some((certificate, key)) => {
                 let key = PrivateKeyDer::from_pem_slice(&read(key)?)
-                    .map_err(|it| invalid(key.display(), it))?;
+                    .map_err(|_| invalid(key.display(), "it contains no private key in PEM"))?;
                 let own = certified_key(read_bundle(&read(certificate)?), key);
                 config.with_client_cert_resolver(
                     own.map_err(|it| invalid(certificate.display(), it))?,

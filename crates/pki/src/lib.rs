@@ -15,6 +15,8 @@
 mod certificate;
 mod chain;
 mod names;
+#[doc(hidden)]
+pub mod server;
 mod token_key;
 mod trust;
 

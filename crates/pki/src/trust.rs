@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorate_streams::Pem;
+use quorate_streams::tls::{PemTexts, TlsFileError};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::pem::PemObject as _;
@@ -27,6 +29,8 @@ pub struct Trust {
     revoked: BTreeSet<(String, Vec<u8>)>,
     algorithms: WebPkiSupportedAlgorithms,
     checks_server_names: bool,
+    /// Whether a client must present a certificate.
+    pub(crate) is_mandatory: bool,
     warned_at: Mutex<Option<Instant>>,
 }
 
@@ -53,6 +57,7 @@ impl Trust {
             revoked: BTreeSet::new(),
             algorithms,
             checks_server_names: true,
+            is_mandatory: true,
             warned_at: Mutex::default(),
         })
     }
@@ -74,6 +79,26 @@ impl Trust {
             }
         }
         Ok(self)
+    }
+
+    /// Trusts what files contain. Applications must not use this.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`] and [`Self::without_revoked`].
+    #[doc(hidden)]
+    pub fn load(
+        texts: &PemTexts,
+        authorities: &Pem,
+        revocations: Option<&Pem>,
+    ) -> Result<Self, TlsFileError> {
+        let bundle = crate::read_bundle(texts.text(authorities));
+        if bundle.is_empty() {
+            return Err(TlsFileError::new(authorities, "it contains no certificate"));
+        }
+        let trust = Self::new(bundle).map_err(|error| TlsFileError::new(authorities, error))?;
+        let Some(file) = revocations else { return Ok(trust) };
+        trust.without_revoked(texts.text(file)).map_err(|error| TlsFileError::new(file, error))
     }
 
     /// Accepts servers with any name. The caller must check the name after the handshake.
@@ -133,7 +158,8 @@ fn remedy(error: &Error) -> &'static str {
         Error::InvalidCertificate(error) => match error {
             CertificateError::UnknownIssuer => {
                 "add its issuer to the trusted authorities; each issuer needs CA:TRUE, keyCertSign \
-                 and a sufficient path length. With a shared secret, give all members the same one"
+                 and a sufficient path length. With a shared secret, give all members the same \
+                 one, and mind a trailing newline"
             }
             CertificateError::Expired => "renew it, or its authority if that has expired",
             CertificateError::NotValidYet => "check the clocks",
@@ -204,6 +230,10 @@ impl ServerCertVerifier for Trust {
 }
 
 impl ClientCertVerifier for Trust {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }

@@ -2,6 +2,8 @@
 
 pub(crate) mod client_limits;
 pub(crate) mod cluster;
+#[cfg(feature = "tls-no-provider")]
+mod credentials;
 mod data;
 pub(crate) mod engine;
 #[cfg(feature = "serde")]
@@ -10,8 +12,6 @@ pub(crate) mod first_start;
 pub(crate) mod identity;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
-#[cfg(feature = "tls-no-provider")]
-mod provider;
 pub(crate) mod remote_clients;
 pub(crate) mod seal;
 mod streams;
@@ -432,7 +432,7 @@ impl Config {
         self.validate_joining()?;
         self.validate_remote_clients()?;
         #[cfg(feature = "tls-no-provider")]
-        self.validate_provider()?;
+        self.validate_credentials()?;
         #[cfg(feature = "discovery-no-provider")]
         self.validate_discovery()?;
         self.validate_client_urls()?;

@@ -12,6 +12,9 @@ mod provider;
 #[cfg(unix)]
 mod relay;
 mod socket;
+#[cfg(feature = "rustls")]
+#[doc(hidden)]
+pub mod tls;
 mod upgrade;
 
 #[doc(hidden)]
@@ -21,6 +24,9 @@ pub use dialer::Dialer;
 #[doc(hidden)]
 pub use provider::crypto_provider;
 pub use socket::Socket;
+#[cfg(feature = "rustls")]
+#[doc(inline)]
+pub use tls::pem::Pem;
 #[doc(hidden)]
 pub use upgrade::{UPGRADE_PATH, UPGRADE_PROTOCOL};
 

@@ -160,7 +160,10 @@ fn because(cause: &Option<Arc<io::Error>>) -> String {
 #[non_exhaustive]
 pub enum TlsFault {
     /// The certificate is not signed by an authority that the refusing member trusts.
-    #[error("no trusted authority has signed the certificate, or the shared secrets differ")]
+    #[error(
+        "no trusted authority has signed the certificate, or the shared secrets differ, often by \
+         a trailing newline"
+    )]
     UnknownAuthority,
     /// The certificate has expired.
     #[error("the certificate has expired")]

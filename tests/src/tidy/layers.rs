@@ -190,7 +190,7 @@ const LAYERS: [Layer; 18] = [
     Layer {
         folder: "client",
         package: "quorate-client",
-        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams"],
+        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams", "quorate-pki"],
     },
     Layer {
         folder: "mvcc",

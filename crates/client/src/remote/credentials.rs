@@ -1,6 +1,11 @@
 //! How a remote client and a member prove who they are.
 
 use std::fmt;
+#[cfg(feature = "tls-no-provider")]
+use std::path::PathBuf;
+
+#[cfg(feature = "tls-no-provider")]
+use quorate_streams::Pem;
 
 use super::channel::Protection;
 
@@ -20,8 +25,8 @@ pub(super) enum Proof {
     Secret(Vec<u8>),
     #[cfg(feature = "tls-no-provider")]
     Tls {
-        authority: Vec<u8>,
-        certificate_and_key: Option<(Vec<u8>, Vec<u8>)>,
+        authority: Pem,
+        certificate_and_key: Option<[Pem; 2]>,
     },
 }
 
@@ -43,7 +48,8 @@ impl ClientCredentials {
     /// by `authority`, a text in PEM. The client also needs [`Self::user`].
     #[cfg(feature = "tls-no-provider")]
     pub fn tls(authority: impl Into<Vec<u8>>) -> Self {
-        let proof = Proof::Tls { authority: authority.into(), certificate_and_key: None };
+        let proof =
+            Proof::Tls { authority: Pem::Text(authority.into()), certificate_and_key: None };
         Self { proof, login: None }
     }
 
@@ -55,8 +61,37 @@ impl ClientCredentials {
         certificate: impl Into<Vec<u8>>,
         key: impl Into<Vec<u8>>,
     ) -> Self {
-        let certificate_and_key = Some((certificate.into(), key.into()));
-        Self { proof: Proof::Tls { authority: authority.into(), certificate_and_key }, login: None }
+        let certificate_and_key = Some([certificate.into(), key.into()].map(Pem::Text));
+        Self {
+            proof: Proof::Tls { authority: Pem::Text(authority.into()), certificate_and_key },
+            login: None,
+        }
+    }
+
+    /// Returns credentials as [`Self::certificate`] does, from files. They are read again for each
+    /// connection, so a running client uses a renewed certificate.
+    #[cfg(feature = "tls-no-provider")]
+    pub fn certificate_files(
+        authority: impl Into<PathBuf>,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        let certificate_and_key = Some([Pem::from(certificate), Pem::from(key)]);
+        Self {
+            proof: Proof::Tls { authority: Pem::from(authority), certificate_and_key },
+            login: None,
+        }
+    }
+
+    /// Checks the secret, or reads the certificates. Applications must not use this.
+    ///
+    /// # Errors
+    ///
+    /// Why they cannot be used.
+    #[doc(hidden)]
+    #[cfg(feature = "tls-no-provider")]
+    pub fn check(&self) -> Result<(), quorate_streams::tls::TlsFileError> {
+        super::tls::settings(&self.proof).map_or(Ok(()), |settings| settings.reload())
     }
 
     /// Logs in as a user. With [`Self::insecure`], the password is sent in plain text.

@@ -6,26 +6,26 @@ use std::time::{Duration, Instant};
 use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Dialer};
 use quorate_types::threads::draw_number;
 
-use super::channel::{Channel, Protection};
+use super::channel::Channel;
 use super::credentials::ClientCredentials;
 use crate::dispatch::LinkFailure;
 
 /// What all attempts of a client share.
 pub(super) struct Dialing {
     dialer: Dialer,
-    protection: Protection,
+    credentials: ClientCredentials,
     /// Invalid credentials refuse every attempt.
     #[cfg(feature = "tls-no-provider")]
-    tls: Result<Option<std::sync::Arc<rustls::ClientConfig>>, String>,
+    tls: Option<std::sync::Arc<quorate_streams::tls::ReloadedTls<rustls::ClientConfig>>>,
 }
 
 impl Dialing {
     pub(super) fn new(dialer: Dialer, credentials: &ClientCredentials) -> Self {
         Self {
             dialer,
-            protection: credentials.protection(),
+            credentials: credentials.clone(),
             #[cfg(feature = "tls-no-provider")]
-            tls: super::tls::config(&credentials.proof),
+            tls: super::tls::settings(&credentials.proof),
         }
     }
 
@@ -37,7 +37,7 @@ impl Dialing {
         is_wanted: impl Fn() -> bool,
     ) -> Result<Channel, LinkFailure> {
         #[cfg(feature = "tls-no-provider")]
-        self.tls.clone().map_err(LinkFailure::Refused)?;
+        self.tls_config()?;
         let mut failed = None;
         let mut note = |cause| {
             // The member refuses only if all its records do.
@@ -69,14 +69,21 @@ impl Dialing {
         socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT)).map_err(failure)?;
         socket.set_write_timeout(Some(HANDSHAKE_TIMEOUT)).map_err(failure)?;
         let mut channel = Channel::plain(socket);
-        let own = self.protection as u8;
+        let own = self.credentials.protection() as u8;
         channel.write(&[&CLIENT_PREFACE[..], &[own]].concat()).map_err(failure)?;
         let other = read_byte(&mut channel, deadline).map_err(failure)?;
         if other != own {
             return Err(LinkFailure::Refused(mismatch(own, other)));
         }
         #[cfg(feature = "tls-no-provider")]
-        if let Ok(Some(config)) = &self.tls {
+        if let Some(config) = &self.tls_config()? {
+            let failure = |error: io::Error| match error.get_ref().and_then(|it| it.downcast_ref())
+            {
+                Some(error) => {
+                    LinkFailure::Refused(super::tls::in_words(error, &self.credentials.proof))
+                }
+                None => failure(error),
+            };
             let begun = super::tls::begin(config, address).map_err(io::Error::other);
             channel.tls = Some(begun.map_err(failure)?);
             while channel.shake_hands().map_err(failure)? != Some(true) {
@@ -89,6 +96,12 @@ impl Dialing {
             }
         }
         Ok(channel)
+    }
+
+    #[cfg(feature = "tls-no-provider")]
+    fn tls_config(&self) -> Result<Option<std::sync::Arc<rustls::ClientConfig>>, LinkFailure> {
+        let latest = self.tls.as_ref().map(|tls| tls.latest()).transpose();
+        latest.map_err(|error| LinkFailure::Refused(error.to_string()))
     }
 }
 
@@ -116,10 +129,6 @@ fn mismatch(own: u8, other: u8) -> String {
 }
 
 fn failure(error: io::Error) -> LinkFailure {
-    #[cfg(feature = "tls-no-provider")]
-    if let Some(error) = error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        return LinkFailure::Refused(super::tls::in_words(error));
-    }
     LinkFailure::Broken(error.to_string())
 }
 

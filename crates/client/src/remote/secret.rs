@@ -52,9 +52,8 @@ pub(super) fn provider() -> Result<Arc<CryptoProvider>, Error> {
 }
 
 fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
-    if secret.len() < SECRET_SIZE_MIN {
-        return Err(Error::General(format!("the secret has fewer than {SECRET_SIZE_MIN} bytes")));
-    }
+    let invalid = |(found, expected)| Error::General(format!("found {found}, expected {expected}"));
+    quorate_streams::tls::check_secret(secret).map_err(invalid)?;
     let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
     Salt::new(HKDF_SHA256, b"quorate")
         .extract(secret)
@@ -171,9 +170,6 @@ impl ClientCertVerifier for SameKey {
         true
     }
 }
-
-/// 128 bits, if they are random.
-pub const SECRET_SIZE_MIN: usize = 16;
 
 /// What precedes the seed in PKCS #8.
 const ED25519_KEY_HEAD: &[u8] = &[

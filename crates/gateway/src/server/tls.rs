@@ -1,54 +1,48 @@
 //! TLS between clients and the gateway.
 
-use crate::login::attempts::CommonName;
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::Instant;
 
 use parking_lot::Mutex;
-use quorate_pki::{Certificate, Trust, certified_key, crypto_provider, read_bundle};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::NoServerSessionStorage;
-use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, ServerConnection};
+use quorate_pki::Certificate;
+use quorate_pki::server::{
+    EXPIRY_INTERVAL, Pem, ReloadedTls, ServerFiles, ServerTls, warn_of_expiry,
+};
+use rustls::ServerConnection;
 use tokio_rustls::TlsAcceptor;
-use tracing::{info, warn};
+
+use crate::login::attempts::CommonName;
 
 /// The certificates of a gateway, as PEM files. Changed files are read again for new connections.
 /// If they are invalid, the previous certificates stay in use and a warning with the reason is
 /// logged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tls {
-    certificate: PathBuf,
-    key: PathBuf,
-    client_authority: Option<PathBuf>,
-    revocations: Option<PathBuf>,
+    files: ServerFiles,
     client_names: Vec<String>,
-    allows_tls12: bool,
 }
 
 impl Tls {
     /// Sets the server certificate, followed by its intermediate certificates in the same file, and
     /// the file with its private key.
     pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        Self {
-            certificate: certificate.into(),
-            key: key.into(),
-            client_authority: None,
-            revocations: None,
-            client_names: Vec::new(),
+        let files = ServerFiles {
+            certificate: Pem::from(certificate),
+            key: Pem::from(key),
             allows_tls12: true,
-        }
+            protocols: vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            ..ServerFiles::default()
+        };
+        Self { files, client_names: Vec::new() }
     }
 
     /// Accepts only clients with a certificate that is signed by a certificate authority in this
     /// file.
     #[must_use]
     pub fn clients_of(mut self, authority: impl Into<PathBuf>) -> Self {
-        self.client_authority = Some(authority.into());
+        self.files.authority = Some(Pem::from(authority));
         self
     }
 
@@ -56,7 +50,7 @@ impl Tls {
     /// list. It has no effect without [`Self::clients_of`].
     #[must_use]
     pub fn without_revoked(mut self, revocations: impl Into<PathBuf>) -> Self {
-        self.revocations = Some(revocations.into());
+        self.files.revocations = Some(Pem::from(revocations));
         self
     }
 
@@ -74,90 +68,37 @@ impl Tls {
     /// Refuses clients that do not support TLS 1.3. Default: TLS 1.2 is accepted, too.
     #[must_use]
     pub fn only_tls13(mut self) -> Self {
-        self.allows_tls12 = false;
+        self.files.allows_tls12 = false;
         self
     }
-
-    fn files(&self) -> impl Iterator<Item = &Path> {
-        let others = [&self.client_authority, &self.revocations].into_iter().flatten();
-        [&self.certificate, &self.key].into_iter().chain(others).map(PathBuf::as_path)
-    }
-
-    /// Returns when each file was last modified.
-    fn times(&self) -> Vec<Option<SystemTime>> {
-        self.files().map(|file| fs::metadata(file).and_then(|it| it.modified()).ok()).collect()
-    }
-
-    fn read(&self) -> io::Result<TlsAcceptor> {
-        let chain = certificates(&self.certificate)?;
-        let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|it| wrong(&self.key, it))?;
-        let versions: &[_] = if self.allows_tls12 { &[&TLS13, &TLS12] } else { &[&TLS13] };
-        let config =
-            ServerConfig::builder_with_provider(crypto_provider().map_err(io::Error::other)?)
-                .with_protocol_versions(versions)
-                .map_err(io::Error::other)?;
-        let config = match &self.client_authority {
-            None => config.with_no_client_auth(),
-            Some(file) => config.with_client_cert_verifier(Arc::new(self.trust(file)?)),
-        };
-        let own = certified_key(chain, key).map_err(|error| wrong(&self.certificate, error))?;
-        let mut config = config.with_cert_resolver(own);
-        if self.client_authority.is_some() {
-            // A resumed session would outlive the certificate of its client, and its authority.
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
-        }
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Arc::new(config).into())
-    }
-
-    fn trust(&self, authorities: &Path) -> io::Result<Trust> {
-        let read = |file: &Path| fs::read(file).map_err(|error| wrong(file, error));
-        let trust = Trust::new(read_bundle(&read(authorities)?));
-        let trust = trust.map_err(|error| wrong(authorities, error))?;
-        let Some(file) = &self.revocations else { return Ok(trust) };
-        trust.without_revoked(&read(file)?).map_err(|error| wrong(file, error))
-    }
-}
-
-fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let found = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-    found.map_err(|error| wrong(file, error))
-}
-
-fn wrong(file: &Path, error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{}: {error}", file.display()))
 }
 
 /// The certificates read last.
 pub(crate) struct LoadedTls {
     tls: Tls,
-    current: Mutex<(Vec<Option<SystemTime>>, TlsAcceptor)>,
+    files: Arc<ReloadedTls<ServerTls>>,
+    /// When the expiry was last checked.
+    checked: Mutex<Option<Instant>>,
 }
 
 impl LoadedTls {
     pub(crate) fn read(tls: Tls) -> io::Result<Self> {
-        let times = tls.times();
-        let current = Mutex::new((times, tls.read()?));
-        Ok(Self { tls, current })
+        let files = tls.files.clone().load().map_err(io::Error::other)?;
+        let loaded = Self { tls, files, checked: Mutex::default() };
+        // This warns of an expiry before the first client comes.
+        loaded.acceptor();
+        Ok(loaded)
     }
 
     /// Returns the TLS configuration for the next connection.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        let times = self.tls.times();
-        let mut current = self.current.lock();
-        if current.0 != times {
-            match self.tls.read() {
-                Ok(acceptor) => {
-                    info!("reloaded the certificates of the gateway");
-                    current.1 = acceptor;
-                }
-                Err(error) => warn!(%error, "cannot reload certificates, keeping the old ones"),
-            }
-            // Invalid files are not read again until they change.
-            current.0 = times;
+        let latest = self.files.latest().expect("the files were loaded at the start");
+        let mut checked = self.checked.lock();
+        if checked.is_none_or(|at| at.elapsed() >= EXPIRY_INTERVAL) {
+            *checked = Some(Instant::now());
+            warn_of_expiry("the certificate of the gateway", latest.expiry);
         }
-        current.1.clone()
+        latest.config.clone().into()
     }
 
     /// Checks the names in the valid certificate of a client.

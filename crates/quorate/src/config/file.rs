@@ -56,8 +56,10 @@ struct ConfigFile {
     discover: Option<String>,
     address: Option<String>,
     listen: Option<String>,
+    #[serde(default, deserialize_with = "without_echo")]
     remote_clients: Option<WrittenClients>,
     zone: Option<String>,
+    #[serde(default, deserialize_with = "without_echo")]
     security: Option<WrittenSecurity>,
     client_urls: Option<Vec<String>>,
     heartbeat_interval: Option<Time>,
@@ -192,6 +194,25 @@ table!(WrittenTcp for TcpTuning {
     bulk_idle_timeout: Time => time,
     bulk_answer_timeout: Time => time,
 });
+
+/// Reads credentials. The errors of `serde` quote what they have found, which may be a secret.
+fn without_echo<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<T, D::Error> {
+    T::deserialize(input).map_err(|error| {
+        let text = error.to_string();
+        // The name of a field is shorter than any secret.
+        let names_field = |kind: &str| {
+            let name = text.strip_prefix(kind).and_then(|rest| rest.split_once('`'));
+            name.is_some_and(|(name, _)| name.len() < 16)
+        };
+        if names_field("missing field `") || names_field("unknown field `") {
+            return error;
+        }
+        D::Error::custom(
+            "`security` and `remote_clients` take \"insecure\", a table with the text `secret`, or \
+             a table with the table `tls`, which has the paths of the certificate and its key",
+        )
+    })
+}
 
 fn same<T>(written: T) -> T {
     written
@@ -357,6 +378,20 @@ mod tests {
         let tls = r#"{"tls": {"certificate": "c", "key": "k", "authority": "a"}}"#;
         assert_eq!(protection(tls), Ok(Some(Protection::Certificate)));
         assert!(protection(&tls.replace("authority", "ca")).is_err_and(|it| it.contains("`ca`")));
+    }
+
+    #[test]
+    fn a_misplaced_secret_is_not_printed() {
+        let secret = "9120415507318466";
+        for field in ["security", "remote_clients"] {
+            for form in
+                ["'S'", "S", "{'secret': S}", "{'S': 1}", "{'tls': 'S'}", "{'tls': {'S': 1}}"]
+            {
+                let form = form.replace('\'', "\"").replace('S', secret);
+                let refused = read(&format!(r#"{{"data": "d", "{field}": {form}}}"#)).unwrap_err();
+                assert!(refused.contains(field) && !refused.contains(secret), "{refused}");
+            }
+        }
     }
 
     #[test]

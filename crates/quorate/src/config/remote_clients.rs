@@ -23,6 +23,8 @@ use crate::error::ConfigError;
 pub struct RemoteClients {
     proof: ClientProof,
     pub(crate) limits: ClientLimits,
+    #[cfg(feature = "tls-no-provider")]
+    revocations: Option<Pem>,
 }
 
 #[derive(Clone)]
@@ -52,7 +54,7 @@ impl RemoteClients {
     }
 
     /// Serves users with passwords over TLS. The certificate names the hosts that clients dial.
-    /// Files are read when the member opens.
+    /// Changed files are read again, and apply to new connections.
     #[cfg(feature = "tls-no-provider")]
     pub fn tls(certificate: Pem, key: Pem) -> Self {
         Self::of(ClientProof::Tls { certificate, key, authority: None })
@@ -65,6 +67,13 @@ impl RemoteClients {
         Self::of(ClientProof::Tls { certificate, key, authority: Some(authority) })
     }
 
+    /// Refuses new connections with the certificates in revocation lists, as PEM or DER. It needs
+    /// [`Self::certificates`].
+    #[cfg(feature = "tls-no-provider")]
+    pub fn without_revoked(self, revocations: Pem) -> Self {
+        Self { revocations: Some(revocations), ..self }
+    }
+
     /// Sets the limits of clients.
     pub fn limits(mut self, limits: ClientLimits) -> Self {
         self.limits = limits;
@@ -72,7 +81,12 @@ impl RemoteClients {
     }
 
     fn of(proof: ClientProof) -> Self {
-        Self { proof, limits: ClientLimits::default() }
+        Self {
+            proof,
+            limits: ClientLimits::default(),
+            #[cfg(feature = "tls-no-provider")]
+            revocations: None,
+        }
     }
 
     /// Returns the credentials that these settings admit, unless they need certificates.
@@ -144,7 +158,7 @@ impl Config {
             (None, _) => Ok(()),
             (_, Network::Custom(_)) if quorate_types::threads::is_simulated() => Ok(()),
             #[cfg(feature = "tls-no-provider")]
-            (Some(clients), Network::Tcp(security)) => clients.check_apart_from(security),
+            (Some(clients), Network::Tcp(security)) => clients.check_beside(security),
             #[cfg(not(feature = "tls-no-provider"))]
             (Some(_), Network::Tcp(_)) => Ok(()),
             (Some(_), other) => {

@@ -2,6 +2,7 @@
 //! data.
 
 pub(crate) mod auto_compaction;
+#[cfg(feature = "tls-no-provider")]
 pub(crate) mod certificate;
 pub(crate) mod closing;
 pub(crate) mod damage_alarm;
@@ -33,7 +34,6 @@ use crate::data::HeldData;
 use crate::data::given_addresses::GivenAddresses;
 use crate::member::Member;
 use crate::member::maintenance::auto_compaction::{Compactor, REVISIONS_INTERVAL};
-use crate::member::maintenance::certificate::ExpiryWatch;
 use crate::member::maintenance::damage_alarm::DamageAlarm;
 use crate::member::maintenance::hash_check::HashChecker;
 use crate::member::maintenance::history::HistoryMaintenance;
@@ -309,7 +309,8 @@ pub(crate) fn run(
     let mut logged_alarms = LoggedAlarms::default();
     let mut disagreements = LoggedDisagreements::default();
     let mut yielding = yielding::GcThrottle::default();
-    let mut certificate = ExpiryWatch::default();
+    #[cfg(feature = "tls-no-provider")]
+    let mut certificate = certificate::ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
     let mut backup = NotedBackup::open(&member.repairs, folder);
@@ -324,6 +325,7 @@ pub(crate) fn run(
         }
         logged_alarms.look(member);
         disagreements.look(member);
+        #[cfg(feature = "tls-no-provider")]
         certificate.look(member, now);
         resources.look(member, now);
         member.given.remember(folder);

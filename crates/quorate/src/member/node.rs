@@ -108,18 +108,19 @@ impl Node {
             return Err(wrong("member", "a `Node`".to_owned(), expected).into());
         }
         let Some(settings) = &config.remote_clients else { return Self::start(config) };
-        let acceptor = Acceptor::new(settings)?;
         let limits = settings.limits;
         let zone = config.zone.clone();
         let mut node = Self::start(config)?;
         let host = node.operator.client_host(limits, zone);
         node.member().inquiries.host.get_or_init(|| Arc::downgrade(&host));
         let tcp = node.member().tcp.as_deref();
+        let acceptor = node.member().acceptor.clone().expect("the member serves clients");
         node.clients = Some(ClientServer::start(tcp, acceptor, node.client(), host)?.into());
         Ok(node)
     }
 
     fn start(config: Config) -> Result<Self, OpenError> {
+        let acceptor = config.remote_clients.as_ref().map(Acceptor::new).transpose()?;
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
@@ -158,6 +159,7 @@ impl Node {
             housekeeping: foreign_tasks::beside(driver.timers()),
             driver,
             tcp,
+            acceptor,
             given,
             store: OpenStore::new(reader),
             repairs: RepairLog::of_opening(data.repairs),

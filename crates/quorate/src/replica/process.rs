@@ -76,6 +76,8 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     replicas.validate(&config)?;
     replicas.complete(&mut config);
     config.validate()?;
+    #[cfg(feature = "tls-no-provider")]
+    replicas.check_credentials(&config)?;
     let folder = match &config.data {
         Data::Folder(path) => Some(ReplicaFolder::hold(path)?),
         Data::Memory(_) => None,

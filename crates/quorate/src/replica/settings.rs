@@ -194,6 +194,17 @@ impl Replicas {
         }
     }
 
+    /// Refuses certificates and credentials that the replica would need only later.
+    #[cfg(feature = "tls-no-provider")]
+    pub(crate) fn check_credentials(&self, config: &Config) -> Result<(), crate::error::OpenError> {
+        if !matches!(config.network, Network::Tcp(_)) {
+            return Ok(());
+        }
+        config.check_certificates()?;
+        let checked = self.credentials.iter().try_for_each(ClientCredentials::check);
+        Ok(checked.map_err(|it| wrong("credentials", it.to_string(), "usable ones".to_owned()))?)
+    }
+
     /// Completes both configurations with the defaults of replicas.
     pub(crate) fn complete(&mut self, config: &mut Config) {
         if config.kept_history.is_none() && config.auto_compaction == AutoCompaction::Off {

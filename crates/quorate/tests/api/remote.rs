@@ -52,7 +52,12 @@ fn wrong_credentials_are_refused_with_their_cause() {
         (None, ClientCredentials::insecure(), "serves no remote clients"),
         (secret(), ClientCredentials::insecure(), "expects a client secret"),
         (secret(), ClientCredentials::secret(OTHER), "another client secret"),
-        (secret(), ClientCredentials::secret("short"), "fewer than 16 bytes"),
+        (secret(), ClientCredentials::secret("short"), "found 5 bytes, expected at least 16"),
+        (
+            secret(),
+            ClientCredentials::secret(format!("{SECRET}\n")),
+            "client's ends with a newline",
+        ),
     ] {
         let (_node, address) = open(clients);
         let error = connect([address], credentials).wait().unwrap_err().to_string();
@@ -65,6 +70,33 @@ fn secret_of_the_members_is_refused_for_clients() {
     let config = Config::new("data").at("127.0.0.1:1").over_tcp(Security::shared_secret(SECRET));
     let error = config.remote_clients(RemoteClients::secret(SECRET)).validate().unwrap_err();
     assert_eq!(error.field, "remote_clients");
+}
+
+#[test]
+fn a_replica_refuses_unusable_credentials_at_its_start() {
+    let start = |security: Security, clients: RemoteClients, own: &str| {
+        let config = Config::in_memory(&MemoryData::new()).over_tcp(security);
+        let replicas = quorate::Replicas::list(["127.0.0.1:1"]).voters(1);
+        let replicas = replicas.credentials(ClientCredentials::secret(own));
+        quorate::Replica::start(config.remote_clients(clients), replicas).unwrap_err().to_string()
+    };
+    let members = || Security::shared_secret(SECRET);
+    let clients = || RemoteClients::secret(OTHER);
+    let no_files = quorate::security::Tls::new(quorate::security::TlsConfig::default());
+    for (error, cause) in [
+        (start(Security::shared_secret(""), clients(), OTHER), "security: 0 bytes"),
+        (start(members(), RemoteClients::secret("short"), OTHER), "remote_clients: 5 bytes"),
+        (start(members(), RemoteClients::secret(format!("{SECRET}\r\n")), OTHER), "of the members"),
+        (start(members(), clients(), "short"), "credentials: the client secret: found 5 bytes"),
+        (start(no_files.into(), clients(), OTHER), "no certificate"),
+        (start(members(), RemoteClients::tls("gone.pem".into(), "key".into()), OTHER), "gone.pem"),
+        (start(members(), clients().without_revoked("list".into()), OTHER), "an authority"),
+    ] {
+        assert!(
+            error.contains(cause) && !error.contains(SECRET) && !error.contains("short"),
+            "{error}"
+        );
+    }
 }
 
 #[test]

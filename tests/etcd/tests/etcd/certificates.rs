@@ -2,6 +2,7 @@
 
 mod chains;
 mod issuing;
+mod listeners;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -3,6 +3,8 @@
 mod cancelled;
 mod certificates;
 mod differential;
+#[path = "../../../common/ports.rs"]
+mod ports;
 mod range_stream;
 mod reflection;
 #[path = "../../../common/sampling.rs"]

@@ -3,40 +3,58 @@
 use std::sync::Arc;
 
 use quorate_client::remote::secret;
-use quorate_transport::tcp::{Pem, Security, SharedSecret};
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use quorate_pki::server::{ServerFiles, ServerTls};
+use quorate_streams::tls::{PemTexts, ReloadedTls, TlsFileError};
+use quorate_transport::tcp::{Pem, Security};
+use rustls::RootCertStore;
 
 use super::{ClientProof, RemoteClients};
+use crate::config::credentials::validate_secret;
 use crate::config::wrong;
 use crate::error::ConfigError;
 
 impl RemoteClients {
     /// Reads the files, and returns the settings of TLS.
-    pub(crate) fn server_config(&self) -> Result<Option<Arc<ServerConfig>>, ConfigError> {
-        let mut config = match &self.proof {
+    pub(crate) fn load_tls(&self) -> Result<Option<Arc<ReloadedTls<ServerTls>>>, ConfigError> {
+        let loaded = match self.proof.clone() {
             ClientProof::None => return Ok(None),
-            ClientProof::Secret(secret) if secret.len() < secret::SECRET_SIZE_MIN => {
-                return Err(invalid(format!("{} bytes", secret.len()), "a secret of at least 16"));
+            ClientProof::Secret(secret) => {
+                let settings = ReloadedTls::new(Vec::new(), move |_, _| with_secret(&secret));
+                settings.reload().map(|()| settings)
             }
-            ClientProof::Secret(secret) => secret::server_config(secret)
-                .map_err(|error| invalid(error, "a crypto provider"))?,
             ClientProof::Tls { certificate, key, authority } => {
-                with_certificate(certificate, key, authority.as_ref())?
+                let revocations = self.revocations.clone();
+                let files = ServerFiles {
+                    certificate,
+                    key,
+                    authority,
+                    revocations,
+                    admits_anonymous: true,
+                    ..ServerFiles::default()
+                };
+                files.load()
             }
         };
-        // Each connection proves its credentials again.
-        config.send_tls13_tickets = 0;
-        Ok(Some(Arc::new(config)))
+        loaded.map(Some).map_err(|error| invalid(error, "usable credentials"))
+    }
+
+    /// Checks the credentials of clients at a port with those of `members`.
+    pub(super) fn check_beside(&self, members: &Security) -> Result<(), ConfigError> {
+        if let ClientProof::Secret(secret) = &self.proof {
+            validate_secret("remote_clients", secret)?;
+        }
+        let has_authority = matches!(self.proof, ClientProof::Tls { authority: Some(_), .. });
+        if self.revocations.is_some() && !has_authority {
+            return Err(invalid("revocation lists", "an authority for clients beside them"));
+        }
+        self.check_apart_from(members)
     }
 
     /// Refuses credentials with which a client could become a member.
-    pub(super) fn check_apart_from(&self, members: &Security) -> Result<(), ConfigError> {
+    fn check_apart_from(&self, members: &Security) -> Result<(), ConfigError> {
         match (&self.proof, members) {
             (ClientProof::Secret(secret), Security::SharedSecret(members))
-                if SharedSecret::new(secret.clone()) == *members =>
+                if secret.trim_ascii() == members.as_bytes().trim_ascii() =>
             {
                 Err(invalid("the secret of the members", "another secret for clients"))
             }
@@ -61,32 +79,12 @@ impl RemoteClients {
     }
 }
 
-fn with_certificate(
-    certificate: &Pem,
-    key: &Pem,
-    authority: Option<&Pem>,
-) -> Result<ServerConfig, ConfigError> {
-    let provider =
-        quorate_pki::crypto_provider().map_err(|error| invalid(error, "a crypto provider"))?;
-    let verifier = match authority {
-        None => WebPkiClientVerifier::no_client_auth(),
-        Some(authority) => {
-            WebPkiClientVerifier::builder_with_provider(roots(authority)?.into(), provider.clone())
-                .allow_unauthenticated()
-                .build()
-                .map_err(|error| invalid(error, "an authority in PEM"))?
-        }
-    };
-    let chain = quorate_pki::read_bundle(&read(certificate)?);
-    let key = PrivateKeyDer::from_pem_slice(&read(key)?)
-        .map_err(|error| invalid(error, "a private key in PEM"))?;
-    let key = quorate_pki::certified_key(chain, key)
-        .map_err(|error| invalid(error, "a certificate in PEM and its key"))?;
-    Ok(ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("the provider has TLS 1.3")
-        .with_client_cert_verifier(verifier)
-        .with_cert_resolver(key))
+fn with_secret(secret: &[u8]) -> Result<ServerTls, TlsFileError> {
+    let mut config =
+        secret::server_config(secret).map_err(|it| TlsFileError::new("the secret", it))?;
+    // Each connection proves its credentials again.
+    config.send_tls13_tickets = 0;
+    Ok(ServerTls { config: Arc::new(config), expiry: None })
 }
 
 fn roots(authorities: &Pem) -> Result<RootCertStore, ConfigError> {
@@ -96,11 +94,8 @@ fn roots(authorities: &Pem) -> Result<RootCertStore, ConfigError> {
 }
 
 fn read(pem: &Pem) -> Result<Vec<u8>, ConfigError> {
-    match pem {
-        Pem::Text(text) => Ok(text.clone()),
-        Pem::File(path) => std::fs::read(path)
-            .map_err(|error| invalid(format!("{pem}: {error}"), "a readable file")),
-    }
+    let texts = PemTexts::read(std::slice::from_ref(pem));
+    Ok(texts.map_err(|error| invalid(error, "a readable file"))?.text(pem).to_vec())
 }
 
 fn invalid(found: impl ToString, expected: &str) -> ConfigError {

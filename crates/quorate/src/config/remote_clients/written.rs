@@ -18,6 +18,7 @@ pub(in crate::config) enum WrittenClients {
         certificate: PathBuf,
         key: PathBuf,
         authority: Option<PathBuf>,
+        revocations: Option<PathBuf>,
     },
 }
 
@@ -28,14 +29,15 @@ impl WrittenClients {
             #[cfg(feature = "tls-no-provider")]
             Self::Secret(secret) => RemoteClients::secret(secret),
             #[cfg(feature = "tls-no-provider")]
-            Self::Tls { certificate, key, authority } => {
+            Self::Tls { certificate, key, authority, revocations } => {
                 let file = super::Pem::File;
                 let authority = authority.map(file);
-                RemoteClients::of(super::ClientProof::Tls {
+                let clients = RemoteClients::of(super::ClientProof::Tls {
                     certificate: file(certificate),
                     key: file(key),
                     authority,
-                })
+                });
+                RemoteClients { revocations: revocations.map(file), ..clients }
             }
         }
     }

@@ -3,6 +3,8 @@
 use std::io;
 
 use quorate_client::remote::channel::{Channel, Protection};
+#[cfg(feature = "tls-no-provider")]
+use quorate_pki::server::{ReloadedTls, ServerTls};
 use quorate_types::Instant;
 
 use crate::config::remote_clients::RemoteClients;
@@ -10,10 +12,11 @@ use crate::error::ConfigError;
 use crate::member::remote::ClientIdentity;
 
 /// What all handshakes share.
+#[derive(Clone)]
 pub(crate) struct Acceptor {
-    protection: Protection,
+    pub(super) protection: Protection,
     #[cfg(feature = "tls-no-provider")]
-    tls: Option<std::sync::Arc<rustls::ServerConfig>>,
+    pub(crate) tls: Option<std::sync::Arc<ReloadedTls<ServerTls>>>,
 }
 
 impl Acceptor {
@@ -21,7 +24,7 @@ impl Acceptor {
         Ok(Self {
             protection: settings.protection(),
             #[cfg(feature = "tls-no-provider")]
-            tls: settings.server_config()?,
+            tls: settings.load_tls()?,
         })
     }
 }
@@ -59,9 +62,9 @@ impl Handshake {
             }
             self.is_agreed = true;
             #[cfg(feature = "tls-no-provider")]
-            if let Some(config) = &acceptor.tls {
-                let tls =
-                    rustls::ServerConnection::new(config.clone()).map_err(io::Error::other)?;
+            if let Some(files) = &acceptor.tls {
+                let config = files.current().map_err(io::Error::other)?.config.clone();
+                let tls = rustls::ServerConnection::new(config).map_err(io::Error::other)?;
                 self.channel.tls = Some(Box::new(tls.into()));
             }
         }

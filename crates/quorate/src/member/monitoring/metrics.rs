@@ -86,10 +86,13 @@ impl Member {
     pub(crate) fn metrics(&self) -> Metrics {
         self.settle_repairs();
         let scrubbing = self.repairs.scrubbing().clone();
+        let connections = self.tcp.as_ref().map(|tcp| tcp.stats());
+        #[cfg(feature = "tls-no-provider")]
+        let connections = connections.map(|stats| self.add_client_files(stats));
         Metrics {
             status: self.status(),
             work: self.driver.metrics(),
-            connections: self.tcp.as_ref().map(|tcp| tcp.stats()),
+            connections,
             store: self.reader().ok().map(|reader| reader.metrics()),
             watches: self.watches.load(Ordering::Relaxed),
             space_quota: self.space_quota.size(),

@@ -70,6 +70,9 @@ async fn identify(
     let authenticator = host.options.authenticator.as_ref();
     let login = authenticator.ok_or_else(|| for_good("it has no users"))?.log_in(&user, &password);
     login.await.map_err(|error| match error {
+        Error::Refused(cause) if password.ends_with(['\n', '\r']) => {
+            for_good(format!("{cause}; the password ends with a newline, as files do"))
+        }
         Error::Refused(cause) => for_good(cause),
         other => for_now(other),
     })

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use quorate_pki::server::server_config;
 use quorate_pki::{Certificate, Trust, certified_key, crypto_provider};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier as _;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
@@ -22,13 +22,11 @@ type CertChain = Vec<CertificateDer<'static>>;
 
 /// Certificates and keys, decoded but not checked.
 pub(super) struct PemParts {
-    pub(super) authorities: Vec<CertificateDer<'static>>,
+    pub(super) trust: Trust,
     pub(super) chain: CertChain,
     pub(super) key: PrivateKeyDer<'static>,
     /// The certificate for outgoing connections, if it is another one.
     pub(super) as_client: Option<(CertChain, PrivateKeyDer<'static>)>,
-    /// Revocation lists as PEM or DER.
-    pub(super) revocations: Option<Vec<u8>>,
 }
 
 /// Everything that new connections need.
@@ -46,22 +44,15 @@ pub(super) struct Credentials {
 impl Credentials {
     /// Creates the credentials; an error names the part that cannot be used.
     pub(super) fn new(parts: PemParts, allowed_names: Vec<String>) -> Result<Self, String> {
-        let PemParts { authorities, chain, key, as_client, revocations } = parts;
-        // Each of the following steps would blame its own part.
-        crypto_provider().map_err(|error| error.to_string())?;
-        let refused = |error| format!("invalid authorities or revocation lists: {error}");
+        let PemParts { trust, chain, key, as_client } = parts;
         // Names are compared after the handshake, in the same way for both sides.
-        let mut trust = Trust::new(authorities).map_err(refused)?.with_any_server_name();
-        if let Some(revocations) = revocations {
-            trust = trust.without_revoked(&revocations).map_err(refused)?;
-        }
-        let trust = Arc::new(trust);
+        let trust = Arc::new(trust.with_any_server_name());
         let caller_hosts = if as_client.is_some() { HostCheck::IfNamed } else { HostCheck::Always };
         let (client_chain, client_key) =
             as_client.unwrap_or_else(|| (chain.clone(), key.clone_key()));
         let unfit = |error| format!("invalid certificate or key: {error}");
         let client = client_config(trust.clone(), client_chain.clone(), client_key);
-        let server = server_config(trust.clone(), chain.clone(), key);
+        let server = server_config(Some(trust.clone()), (chain.clone(), key), &[&TLS13]);
         Ok(Self {
             client: Arc::new(client.map_err(unfit)?),
             server: Arc::new(server.map_err(unfit)?),
@@ -118,20 +109,6 @@ fn client_config(
     // Each connection must be checked against the certificates that are valid at its time.
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
-    Ok(config)
-}
-
-fn server_config(
-    trust: Arc<Trust>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<ServerConfig, Error> {
-    let mut config = ServerConfig::builder_with_provider(crypto_provider()?)
-        .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(trust)
-        .with_cert_resolver(certified_key(chain, key)?);
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
     Ok(config)
 }
 

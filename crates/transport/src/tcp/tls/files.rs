@@ -1,21 +1,15 @@
 //! Certificates that the operator provides.
 
 use std::fmt;
-use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use crossbeam::channel;
-use parking_lot::{Mutex, RwLock};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tracing::{Level, info, warn};
+use quorate_pki::Trust;
+use quorate_streams::Pem;
+use quorate_streams::tls::{PemTexts, ReloadedTls, TlsFileError};
+use tracing::{Level, warn};
 
 use super::credentials::{Credentials, PemParts};
 use super::name::HostCheck;
-use crate::counter::Counter;
 use crate::events::defer;
 use crate::{TlsFault, TransportError};
 
@@ -41,28 +35,16 @@ pub struct TlsConfig {
     pub allowed_names: Vec<String>,
 }
 
-/// The source of PEM data.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Pem {
-    /// A file, which is read again when it has changed.
-    File(PathBuf),
-    /// The data itself.
-    Text(Vec<u8>),
-}
-
 /// TLS with certificates that the operator provides. Clones share the loaded certificates.
 #[derive(Clone)]
 pub struct Tls {
-    shared: Arc<FileState>,
+    shared: Arc<TlsSettings>,
+    files: Arc<ReloadedTls<Credentials>>,
 }
 
-struct FileState {
+struct TlsSettings {
     config: TlsConfig,
     callers: ClientConfigs,
-    loaded: RwLock<Option<LoadedFiles>>,
-    /// When the files were last checked for changes; `None` during a check.
-    looked: Mutex<Option<Instant>>,
-    failures: Counter,
 }
 
 /// Settings for the connecting side.
@@ -71,22 +53,6 @@ struct ClientConfigs {
     /// The certificate and key for outgoing connections, if they are other ones.
     own: Option<(Pem, Pem)>,
     accepts_any_host: bool,
-}
-
-#[derive(Clone)]
-struct LoadedFiles {
-    texts: FileTexts,
-    credentials: Arc<Credentials>,
-}
-
-/// The contents of the files.
-#[derive(Clone, PartialEq, Eq)]
-struct FileTexts {
-    authorities: Vec<u8>,
-    certificate: Vec<u8>,
-    key: Vec<u8>,
-    as_client: Option<(Vec<u8>, Vec<u8>)>,
-    revocations: Option<Vec<u8>>,
 }
 
 impl Tls {
@@ -114,15 +80,14 @@ impl Tls {
     }
 
     fn with_callers(config: TlsConfig, callers: ClientConfigs) -> Self {
-        Self {
-            shared: Arc::new(FileState {
-                config,
-                callers,
-                loaded: RwLock::default(),
-                looked: Mutex::new(Some(Instant::now())),
-                failures: Counter::default(),
-            }),
-        }
+        let mut sources =
+            [&config.authorities, &config.certificate, &config.key].map(Pem::clone).to_vec();
+        sources.extend(config.revocations.clone());
+        sources.extend(callers.own.clone().into_iter().flat_map(<[Pem; 2]>::from));
+        let shared = Arc::new(TlsSettings { config, callers });
+        let settings = shared.clone();
+        let files = ReloadedTls::new(sources, move |texts, former| settings.checked(texts, former));
+        Self { shared, files }
     }
 
     /// Returns the configuration that this was created from.
@@ -138,113 +103,61 @@ impl Tls {
     /// [`TransportError::InvalidTls`] if a file cannot be read, or if the certificates and the key
     /// do not match. Then the certificates that were loaded before stay in use.
     pub fn reload(&self) -> Result<(), TransportError> {
-        let texts = self.shared.read()?;
-        if self.shared.loaded.read().as_ref().is_some_and(|loaded| loaded.texts == texts) {
-            return Ok(());
-        }
-        let credentials = Arc::new(self.shared.credentials(&texts)?);
-        let fault = credentials.own_fault();
-        let mut loaded = self.shared.loaded.write();
-        match fault {
-            None => defer(Level::INFO, || info!("loaded the TLS certificates")),
+        self.files.reload().map_err(invalid)
+    }
+
+    /// Returns how often files were replaced with ones that cannot be used.
+    pub(in crate::tcp) fn failures(&self) -> u64 {
+        self.files.failure_count()
+    }
+
+    /// Returns the credentials for new connections.
+    pub(super) fn current(&self) -> Result<Arc<Credentials>, TransportError> {
+        self.files.current().map_err(invalid)
+    }
+}
+
+impl TlsSettings {
+    /// Returns the credentials, unless other members would refuse them.
+    fn checked(
+        &self,
+        texts: &PemTexts,
+        former: Option<&PemTexts>,
+    ) -> Result<Credentials, TlsFileError> {
+        let credentials = self.credentials(texts)?;
+        let own = &self.config.certificate;
+        match credentials.own_fault() {
+            None => {}
             // A clock may be wrong, or a new certificate may follow soon. Other changes must take
             // effect nevertheless.
             Some(fault @ (TlsFault::Expired | TlsFault::NotYetValid))
-                if loaded.as_ref().is_none_or(|it| it.texts.certificate == texts.certificate) =>
+                if former.is_none_or(|former| former.text(own) == texts.text(own)) =>
             {
                 defer(Level::WARN, move || {
                     let fault = &fault as &dyn std::error::Error;
                     warn!(fault, "other members will refuse this member's certificate");
                 });
             }
-            Some(fault) => {
-                let what = self.config().certificate.to_string();
-                return Err(TransportError::InvalidTls { what, detail: fault.to_string() });
-            }
+            Some(fault) => return Err(TlsFileError::new(own, fault)),
         }
-        *loaded = Some(LoadedFiles { texts, credentials });
-        Ok(())
+        Ok(credentials)
     }
 
-    /// Returns how often files were replaced with ones that cannot be used.
-    pub(in crate::tcp) fn failures(&self) -> u64 {
-        self.shared.failures.read()
-    }
-
-    /// Returns the credentials for new connections. Checks the files for changes at a limited rate;
-    /// threads that call this during the check get the loaded credentials.
-    pub(super) fn current(&self) -> Result<Arc<Credentials>, TransportError> {
-        let due = self.shared.looked.lock().take_if(|looked| looked.elapsed() >= LOOK_INTERVAL);
-        if due.is_some() {
-            self.look();
-        }
-        let loaded = self.shared.loaded.read();
-        let credentials = loaded.as_ref().map(|loaded| loaded.credentials.clone());
-        credentials.ok_or_else(|| invalid("the certificate", "it was not loaded"))
-    }
-
-    /// Reloads on a thread of its own, and waits for it briefly: the files may be on a volume that
-    /// hangs.
-    fn look(&self) {
-        let tls = self.clone();
-        let (running, ended) = channel::bounded::<()>(0);
-        let body = move || {
-            if let Err(error) = tls.reload() {
-                tls.shared.failures.add(1);
-                defer(Level::WARN, move || {
-                    let error = &error as &dyn std::error::Error;
-                    warn!(error, "cannot reload the TLS certificates, keeping the loaded ones");
-                });
-            }
-            *tls.shared.looked.lock() = Some(Instant::now());
-            drop(running);
-        };
-        match thread::Builder::new().name("quorate-tls-reload".to_owned()).spawn(body) {
-            Ok(_) => {
-                let _late = ended.recv_timeout(LOOK_TIMEOUT);
-            }
-            Err(_) => *self.shared.looked.lock() = Some(Instant::now()),
-        }
-    }
-}
-
-impl FileState {
-    fn read(&self) -> Result<FileTexts, TransportError> {
+    fn credentials(&self, texts: &PemTexts) -> Result<Credentials, TlsFileError> {
         let config = &self.config;
         let as_client = match &self.callers.own {
-            Some((certificate, key)) => Some((certificate.read()?, key.read()?)),
+            Some((certificate, key)) => Some((texts.chain(certificate)?, texts.key(key)?)),
             None => None,
         };
-        Ok(FileTexts {
-            authorities: config.authorities.read()?,
-            certificate: config.certificate.read()?,
-            key: config.key.read()?,
-            as_client,
-            revocations: config.revocations.as_ref().map(Pem::read).transpose()?,
-        })
-    }
-
-    fn credentials(&self, texts: &FileTexts) -> Result<Credentials, TransportError> {
-        let config = &self.config;
-        let authorities = quorate_pki::read_bundle(&texts.authorities);
-        if authorities.is_empty() {
-            return Err(invalid(&config.authorities, "it contains no certificate"));
-        }
-        let as_client = match (&self.callers.own, &texts.as_client) {
-            (Some((certificate, key)), Some((certificate_text, key_text))) => {
-                Some((certificate.chain(certificate_text)?, key.key(key_text)?))
-            }
-            _ => None,
-        };
         let parts = PemParts {
-            authorities,
-            chain: config.certificate.chain(&texts.certificate)?,
-            key: config.key.key(&texts.key)?,
+            trust: Trust::load(texts, &config.authorities, config.revocations.as_ref())?,
+            chain: texts.chain(&config.certificate)?,
+            key: texts.key(&config.key)?,
             as_client,
-            revocations: texts.revocations.clone(),
         };
         let credentials = Credentials::new(parts, config.allowed_names.clone());
-        let mut credentials = credentials.map_err(|detail| invalid(&config.certificate, detail))?;
+        let mut credentials =
+            credentials.map_err(|it| TlsFileError::new(&config.certificate, it))?;
         if self.callers.accepts_any_host {
             credentials.caller_hosts = HostCheck::Never;
         }
@@ -252,63 +165,8 @@ impl FileState {
     }
 }
 
-impl Pem {
-    /// Decodes the certificates in `text`, which was read from here.
-    fn chain(&self, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-        let chain = chain.map_err(|error| invalid(self, error))?;
-        if chain.is_empty() {
-            return Err(invalid(self, "it contains no certificate"));
-        }
-        Ok(chain)
-    }
-
-    /// Decodes the key in `text`, which was read from here.
-    fn key(&self, text: &[u8]) -> Result<PrivateKeyDer<'static>, TransportError> {
-        PrivateKeyDer::from_pem_slice(text).map_err(|error| invalid(self, error))
-    }
-
-    fn read(&self) -> Result<Vec<u8>, TransportError> {
-        match self {
-            Self::File(path) => fs::read(path).map_err(|error| invalid(self, error)),
-            Self::Text(text) => Ok(text.clone()),
-        }
-    }
-}
-
-fn invalid(what: impl fmt::Display, detail: impl fmt::Display) -> TransportError {
-    TransportError::InvalidTls { what: what.to_string(), detail: detail.to_string() }
-}
-
-impl Default for Pem {
-    fn default() -> Self {
-        Self::Text(Vec::new())
-    }
-}
-
-impl<P: Into<PathBuf>> From<P> for Pem {
-    fn from(path: P) -> Self {
-        Self::File(path.into())
-    }
-}
-
-impl fmt::Display for Pem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
-                f.write_str("a PEM text in place of a file name (see `Pem::Text`)")
-            }
-            Self::File(path) => write!(f, "{}", path.display()),
-            // The text may be a private key.
-            Self::Text(text) => write!(f, "a text of {} bytes", text.len()),
-        }
-    }
-}
-
-impl fmt::Debug for Pem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self}")
-    }
+fn invalid(TlsFileError { what, detail }: TlsFileError) -> TransportError {
+    TransportError::InvalidTls { what, detail }
 }
 
 impl PartialEq for Tls {
@@ -322,24 +180,5 @@ impl Eq for Tls {}
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.config().fmt(f)
-    }
-}
-
-/// The shortest interval between two checks of the files: short enough for an operator that
-/// waits for a change to take effect, long enough that frequent connections cost nothing.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long a connection waits for that check before it uses the loaded certificates.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(250);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_that_is_taken_for_a_file_name_is_not_printed() {
-        let pem = Pem::from("-----BEGIN PRIVATE KEY-----\nsecret".to_owned());
-        let text = format!("{pem:?}: {}", pem.read().unwrap_err());
-        assert!(text.contains("Pem::Text") && !text.contains("secret"), "{text}");
     }
 }

@@ -17,7 +17,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-pub use files::{Pem, Tls, TlsConfig};
+pub use files::{Tls, TlsConfig};
+pub use quorate_streams::Pem;
 pub use secret::SharedSecret;
 
 pub(super) use fault::explain;

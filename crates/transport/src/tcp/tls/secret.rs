@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use quorate_streams::tls::{NEWLINE_HINT, check_secret, ends_with_newline};
 use quorate_types::{ClusterId, MemberId};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer,
@@ -47,6 +48,12 @@ impl SharedSecret {
         ring::hmac::sign(&key, b"clients among replicas, version 1").as_ref().to_vec()
     }
 
+    /// Returns the secret, for comparing it with that of clients. Applications must not use it.
+    #[doc(hidden)]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// Returns why the secret is easy to guess, if that is obvious. Random bytes, and random text
     /// in hexadecimal digits or Base64, pass.
     fn weakness(&self) -> Option<&'static str> {
@@ -64,9 +71,8 @@ impl SharedSecret {
 
     /// Returns the key of the authority that all members share.
     fn authority_key(&self) -> Result<KeyPair, String> {
-        if self.0.len() < SECRET_SIZE_MIN {
-            return Err(format!("found {} bytes, expected at least 16", self.0.len()));
-        }
+        check_secret(&self.0)
+            .map_err(|(found, expected)| format!("found {found}, expected {expected}"))?;
         let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
         Salt::new(HKDF_SHA256, b"quorate")
             .extract(&self.0)
@@ -111,6 +117,9 @@ impl Issuer {
                  of `openssl rand -hex 32` as their secret"
             );
         }
+        if member.is_some() && ends_with_newline(&secret.0) {
+            warn!("the shared secret {NEWLINE_HINT}: all members need the same bytes");
+        }
         Ok(Self { secret, member, issued })
     }
 
@@ -145,7 +154,7 @@ fn certify(
     key: KeyPair,
     member: Option<(ClusterId, MemberId)>,
     now: SystemTime,
-) -> Result<PemParts, rcgen::Error> {
+) -> Result<PemParts, Box<dyn std::error::Error>> {
     let mut authority = CertificateParams::default();
     // The name distinguishes authorities of different secrets, and reveals nothing of the secret.
     let name: String = key.public_key_raw().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -170,11 +179,8 @@ fn certify(
     let key = KeyPair::generate_for(&PKCS_ED25519)?;
     let chain = vec![own.signed_by(&key, &signer)?.der().clone()];
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    Ok(PemParts { authorities, chain, key, as_client: None, revocations: None })
+    Ok(PemParts { trust: quorate_pki::Trust::new(authorities)?, chain, key, as_client: None })
 }
-
-/// 128 random bits, too many for a brute-force search.
-const SECRET_SIZE_MIN: usize = 16;
 
 /// 32 random hexadecimal digits contain fewer than 8 different ones once in ten million cases.
 const DISTINCT_BYTES_MIN: usize = 8;

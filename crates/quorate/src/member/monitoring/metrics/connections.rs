@@ -68,7 +68,7 @@ fn tls(stats: &TcpStats, text: &mut Page) {
     if let Some(expiry) = stats.certificate_expiry.and_then(since_epoch) {
         text.gauge(
             "quorate_tls_certificate_expiry_timestamp_seconds",
-            "expiry of the member's certificate, in seconds since 1970",
+            "first expiry of the member's certificates, in seconds since 1970",
             expiry.as_secs(),
         );
     }
