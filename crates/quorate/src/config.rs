@@ -13,6 +13,8 @@ pub(crate) mod identity;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
 pub(crate) mod remote_clients;
+#[cfg(feature = "axum")]
+pub(crate) mod route;
 pub(crate) mod seal;
 mod streams;
 mod tuning;

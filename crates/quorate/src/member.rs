@@ -80,6 +80,8 @@ pub(crate) struct Member {
     pub(crate) driver: Driver<CommandResult>,
     /// The transport, if it is TCP. The driver starts and stops it.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
+    #[cfg(feature = "axum")]
+    pub(crate) exposure: crate::config::route::RouteExposure,
     /// The credentials for remote clients, if the member serves any.
     pub(crate) acceptor: Option<client_server::Acceptor>,
     /// The configured addresses of members, in addition to those in the store.

@@ -17,6 +17,7 @@ pub struct Socket {
     /// `UnixStream` cannot peek.
     stream: TcpStream,
     address: String,
+    needs_credentials: bool,
     /// A copy of the stream, once it is registered.
     #[cfg(windows)]
     polled: std::sync::OnceLock<mio::net::TcpStream>,
@@ -41,6 +42,7 @@ impl Socket {
         Self {
             stream,
             address,
+            needs_credentials: false,
             #[cfg(windows)]
             polled: std::sync::OnceLock::new(),
         }
@@ -56,6 +58,20 @@ impl Socket {
     pub fn with_address(mut self, address: impl Into<String>) -> Self {
         self.address = address.into();
         self
+    }
+
+    /// Sets whether a member refuses this connection where it asks for no credentials. Applications
+    /// must not use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_need_of_credentials(self, needs_credentials: bool) -> Self {
+        Self { needs_credentials, ..self }
+    }
+
+    /// Returns that setting. Applications must not use it.
+    #[doc(hidden)]
+    pub fn needs_credentials(&self) -> bool {
+        self.needs_credentials
     }
 }
 
@@ -83,7 +99,8 @@ impl Socket {
     }
 
     pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self::new(self.stream.try_clone()?, self.address.clone()))
+        let copy = Self::new(self.stream.try_clone()?, self.address.clone());
+        Ok(copy.with_need_of_credentials(self.needs_credentials))
     }
 }
 

@@ -33,6 +33,44 @@ fn a_cluster_works_inside_the_tls_of_the_application() {
     bootstrap_restart_and_join(&Host::https());
 }
 
+#[test]
+fn beside_a_private_port_the_route_admits_only_callers_with_credentials() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for (members_prove, clients_prove) in
+        [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let config = |name: &str| {
+            let security =
+                if members_prove { Security::shared_secret(SECRET) } else { Security::Insecure };
+            let private = format!("127.0.0.1:{}", crate::ports::free_port());
+            Config::in_memory(&MemoryData::new()).named(name).at(private).over_tcp(security)
+        };
+        let (clients, credentials) = match clients_prove {
+            true => {
+                (RemoteClients::secret(CLIENT_SECRET), ClientCredentials::secret(CLIENT_SECRET))
+            }
+            false => (RemoteClients::insecure(), ClientCredentials::insecure()),
+        };
+        let node = Node::open(config("a").remote_clients(clients)).unwrap();
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let public = format!("http://{}/quorate", listener.local_addr().unwrap());
+        runtime.spawn(node.serve(listener, axum::Router::new(), std::future::pending()));
+        // A member responds to the preface of each client that it considers.
+        let is_heard = |first: &[u8]| {
+            let Ok(mut socket) = Dialer::default().dial(&public, WAIT_MAX) else { return false };
+            socket.set_read_timeout(Some(WAIT_MAX)).unwrap();
+            socket.write_all(first).and_then(|()| socket.read_exact(&mut [0])).is_ok()
+        };
+        assert_eq!(is_heard(b"QRTCLNT\0"), clients_prove);
+        if clients_prove {
+            Connector::new([&public], credentials).timeout(WAIT_MAX).connect().wait().unwrap();
+        }
+        let timeout = if members_prove { WAIT_MAX } else { Duration::from_secs(1) };
+        let joined = Node::open(config("b").request_timeout(timeout).join(&public));
+        assert_eq!(joined.is_ok(), members_prove, "{joined:?}");
+    }
+}
+
 fn bootstrap_restart_and_join(host: &Host) {
     let folder = TempDir::new().expect("a temporary folder");
     let addresses = NAMES.map(|name| host.address(name));

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
+use quorate_client::remote::channel::Protection;
 use quorate_raft_node::driver::{Duty, spawn};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{Instant, Task};
@@ -66,6 +67,7 @@ impl ClientServer {
         let failed = |error| StartError::Thread { thread: THREAD_NAME, cause: Arc::new(error) };
         let poll = mio::Poll::new().map_err(failed)?;
         let mailbox = Arc::new(Mailbox::new(poll.registry()).map_err(failed)?);
+        let is_open = acceptor.protection == Protection::None;
         let event_loop = EventLoop::new(poll, mailbox.clone(), acceptor, host, client);
         spawn(THREAD_NAME, Duty::Background, move || {
             event_loop.run();
@@ -74,6 +76,9 @@ impl ClientServer {
         let share = Share::now();
         let arrivals = Arc::downgrade(&mailbox);
         transport.serve_clients(move |socket| {
+            if is_open && socket.needs_credentials() {
+                return;
+            }
             if let Some(mailbox) = arrivals.upgrade().filter(|_| share.admits(&socket)) {
                 mailbox.add_socket(socket);
             }

@@ -147,6 +147,8 @@ impl Node {
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
         let member = Arc::new(Member {
+            #[cfg(feature = "axum")]
+            exposure: config.route_exposure(&own_address(&config, &identity, &reader.members())),
             name: identity.name.clone(),
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,

@@ -2,7 +2,7 @@
 
 use std::future::IntoFuture as _;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -26,6 +26,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use crate::client::pending::Pending;
+use crate::config::route::RouteExposure;
 use crate::error::Error;
 use crate::member::node::Node;
 
@@ -35,7 +36,7 @@ impl Node {
     ///
     /// Callers authenticate on the connection as they do on the member's own port, so keep the
     /// route outside the service's authentication. With [`Security::Insecure`](crate::Security),
-    /// every caller that reaches the route controls the cluster.
+    /// every caller that reaches the route controls the cluster, and a warning is logged.
     ///
     /// [`Self::serve`] also orders the shutdown. With a server of your own, await [`Self::close`]
     /// before the runtime ends. A graceful shutdown of axum neither awaits nor closes the member's
@@ -52,6 +53,9 @@ impl Node {
 
     /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes, and then closes
     /// the member and the server. Needs the feature `axum`, and a runtime with timers.
+    ///
+    /// If the member has a port of its own and its address does not name the route, the route admits
+    /// only members and clients with a secret or with TLS.
     ///
     /// 1. New requests to `app` get the status 503. Running handlers have 10 s to respond.
     /// 2. The member [closes](Self::close). It is reachable until it has transferred leadership.
@@ -89,25 +93,60 @@ impl Node {
 
     fn entrance(&self) -> Entrance {
         let member = self.member().clone();
-        Entrance(Arc::new(move || match (&member.tcp, member.stop_error()) {
+        let exposure = member.exposure;
+        let transport = move || match (&member.tcp, member.stop_error()) {
             (None, _) => {
                 Err((StatusCode::NOT_IMPLEMENTED, "the member is not configured with `over_tcp`\n"))
             }
             (_, Some(_)) => Err((StatusCode::SERVICE_UNAVAILABLE, "the member has stopped\n")),
             (Some(tcp), None) => Ok(tcp.clone()),
-        }))
+        };
+        Entrance::new(move || (exposure, transport()))
     }
 }
 
-/// Returns the transport that takes connections now, or the response to their callers.
+/// The state of the route.
 #[derive(Clone)]
-pub(crate) struct Entrance(pub(crate) Arc<dyn Fn() -> EntranceResult + Send + Sync>);
+pub(crate) struct Entrance {
+    look: Arc<dyn Fn() -> EntranceState + Send + Sync>,
+    /// Whether the application has added the route itself.
+    is_explicit: bool,
+    warning: Arc<Once>,
+}
 
-type EntranceResult = Result<Arc<TcpTransport>, (StatusCode, &'static str)>;
+/// With the transport that takes connections now.
+type EntranceState = (RouteExposure, Result<Arc<TcpTransport>, HttpRefusal>);
+
+type HttpRefusal = (StatusCode, &'static str);
 
 impl Entrance {
-    pub(crate) fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
+    pub(crate) fn new(look: impl Fn() -> EntranceState + Send + Sync + 'static) -> Self {
+        Self { look: Arc::new(look), is_explicit: false, warning: Arc::new(Once::new()) }
+    }
+
+    pub(crate) fn router<S: Clone + Send + Sync + 'static>(mut self) -> Router<S> {
+        self.is_explicit = true;
+        let _warned = self.open();
         Router::new().route(UPGRADE_PATH, get(upgrade)).with_state(self)
+    }
+
+    /// Returns the transport, and whether it must refuse callers without credentials.
+    fn open(&self) -> Result<(Arc<TcpTransport>, bool), HttpRefusal> {
+        let (exposure, tcp) = (self.look)();
+        let is_wanted = self.is_explicit || exposure.is_needed;
+        if is_wanted && exposure.admits_anyone {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    "the route {UPGRADE_PATH} asks for no credentials, so every caller that \
+                     reaches it can read and change all keys: give members and clients a secret"
+                );
+            });
+        }
+        let tcp = tcp?;
+        if !is_wanted && !exposure.has_credentials {
+            return Err((StatusCode::FORBIDDEN, "connect to the member's own port\n"));
+        }
+        Ok((tcp, !is_wanted))
     }
 }
 
@@ -119,6 +158,7 @@ pub(crate) async fn serve_with(
     shutdown: impl Future<Output = ()>,
     close: impl FnOnce() -> Pending<()>,
 ) -> Result<(), Error> {
+    let _warned = entrance.open();
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
     let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
@@ -161,8 +201,8 @@ async fn upgrade(State(entrance): State<Entrance>, mut request: Request) -> Resp
         let headers = [(header::UPGRADE, "websocket")];
         return (StatusCode::UPGRADE_REQUIRED, headers, text).into_response();
     };
-    let tcp = match entrance.0() {
-        Ok(tcp) => tcp,
+    let (tcp, needs_credentials) = match entrance.open() {
+        Ok(opened) => opened,
         Err(refusal) => return refusal.into_response(),
     };
     let caller = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|it| it.0.to_string());
@@ -170,7 +210,8 @@ async fn upgrade(State(entrance): State<Entrance>, mut request: Request) -> Resp
         // After a failure the connection is closed, and the caller tries again.
         let Ok(Ok(socket)) = upgrade.await.map(into_socket) else { return };
         let address = caller.unwrap_or_else(|| socket.address().to_owned());
-        let _stopped = tcp.accept(socket.with_address(address));
+        let _stopped =
+            tcp.accept(socket.with_address(address).with_need_of_credentials(needs_credentials));
     });
     let headers = [
         (header::CONNECTION, "upgrade"),

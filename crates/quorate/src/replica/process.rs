@@ -51,6 +51,8 @@ pub(crate) struct SharedState {
     pub(crate) operator: Option<Operator>,
     /// The transport that takes the connections which the application has accepted.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
+    #[cfg(feature = "axum")]
+    pub(crate) exposure: crate::config::route::RouteExposure,
     pub(crate) stop: Option<StopMode>,
     /// Is set when the folder is released.
     pub(crate) outcome: Option<Result<(), Error>>,
@@ -93,6 +95,9 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         readiness: Readiness::Waiting(WaitCause::Joining),
         operator: None,
         tcp: None,
+        #[cfg(feature = "axum")]
+        exposure: config
+            .route_exposure(config.address.as_deref().unwrap_or(replicas.source.typical_address())),
         stop: None,
         outcome: None,
         awaiting_ready: Vec::new(),
@@ -298,6 +303,10 @@ impl Runner {
             config.listen = source::parts(&address).1.rsplit(':').next().map(source::any_address);
         }
         config.address = Some(address.clone());
+        #[cfg(feature = "axum")]
+        {
+            self.shared.state.lock().exposure = config.route_exposure(&address);
+        }
         SupervisorSettings {
             name: config.name.clone(),
             address,

@@ -19,8 +19,8 @@ impl Replica {
         self.entrance().router()
     }
 
-    /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes or the replica
-    /// stops. It then ends both in the order of [`Node::serve`](crate::Node::serve), with
+    /// Serves `app` and the route `/quorate` as [`Node::serve`](crate::Node::serve) does, until
+    /// `shutdown` completes or the replica stops. It then ends both in the same order, with
     /// [`Self::shutdown`]. Needs the feature `axum`.
     ///
     /// # Errors
@@ -51,6 +51,9 @@ impl Replica {
     fn entrance(&self) -> Entrance {
         let shared = self.0.0.clone();
         let closed = (StatusCode::SERVICE_UNAVAILABLE, "the replica takes no connections now\n");
-        Entrance(Arc::new(move || shared.state.lock().tcp.clone().ok_or(closed)))
+        Entrance::new(move || {
+            let state = shared.state.lock();
+            (state.exposure, state.tcp.clone().ok_or(closed))
+        })
     }
 }

@@ -66,6 +66,16 @@ impl std::fmt::Debug for Source {
 }
 
 impl Source {
+    /// Returns an address of the kind that all replicas have; empty if only a listing shows that.
+    #[cfg(feature = "axum")]
+    pub(crate) fn typical_address(&self) -> &str {
+        match self {
+            Self::Dns(address) | Self::StatefulSet(address) => address,
+            Self::List(addresses) => addresses.first().map_or("", String::as_str),
+            Self::Custom(_) => "",
+        }
+    }
+
     /// Returns the present replicas; an error is a text for people. It may block.
     pub(crate) fn list(&self, voters: usize) -> Result<Listing, String> {
         match self {

@@ -122,6 +122,9 @@ fn serve(
     if is_plain && shared.tls.is_some() {
         return Err(untrusted(shared, connection, TlsFault::PlaintextCaller));
     }
+    if connection.plain_stream().is_some_and(|socket| socket.needs_credentials()) {
+        return Ok(());
+    }
     if let Some(pages) = shared.pages.get().filter(|_| first == pages::GET) {
         if let Err(error) = pages::respond(connection, pages, deadline) {
             shared.counters.note_handshake(&error);
