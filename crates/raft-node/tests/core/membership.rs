@@ -193,6 +193,23 @@ fn a_member_that_lost_its_data_folder_has_no_vote() {
     assert_ne!(cluster.role(other), Role::Leader);
 }
 
+/// The request to the address through which the other has joined names no receiver, so the empty
+/// member takes its contacts.
+#[test]
+fn a_lone_bootstrap_member_without_its_data_stops_although_it_has_taken_contacts() {
+    let mut cluster = Cluster::new(1);
+    cluster.elect();
+    become_members(&mut cluster, 0, "1");
+    cluster.propose(0, "folder 1 1 1 1");
+    cluster.join_via(0);
+    become_members(&mut cluster, 0, "1 | 2");
+    become_members(&mut cluster, 0, "1 2");
+    cluster.replace_disk(0);
+    cluster.run_for(LONG);
+    let cause = cluster.stopped(0);
+    assert!(matches!(cause, Some(CoreError::DataLost)), "{cause:?}");
+}
+
 /// No bootstrap member is left to send it anything.
 #[test]
 fn a_member_joins_after_all_bootstrap_members_have_left() {
