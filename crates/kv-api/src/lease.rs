@@ -148,7 +148,8 @@ pub struct LeaseCheckpoint {
     /// The lease.
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// The remaining time in seconds.
+    /// The remaining time in seconds. A negative number has it in milliseconds, from cluster
+    /// version 7 on.
     #[prost(int64, tag = "2")]
     pub remaining_ttl: i64,
     /// The log index of the last grant or renewal when the time was measured. The checkpoint is
@@ -171,8 +172,18 @@ pub struct LeaseCheckpointRequest {
 
 impl CommandRequest for LeaseCheckpointRequest {
     fn since(&self) -> u32 {
+        if self.checkpoints.iter().any(|it| it.remaining_ttl < 0) {
+            return Self::MILLISECONDS_VERSION;
+        }
         if self.of_nodes { V2_VERSION } else { 0 }
     }
+}
+
+impl LeaseCheckpointRequest {
+    /// The cluster version from which checkpoints may have milliseconds. Applications must not use
+    /// it.
+    #[doc(hidden)]
+    pub const MILLISECONDS_VERSION: u32 = 7;
 }
 
 /// Deletes an expired lease and its keys. Only the leader proposes it. Not in etcd, which sends an

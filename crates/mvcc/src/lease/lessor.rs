@@ -95,8 +95,8 @@ impl Lessor {
 
     /// Returns the commands that a member proposes before it closes. Applications must not use it.
     #[doc(hidden)]
-    pub fn commands_at_close(&self, now: Instant) -> Vec<Command> {
-        self.timing.lock().at_close(now)
+    pub fn commands_at_close(&self, now: Instant, cluster_version: u32) -> Vec<Command> {
+        self.timing.lock().at_close(now, cluster_version)
     }
 
     /// Returns the earliest time at which a tick of the leader has something to do;

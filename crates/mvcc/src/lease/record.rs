@@ -22,7 +22,7 @@ pub(crate) struct Lease {
     pub(crate) granted_ttl: i64,
     /// The log entry of the last grant or renewal.
     pub(crate) renewed_at: LogIndex,
-    /// The remaining time in seconds at the last checkpoint since then, from 1 to the granted time.
+    /// The remaining time at the last checkpoint since then: seconds, or if negative, milliseconds.
     pub(crate) remaining_ttl: Option<i64>,
 }
 
@@ -30,13 +30,22 @@ impl Lease {
     /// Returns the time to live known from the log: that of the last checkpoint, or else the
     /// granted time.
     pub(crate) fn time_to_live(&self) -> Duration {
-        let seconds = self.remaining_ttl.unwrap_or(self.granted_ttl);
-        Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
+        match self.remaining_ttl.unwrap_or(self.granted_ttl.max(0)) {
+            millis @ ..0 => Duration::from_millis(millis.unsigned_abs()),
+            seconds => Duration::from_secs(seconds.unsigned_abs()),
+        }
+    }
+
+    /// Returns the time of the last checkpoint in seconds, rounded up.
+    pub(crate) fn remaining_seconds(&self) -> Option<i64> {
+        let rounded = |millis: i64| millis.unsigned_abs().div_ceil(1_000) as i64;
+        self.remaining_ttl.map(|ttl| if ttl < 0 { rounded(ttl) } else { ttl })
     }
 
     /// Returns whether a checkpoint may contain this remaining time.
-    pub(crate) fn can_remain(&self, seconds: i64) -> bool {
-        (1..=self.granted_ttl).contains(&seconds)
+    pub(crate) fn can_remain(&self, remaining_ttl: i64) -> bool {
+        let seconds = Self { remaining_ttl: Some(remaining_ttl), ..*self }.remaining_seconds();
+        seconds.is_some_and(|seconds| (1..=self.granted_ttl).contains(&seconds))
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -60,7 +69,7 @@ impl Lease {
         decoder.version(RECORD_VERSION)?;
         let granted_ttl = decoder.varint()? as i64;
         let renewed_at = LogIndex::new(decoder.varint()?);
-        let remaining = decoder.natural()?;
+        let remaining = decoder.varint()? as i64;
         let lease = Self { granted_ttl, renewed_at, remaining_ttl: None };
         match remaining {
             0 => Ok(lease),
@@ -121,7 +130,8 @@ mod tests {
 
     #[test]
     fn golden_leases() {
-        let table: [(Lease, &[u8]); 3] = [
+        let table: [(Lease, &[u8]); 4] = [
+            (lease(1, 1, Some(-2)), b"\x01\x01\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
             (lease(300, 7, None), b"\x01\xac\x02\x07\x00"),
             (lease(600, 0x80, Some(300)), b"\x01\xd8\x04\x80\x01\xac\x02"),
             (lease(-1, 1, None), b"\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x01\x00"),

@@ -70,6 +70,8 @@ pub(crate) struct ExpirySchedule {
     settings: LessorTiming,
     /// The term of the last tick; `None` if there was none since all leases were replaced.
     term: Option<Term>,
+    /// The term of the last tick, if this member has led at it.
+    led_term: Option<Term>,
     leases: BTreeMap<i64, TimedLease>,
     /// The leases without a stamp.
     unstamped: BTreeSet<i64>,
@@ -85,7 +87,7 @@ struct TimedLease {
     stamp: Option<LeaseStamp>,
     /// Whether a new term has restarted its time since its last renewal.
     is_extended: bool,
-    /// When it ends without any extension, unless it was renewed after the store was opened.
+    /// When it ends without any extension, unless it was renewed since this member leads.
     plain_expiry: Option<Instant>,
 }
 
@@ -112,6 +114,7 @@ impl ExpirySchedule {
             subject,
             settings: LessorTiming::default(),
             term: None,
+            led_term: None,
             leases: BTreeMap::new(),
             unstamped: BTreeSet::new(),
             expiries: BTreeSet::new(),
@@ -177,29 +180,39 @@ impl ExpirySchedule {
         let stamped = self.expiries.len();
         let all = self.leases.len();
         assert!(stamped == all, "{stamped} of {all} leases have an end");
+        let led_term = std::mem::replace(&mut self.led_term, leads.then_some(term));
         if !leads {
             return Vec::new();
+        }
+        if led_term != self.led_term {
+            for timed in self.leases.values_mut() {
+                timed.plain_expiry = Some(now + timed.lease.time_to_live());
+            }
         }
         let mut commands = self.expire(now);
         commands.extend(self.checkpoint(now));
         commands
     }
 
-    /// Returns the commands that record this run of the member for the leases that were not renewed
-    /// in it. Each start extends those, so a series of short runs would never end them.
-    pub(crate) fn at_close(&self, now: Instant) -> Vec<Command> {
+    /// Returns the commands that record this member's time as leader for the leases that were not
+    /// renewed in it. Each start extends those, so a series of short runs would never end them.
+    pub(crate) fn at_close(&self, now: Instant, cluster_version: u32) -> Vec<Command> {
         let of_nodes = self.subject == TtlKind::Nodes;
         let mut commands = Vec::new();
         let mut checkpoints = Vec::new();
         for (&id, TimedLease { lease, plain_expiry, .. }) in &self.leases {
-            let Some(expiry) = plain_expiry else { continue };
+            let Some(expiry) = self.led_term.and(*plain_expiry) else { continue };
             let renewed_at = lease.renewed_at.get();
-            let recorded = lease.remaining_ttl.unwrap_or(lease.granted_ttl);
-            let remaining_ttl = seconds_up(expiry.saturating_since(now)).max(1);
-            if remaining_ttl < recorded {
-                checkpoints.push(LeaseCheckpoint { id, remaining_ttl, renewed_at });
-            } else if *expiry <= now && commands.len() < self.settings.expiries_max {
+            let left = expiry.saturating_since(now);
+            let remaining_ttl = match cluster_version {
+                ..LeaseCheckpointRequest::MILLISECONDS_VERSION => seconds_up(left).max(1),
+                _ => -1 - left.as_millis() as i64,
+            };
+            let recorded = Lease { remaining_ttl: Some(remaining_ttl), ..*lease };
+            if left.is_zero() && commands.len() < self.settings.expiries_max {
                 commands.push(LeaseExpireRequest { id, renewed_at, of_node: of_nodes }.into());
+            } else if recorded.time_to_live() < lease.time_to_live() {
+                checkpoints.push(LeaseCheckpoint { id, remaining_ttl, renewed_at });
             }
         }
         for some in checkpoints.chunks(CHECKPOINTS_MAX) {
@@ -278,9 +291,6 @@ impl ExpirySchedule {
                 Some(stamp) if timed.is_extended => stamp,
                 _ => LeaseStamp::new(self.settings.frequent_interval(&timed.lease), now, extended),
             };
-            if self.term.is_none() {
-                timed.plain_expiry = Some(now + time_to_live);
-            }
             timed.is_extended = self.term.is_some();
             timed.stamp = Some(stamp);
             expiries.push((stamp.propose_at, id));
@@ -322,7 +332,7 @@ impl ExpirySchedule {
                 stamp.checkpoint_at = next_checkpoint(stamp.checkpoint_interval, now, remaining);
                 again.extend(stamp.checkpoint_at.map(|at| (at, id)));
                 let remaining_ttl = seconds_up(remaining);
-                if remaining_ttl < lease.remaining_ttl.unwrap_or(lease.granted_ttl)
+                if remaining_ttl < lease.remaining_seconds().unwrap_or(lease.granted_ttl)
                     && lease.can_remain(remaining_ttl)
                 {
                     let renewed_at = lease.renewed_at.get();

@@ -161,7 +161,7 @@ impl Exporter {
             HISTORY => self.change(&key, value)?.map(Stored::Change),
             LEASES => {
                 let (id, lease) = decode_lease(&key, &value)?;
-                let remaining_ttl = lease.remaining_ttl.unwrap_or(0);
+                let remaining_ttl = lease.remaining_seconds().unwrap_or(0);
                 Some(Stored::Lease(StoredLease { id, ttl: lease.granted_ttl, remaining_ttl }))
             }
             META if key == TIMELINE_KEY => {

@@ -324,7 +324,8 @@ fn check_change(change: &StoredChange) -> Result<(), StoreError> {
 fn add_lease(batch: &mut WriteBatch, stored: &StoredLease) {
     let granted_ttl = stored.ttl.clamp(1, Limits::LEASE_TTL_MAX);
     let mut lease = Lease { granted_ttl, renewed_at: LogIndex::new(1), remaining_ttl: None };
-    lease.remaining_ttl = Some(stored.remaining_ttl).filter(|seconds| lease.can_remain(*seconds));
+    lease.remaining_ttl =
+        Some(stored.remaining_ttl.max(0)).filter(|seconds| lease.can_remain(*seconds));
     batch.put(LEASES, lease_key(stored.id), lease.encode());
 }
 

@@ -58,6 +58,7 @@ pub struct Maintenance {
     next_lease_tick: Instant,
     comparer: HashChecker,
     damage_alarm: DamageAlarm,
+    has_led: bool,
     idle_clients: idle_clients::IdleClients,
     expiry: Arc<parking_lot::Mutex<expiry::ExpiryTicker>>,
     membership: Option<MembershipMaintenance>,
@@ -139,6 +140,7 @@ impl Maintenance {
             comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
             idle_clients: idle_clients::IdleClients::default(),
             expiry: Arc::new(expiry::ExpiryTicker::new(config.member).into()),
+            has_led: false,
             membership: None,
             replacement: None,
             history: None,
@@ -216,7 +218,9 @@ impl Maintenance {
             return Ok(MaintenanceOutput::none_until(now + LEASE_TICK_INTERVAL));
         }
         let mut commands = Vec::new();
-        let has_looked_at_leases = now >= self.next_lease_tick;
+        // The run of the member may be shorter than the interval.
+        let begins_to_lead = leadership.leads && !std::mem::replace(&mut self.has_led, true);
+        let has_looked_at_leases = now >= self.next_lease_tick || begins_to_lead;
         if has_looked_at_leases {
             let Leadership { term, leads, .. } = leadership;
             commands.extend(

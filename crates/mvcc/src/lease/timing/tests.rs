@@ -403,3 +403,20 @@ fn idle_leases_cost_nothing_per_tick() {
     }
     assert_eq!(timing.tick(at(60), TERM, true).len(), LessorTiming::default().expiries_max);
 }
+
+#[test]
+fn closing_records_the_run_for_leases_that_were_not_renewed_in_it() {
+    let last_second = Lease { remaining_ttl: Some(1), ..lease(30, 3) };
+    let leases = [(1, lease(30, 1)), (2, lease(30, 2)), (3, last_second)];
+    let mut timing = ExpirySchedule::new(TtlKind::Leases, leases.into_iter());
+    timing.tick(at(0), TERM, false);
+    assert_eq!(timing.at_close(at(50), 7), [], "without a leader, nobody could renew");
+    timing.tick(at(50), Term::new(2), true);
+    timing.set(2, lease(30, 9));
+    for (version, left) in [(6, 28), (7, -28_001)] {
+        let commands = timing.at_close(at(52), version);
+        assert_eq!((checkpointed(&commands), expired(&commands)), (vec![(1, left)], vec![3]));
+    }
+    timing.tick(at(53), Term::new(2), false);
+    assert_eq!(timing.at_close(at(54), 7), []);
+}

@@ -32,12 +32,13 @@ impl Maintenance {
 
 impl LastCommands {
     pub(crate) fn propose(member: &Member) -> Self {
-        let clock = member.reader().ok().map(|reader| reader.expiry_clock());
+        let state = member.reader().ok().map(|it| (it.expiry_clock(), it.members().version()));
         let now = member.driver.now();
         let mut commands = Vec::new();
-        if let Some(clock) = clock.filter(|_| member.driver.probe().leader.is_some()) {
+        if let Some((clock, version)) = state.filter(|_| member.driver.probe().leader.is_some()) {
             let TtlClocks { ticker, lessors } = &member.ttl_clocks;
-            commands.extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now)));
+            commands
+                .extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now, version)));
             commands.extend(ticker.lock().last_tick(now, clock).map(Into::into));
         }
         let pending = commands.iter().map(|command| member.propose(command, TIMEOUT)).collect();

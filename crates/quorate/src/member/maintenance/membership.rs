@@ -154,8 +154,8 @@ fn raise_version(members: &Members) -> Option<Command> {
 }
 
 /// The version that is assumed for bootstrap members that have not reported theirs: that of release
-/// 0.1.2, with which every call of a client works. An earlier release stops at the first command of
-/// the log, before it has any state.
+/// 0.1.2, with which every call of the application works. An earlier release stops at the first
+/// command of the log, before it has any state.
 const ASSUMED_VERSION: u32 = 6;
 
 /// The interval between two checks.
