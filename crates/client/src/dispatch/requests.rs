@@ -362,7 +362,7 @@ impl RequestTable {
             Body::Write(write) => {
                 let floor = self.sequences.first_key().expect("this write is open");
                 let after_index = *write.after_index.get_or_insert(self.index_seen);
-                // It must not follow a later write. The withdrawal finds out whether it came before.
+                // It must not follow a later write. The withdrawal shows whether it came before.
                 if id < self.succeeded_last && !Command::is_urgent(&write.payload) {
                     write.refusal.get_or_insert_with(|| Box::new(Error::Overloaded));
                 }

@@ -258,7 +258,8 @@ impl SwitchState {
     /// Removes a former route once its writes have ended.
     fn take_drained(&mut self, now: Instant) -> Option<(Arc<Route>, Instant)> {
         let is_draining = self.is_draining();
-        self.written.take_if(|(route, last)| is_draining && (now >= *last || !route.has_writes()))
+        self.written
+            .take_if(|(route, last)| is_draining && (now >= *last || !route.has_writes(now)))
     }
 
     fn needs_task(&self) -> bool {

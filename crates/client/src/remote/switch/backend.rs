@@ -9,6 +9,7 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
 use quorate_types::Instant;
 
+use super::route::OpenWrite;
 use super::{RequestOrder, Route, Switch};
 use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
 use crate::client::error::Error;
@@ -67,9 +68,9 @@ impl Backend for SwitchBackend {
         let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
         let order = if is_renewal { RequestOrder::Any } else { RequestOrder::AfterWrites };
         let submit = move |route: &Arc<Route>, left| {
-            let held = route.clone();
+            let write = OpenWrite::new(route, backend.switch.runtime.now() + left);
             backend.on(route).submit(command, left).then(move |response| {
-                drop(held);
+                write.note_response();
                 Ok(response)
             })
         };

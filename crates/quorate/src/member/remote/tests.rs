@@ -339,6 +339,16 @@ fn writes_enter_a_new_route_after_those_on_the_former_one() {
 }
 
 #[test]
+fn writes_of_others_on_a_former_route_delay_nothing() {
+    let node = open();
+    let switch = Switch::start(Default::default()).unwrap();
+    switch.set_route(Some(Route::new(node.cluster_id(), node.client(), || true)));
+    switch.client(Duration::from_secs(3_600)).put("k", "first").wait().unwrap();
+    switch.set_route(Some(node.route()));
+    switch.client(Duration::from_secs(60)).put("k", "second").wait().unwrap();
+}
+
+#[test]
 fn an_unknown_reply_ends_only_its_request() {
     let mut network = Network::new(ClientLimits::default());
     let put = network.client.put("k", "v");
