@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_pki::server::Pem;
 use quorate_pki::{Trust, certified_key, crypto_provider, read_bundle};
 use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
@@ -48,8 +49,10 @@ impl Credentials {
 
     /// Reads the files, and returns the settings of TLS for gRPC.
     pub(crate) fn tls(&self) -> Result<ClientConfig, SetupError> {
+        // The name may be the key itself.
+        let shown = |file: &Path| Pem::from(file).to_string().into();
         let read =
-            |file: &Path| std::fs::read(file).map_err(|it| SetupError::Read(file.into(), it));
+            |file: &Path| std::fs::read(file).map_err(|it| SetupError::Read(shown(file), it));
         let provider = crypto_provider().map_err(|error| invalid("TLS", error))?;
         let verifier: Arc<dyn ServerCertVerifier> = match &self.authorities {
             Some(file) => {

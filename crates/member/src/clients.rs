@@ -188,7 +188,10 @@ fn tls(given: &FlagValues, self_signed: Option<&SelfSignedCert>) -> Result<Optio
         None if asks_for_certificates => {
             Err(given.wrong("client-cert-auth", "--trusted-ca-file is missing"))
         }
-        None => Ok(Some(tls)),
+        None => {
+            warn_of_useless(given, "--trusted-ca-file", &CLIENT_CHECKS[1..]);
+            Ok(Some(tls))
+        }
     }
 }
 

@@ -53,7 +53,7 @@ fn shared_secret(given: &FlagValues) -> Result<Security, BadValue> {
     let token = "initial-cluster-token";
     if given.text(token).len() < SECRET_SIZE_MIN {
         let why = "with --peer-auto-tls it is the secret of the cluster: at least 16 random bytes";
-        return Err(given.wrong(token, why));
+        return Err(BadValue(format!("--{token} is too short: {why}")));
     }
     warn!(
         "--initial-cluster-token is the only secret of this cluster: anyone who has it can join, \

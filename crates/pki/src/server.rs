@@ -1,5 +1,5 @@
-//! The accepting side of TLS: for members, remote clients and the gateway. Applications must not use
-//! this module.
+//! The accepting side of TLS: for members, remote clients and the gateway. Applications must not
+//! use this module.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -44,16 +44,22 @@ pub struct ServerTls {
 }
 
 impl ServerFiles {
-    /// Reads the files.
+    /// Reads the files. `check` may refuse their contents, now and after each change.
     ///
     /// # Errors
     ///
     /// If one of them cannot be used.
-    pub fn load(mut self) -> Result<Arc<ReloadedTls<ServerTls>>, TlsFileError> {
+    pub fn load(
+        mut self,
+        check: impl Fn(&PemTexts) -> Result<(), TlsFileError> + Send + Sync + 'static,
+    ) -> Result<Arc<ReloadedTls<ServerTls>>, TlsFileError> {
         self.revocations.take_if(|_| self.authority.is_none());
-        let own = [&self.certificate, &self.key].into_iter();
-        let sources = own.chain(&self.authority).chain(&self.revocations).cloned().collect();
-        let files = ReloadedTls::new(sources, move |texts, former| self.build(texts, former));
+        let trusted = self.authority.iter().chain(&self.revocations).cloned().collect();
+        let own = vec![self.certificate.clone(), self.key.clone()];
+        let files = ReloadedTls::new(trusted, own, move |texts, former| {
+            check(texts)?;
+            self.build(texts, former)
+        });
         files.reload().map(|()| files)
     }
 
@@ -78,7 +84,8 @@ impl ServerFiles {
         trust.iter_mut().for_each(|trust| trust.is_mandatory = !self.admits_anonymous);
         let versions: &[_] = if self.allows_tls12 { &[&TLS13, &TLS12] } else { &[&TLS13] };
         let config = server_config(trust.map(Arc::new), (chain, texts.key(&self.key)?), versions);
-        let mut config = config.map_err(|error| TlsFileError::new(file, error))?;
+        let unusable = |error| TlsFileError::new(format!("{file} with {}", self.key), error);
+        let mut config = config.map_err(unusable)?;
         config.alpn_protocols.clone_from(&self.protocols);
         Ok(ServerTls { config: Arc::new(config), expiry })
     }
@@ -112,7 +119,8 @@ pub fn warn_of_expiry(certificate: &str, expiry: Option<SystemTime>) {
     let left = expiry.map(|it| it.duration_since(SystemTime::now()).unwrap_or_default());
     if let Some(left) = left.filter(|left| *left < WARNING_TIME) {
         let days_left = left.as_secs() / 86_400;
-        warn!(days_left, "{certificate} expires soon: renew its file");
+        let state = if left.is_zero() { "has expired" } else { "expires soon" };
+        warn!(days_left, "{certificate} {state}: renew its file");
     }
 }
 

@@ -123,7 +123,9 @@ fn mismatch(own: u8, other: u8) -> String {
         Some(other) => {
             format!("the member expects {other}, but the client uses {}", names[usize::from(own)])
         }
-        None if other == CLIENTS_NOT_SERVED => "the member serves no remote clients".to_owned(),
+        None if other == CLIENTS_NOT_SERVED => {
+            "the member serves no remote clients at this address".to_owned()
+        }
         None => "the other side is not a member of Quorate".to_owned(),
     }
 }

@@ -20,12 +20,14 @@ use super::secret::{self, provider};
 pub(super) fn settings(proof: &Proof) -> Option<Arc<ReloadedTls<ClientConfig>>> {
     match proof.clone() {
         Proof::None => None,
-        Proof::Secret(secret) => Some(ReloadedTls::new(Vec::new(), move |_, _| {
+        Proof::Secret(secret) => Some(ReloadedTls::new(Vec::new(), Vec::new(), move |_, _| {
             secret::client_config(&secret).map_err(|error| unusable("the client secret", error))
         })),
         Proof::Tls { authority, certificate_and_key: own } => {
-            let sources = own.iter().flatten().chain([&authority]).cloned().collect();
-            Some(ReloadedTls::new(sources, move |texts, _| config(texts, &authority, own.as_ref())))
+            let files = own.iter().flatten().cloned().collect();
+            Some(ReloadedTls::new(vec![authority.clone()], files, move |texts, _| {
+                config(texts, &authority, own.as_ref())
+            }))
         }
     }
 }

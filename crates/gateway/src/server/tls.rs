@@ -83,7 +83,7 @@ pub(crate) struct LoadedTls {
 
 impl LoadedTls {
     pub(crate) fn read(tls: Tls) -> io::Result<Self> {
-        let files = tls.files.clone().load().map_err(io::Error::other)?;
+        let files = tls.files.clone().load(|_| Ok(())).map_err(io::Error::other)?;
         let loaded = Self { tls, files, checked: Mutex::default() };
         // This warns of an expiry before the first client comes.
         loaded.acceptor();

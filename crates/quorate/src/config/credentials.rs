@@ -27,7 +27,10 @@ impl Config {
         if let Network::Tcp(Security::Tls(tls)) = &self.network {
             tls.reload().map_err(OpenError::Transport)?;
         }
-        Ok(self.remote_clients.iter().try_for_each(|clients| clients.load_tls().map(drop))?)
+        Ok(self
+            .remote_clients
+            .iter()
+            .try_for_each(|clients| clients.load_tls(&self.network).map(drop))?)
     }
 }
 

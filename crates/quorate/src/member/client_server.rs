@@ -6,6 +6,7 @@ mod handshake;
 mod mailbox;
 mod served;
 
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
@@ -77,6 +78,7 @@ impl ClientServer {
         let arrivals = Arc::downgrade(&mailbox);
         transport.serve_clients(move |socket| {
             if is_open && socket.needs_credentials() {
+                let _may_be_gone = (&socket).write_all(&[quorate_streams::CLIENTS_NOT_SERVED]);
                 return;
             }
             if let Some(mailbox) = arrivals.upgrade().filter(|_| share.admits(&socket)) {

@@ -120,7 +120,7 @@ impl Node {
     }
 
     fn start(config: Config) -> Result<Self, OpenError> {
-        let acceptor = config.remote_clients.as_ref().map(Acceptor::new).transpose()?;
+        let acceptor = Acceptor::new(&config)?;
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;

@@ -1,7 +1,6 @@
 //! A replica on the port of an axum service.
 
 use std::fmt;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;

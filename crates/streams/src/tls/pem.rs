@@ -42,6 +42,15 @@ impl PemTexts {
         sources.iter().map(|it| Ok((it.clone(), read(it)?))).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Returns these contents, with some of them read again.
+    pub(super) fn with_present(&self, sources: &[Pem]) -> Result<Self, TlsFileError> {
+        let present = Self::read(sources)?;
+        let choose = |former: &(Pem, Vec<u8>)| {
+            present.0.iter().find(|it| it.0 == former.0).unwrap_or(former).clone()
+        };
+        Ok(Self(self.0.iter().map(choose).collect()))
+    }
+
     /// Returns the content of a source; nothing if it was not among those that were read.
     pub fn text(&self, source: &Pem) -> &[u8] {
         self.0.iter().find(|(known, _)| known == source).map_or(&[], |(_, text)| text)
@@ -109,7 +118,7 @@ impl<P: Into<PathBuf>> From<P> for Pem {
 impl fmt::Display for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
+            Self::File(path) if is_content(&path.to_string_lossy()) => {
                 f.write_str("a PEM text in place of a file name (see `Pem::Text`)")
             }
             Self::File(path) => write!(f, "{}", path.display()),
@@ -117,6 +126,11 @@ impl fmt::Display for Pem {
             Self::Text(text) => write!(f, "a text of {} bytes", text.len()),
         }
     }
+}
+
+/// Returns whether a file name looks like PEM, like PEM in base64, or like the lines within it.
+fn is_content(name: &str) -> bool {
+    name.contains("-----BEGIN") || name.starts_with("LS0tLS1") || name.trim_end().contains('\n')
 }
 
 impl fmt::Debug for Pem {
@@ -131,8 +145,10 @@ mod tests {
 
     #[test]
     fn a_key_that_is_taken_for_a_file_name_is_not_printed() {
-        let pem = Pem::from("-----BEGIN PRIVATE KEY-----\nsecret".to_owned());
-        let text = format!("{pem:?}: {}", PemTexts::read(std::slice::from_ref(&pem)).unwrap_err());
-        assert!(text.contains("Pem::Text") && !text.contains("secret"), "{text}");
+        for pem in ["-----BEGIN secret", "LS0tLS1secret", "MIIE\nsecret"].map(Pem::from) {
+            let text =
+                format!("{pem:?}: {}", PemTexts::read(std::slice::from_ref(&pem)).unwrap_err());
+            assert!(text.contains("Pem::Text") && !text.contains("secret"), "{text}");
+        }
     }
 }

@@ -12,6 +12,7 @@ use super::pem::{Pem, PemTexts, TlsFileError};
 /// used, the former settings stay.
 pub struct ReloadedTls<T> {
     sources: Vec<Pem>,
+    trusted: Vec<Pem>,
     build: Box<BuildFn<T>>,
     state: Mutex<ReloadState<T>>,
 }
@@ -29,14 +30,17 @@ struct ReloadState<T> {
 }
 
 impl<T: Send + Sync + 'static> ReloadedTls<T> {
-    /// Creates the settings without reading any file.
+    /// Creates the settings without reading any file. `trusted` are authorities and revocation
+    /// lists. Their changes take effect even while one of the `own` files cannot be used.
     pub fn new(
-        sources: Vec<Pem>,
+        trusted: Vec<Pem>,
+        own: Vec<Pem>,
         build: impl Fn(&PemTexts, Option<&PemTexts>) -> Result<T, TlsFileError> + Send + Sync + 'static,
     ) -> Arc<Self> {
         let looked = Some(Instant::now());
         let state = ReloadState { loaded: None, looked, failure: None, failure_count: 0 };
-        Arc::new(Self { sources, build: Box::new(build), state: Mutex::new(state) })
+        let sources = [trusted.clone(), own].concat();
+        Arc::new(Self { sources, trusted, build: Box::new(build), state: Mutex::new(state) })
     }
 
     /// Reads the files.
@@ -101,12 +105,20 @@ impl<T: Send + Sync + 'static> ReloadedTls<T> {
 
     /// Returns whether the files have changed.
     fn load_changed(&self) -> Result<bool, TlsFileError> {
-        let texts = PemTexts::read(&self.sources)?;
         let former = self.state().loaded.as_ref().map(|(texts, _)| texts.clone());
-        if former.as_deref() == Some(&texts) {
+        let load = |texts| self.load(texts, former.as_deref());
+        let result = PemTexts::read(&self.sources).and_then(load);
+        if let (Err(_), Some(former)) = (&result, &former) {
+            let _first_error_counts = former.with_present(&self.trusted).and_then(load);
+        }
+        result
+    }
+
+    fn load(&self, texts: PemTexts, former: Option<&PemTexts>) -> Result<bool, TlsFileError> {
+        if former == Some(&texts) {
             return Ok(false);
         }
-        let built = (self.build)(&texts, former.as_deref())?;
+        let built = (self.build)(&texts, former)?;
         self.state().loaded = Some((Arc::new(texts), Arc::new(built)));
         Ok(true)
     }

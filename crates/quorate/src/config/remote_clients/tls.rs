@@ -10,19 +10,27 @@ use rustls::RootCertStore;
 
 use super::{ClientProof, RemoteClients};
 use crate::config::credentials::validate_secret;
-use crate::config::wrong;
+use crate::config::{Network, wrong};
 use crate::error::ConfigError;
 
 impl RemoteClients {
     /// Reads the files, and returns the settings of TLS.
-    pub(crate) fn load_tls(&self) -> Result<Option<Arc<ReloadedTls<ServerTls>>>, ConfigError> {
+    pub(crate) fn load_tls(
+        &self,
+        network: &Network,
+    ) -> Result<Option<Arc<ReloadedTls<ServerTls>>>, ConfigError> {
         let loaded = match self.proof.clone() {
             ClientProof::None => return Ok(None),
             ClientProof::Secret(secret) => {
-                let settings = ReloadedTls::new(Vec::new(), move |_, _| with_secret(&secret));
+                let settings =
+                    ReloadedTls::new(Vec::new(), Vec::new(), move |_, _| with_secret(&secret));
                 settings.reload().map(|()| settings)
             }
             ClientProof::Tls { certificate, key, authority } => {
+                let both = authority.clone().zip(match network {
+                    Network::Tcp(Security::Tls(tls)) => Some(tls.config().authorities.clone()),
+                    _ => None,
+                });
                 let revocations = self.revocations.clone();
                 let files = ServerFiles {
                     certificate,
@@ -32,7 +40,11 @@ impl RemoteClients {
                     admits_anonymous: true,
                     ..ServerFiles::default()
                 };
-                files.load()
+                files.load(move |texts| {
+                    let Some((clients, members)) = &both else { return Ok(()) };
+                    check_apart(texts.text(clients), members)
+                        .map_err(|it| TlsFileError::new(clients, it))
+                })
             }
         };
         loaded.map(Some).map_err(|error| invalid(error, "usable credentials"))
@@ -59,24 +71,27 @@ impl RemoteClients {
                 Err(invalid("the secret of the members", "another secret for clients"))
             }
             (ClientProof::Tls { authority: Some(authority), .. }, Security::Tls(members)) => {
-                let clients = quorate_pki::read_bundle(&read(authority)?);
-                let members = roots(&members.config().authorities)?;
-                // A certificate contains the names of its subject and its issuer, and its key.
-                let is_named = |part: &[u8]| {
-                    let mut all = clients.iter().flat_map(|der| der.windows(part.len().max(1)));
-                    all.any(|window| window == part)
-                };
-                let mut members = members.roots.iter();
-                if members.any(|it| is_named(&it.subject) || is_named(&it.subject_public_key_info))
-                {
-                    let found = "an authority that admits members, or is signed or named like one";
-                    return Err(invalid(found, "a separate authority for clients"));
-                }
-                Ok(())
+                check_apart(&read(authority)?, &members.config().authorities)
             }
             _ => Ok(()),
         }
     }
+}
+
+fn check_apart(clients: &[u8], members: &Pem) -> Result<(), ConfigError> {
+    let clients = quorate_pki::read_bundle(clients);
+    let members = roots(members)?;
+    // A certificate contains the names of its subject and its issuer, and its key.
+    let is_named = |part: &[u8]| {
+        let mut all = clients.iter().flat_map(|der| der.windows(part.len().max(1)));
+        all.any(|window| window == part)
+    };
+    let mut members = members.roots.iter();
+    if members.any(|it| is_named(&it.subject) || is_named(&it.subject_public_key_info)) {
+        let found = "an authority that admits members, or is signed or named like one";
+        return Err(invalid(found, "a separate authority for clients"));
+    }
+    Ok(())
 }
 
 fn with_secret(secret: &[u8]) -> Result<ServerTls, TlsFileError> {

@@ -7,7 +7,7 @@ use quorate_client::remote::channel::{Channel, Protection};
 use quorate_pki::server::{ReloadedTls, ServerTls};
 use quorate_types::Instant;
 
-use crate::config::remote_clients::RemoteClients;
+use crate::config::Config;
 use crate::error::ConfigError;
 use crate::member::remote::ClientIdentity;
 
@@ -20,12 +20,14 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(settings: &RemoteClients) -> Result<Self, ConfigError> {
-        Ok(Self {
+    /// Returns `None` if the member serves no remote clients.
+    pub(crate) fn new(config: &Config) -> Result<Option<Self>, ConfigError> {
+        let Some(settings) = &config.remote_clients else { return Ok(None) };
+        Ok(Some(Self {
             protection: settings.protection(),
             #[cfg(feature = "tls-no-provider")]
-            tls: settings.load_tls()?,
-        })
+            tls: settings.load_tls(&config.network)?,
+        }))
     }
 }
 

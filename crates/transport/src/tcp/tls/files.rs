@@ -80,13 +80,14 @@ impl Tls {
     }
 
     fn with_callers(config: TlsConfig, callers: ClientConfigs) -> Self {
-        let mut sources =
-            [&config.authorities, &config.certificate, &config.key].map(Pem::clone).to_vec();
-        sources.extend(config.revocations.clone());
-        sources.extend(callers.own.clone().into_iter().flat_map(<[Pem; 2]>::from));
+        let trusted =
+            [&config.authorities].into_iter().chain(&config.revocations).cloned().collect();
+        let mut own = vec![config.certificate.clone(), config.key.clone()];
+        own.extend(callers.own.clone().into_iter().flat_map(<[Pem; 2]>::from));
         let shared = Arc::new(TlsSettings { config, callers });
         let settings = shared.clone();
-        let files = ReloadedTls::new(sources, move |texts, former| settings.checked(texts, former));
+        let files =
+            ReloadedTls::new(trusted, own, move |texts, former| settings.checked(texts, former));
         Self { shared, files }
     }
 

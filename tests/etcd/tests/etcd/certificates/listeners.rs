@@ -59,6 +59,9 @@ fn all_listeners_follow_their_files() {
             until(kind, || kind == ListenerKind::Gateway || refusals() >= count);
             assert_eq!(visit("second.pem").as_deref(), Some("second"), "{kind:?}: {command}");
         }
+        // The damaged certificate holds back no revocation.
+        run(&listener.folder, "$ca -revoke first.pem; $ca -gencrl -out revoked.pem");
+        until(kind, || visit("first.pem").is_none());
     }
 }
 
