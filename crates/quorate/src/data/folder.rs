@@ -249,7 +249,7 @@ fn read_seal(path: &Path) -> Result<Option<Seal>, OpenError> {
 
 /// Removes what an interrupted restore has left.
 fn remove_data(path: &Path) -> Result<(), StorageError> {
-    for name in DATA {
+    for name in DATA.into_iter().chain(["IDENTITY-COPY"]) {
         let path = path.join(name);
         if path.is_dir() { remove_folder(&path) } else { remove_file(&path) }?;
     }

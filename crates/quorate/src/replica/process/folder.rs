@@ -128,7 +128,7 @@ const KEPT: &str = "kept";
 
 /// The entries that belong to a member. Those of the operator stay where they are.
 const DATA: &str = "IDENTITY WATERMARK ADVERTISED PEERS SCRUB BACKUP REGISTRATION UNFINISHED \
-                    log state state-new state-old state-damaged";
+                    IDENTITY-COPY log state state-new state-old state-damaged";
 
 /// Each comes from a recovery by a person, which can look after it.
 const KEPT_MAX: usize = 4;
