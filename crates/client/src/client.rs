@@ -295,16 +295,23 @@ impl Client {
         self.backend.cluster_version() == quorate_kv_api::NATIVE_VERSION
     }
 
-    /// Waits briefly for a cluster version, because a new cluster reaches it within moments. Returns
-    /// whether the cluster has it.
-    pub(crate) async fn reaches_version(&self, version: u32) -> bool {
+    /// Waits briefly for a cluster version, because a new cluster reaches it within moments.
+    /// Returns whether the cluster has it, or fails if a member has never started.
+    pub(crate) async fn reaches_version(&self, version: u32) -> Result<bool, Error> {
         let until = self.now() + self.timeout.min(KNOWN_WITHIN);
         while self.backend.cluster_version() < version {
-            if self.now() >= until || self.after(RETRY_INTERVAL).await.is_err() {
-                return false;
+            if self.now() >= until {
+                let members = self.members().await?.members;
+                let Some(absent) = members.into_iter().find(|it| it.version == 0) else {
+                    return Ok(false);
+                };
+                return Err(
+                    KvError::MemberNotStarted { member: absent.id, name: absent.name }.into()
+                );
             }
+            self.after(RETRY_INTERVAL).await?;
         }
-        true
+        Ok(true)
     }
 
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.

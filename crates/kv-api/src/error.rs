@@ -202,6 +202,14 @@ pub enum KvError {
     /// since the bootstrap.
     #[error("not all members support this request: update old members and start stopped ones")]
     NotKnownToAll,
+    /// The request needs all members to support it, and one has not reported its version yet.
+    #[error("member {name:?} ({member:x}) has never started: start or remove it, then try again")]
+    MemberNotStarted {
+        /// Its id.
+        member: u64,
+        /// Its name, if that is known.
+        name: String,
+    },
     /// A copy of a remote client's write has no response. Callers never see this.
     #[doc(hidden)]
     #[error(transparent)]
@@ -325,13 +333,13 @@ pub enum KvError {
 
 impl KvError {
     /// Returns whether sending the same request again may succeed. Only the limits of watches and
-    /// of writes per second are temporary; in all other cases the request itself is refused or an
-    /// alarm must be cleared first.
+    /// of writes per second, and [`Self::MemberNotStarted`] are temporary; in all other cases the
+    /// request itself is refused or an alarm must be cleared first.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
             Self::Unrecognized(record) => record.flags.is_retryable,
-            other => matches!(other, Self::TooManyWatches { .. }),
+            other => matches!(other, Self::TooManyWatches { .. } | Self::MemberNotStarted { .. }),
         }
     }
 
@@ -386,7 +394,9 @@ impl KvError {
             Self::Unrecognized(_) => "request was refused",
             Self::MalformedCommand => "malformed command",
             Self::NotReadOnly => "transaction is not read-only",
-            Self::NotKnownToAll | Self::Receipt(_) => "etcdserver: not capable",
+            Self::NotKnownToAll | Self::MemberNotStarted { .. } | Self::Receipt(_) => {
+                "etcdserver: not capable"
+            }
             Self::Auth(cause) => cause.etcd_status().1,
             Self::Tree(cause) => cause.kind.message(),
             Self::NoTreeInNamespace => "v2 store is not available within a namespace",
@@ -428,9 +438,11 @@ impl KvError {
             | Self::ValueTooLarge { .. }
             | Self::RequestTooLarge { .. } => INVALID_ARGUMENT,
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
-            Self::NotKnownToAll | Self::Receipt(_) | Self::Tree(_) | Self::NoTreeInNamespace => {
-                FAILED_PRECONDITION
-            }
+            Self::NotKnownToAll
+            | Self::MemberNotStarted { .. }
+            | Self::Receipt(_)
+            | Self::Tree(_)
+            | Self::NoTreeInNamespace => FAILED_PRECONDITION,
             Self::NoSpace
             | Self::LimitExceeded { .. }
             | Self::TooManyWatches { .. }

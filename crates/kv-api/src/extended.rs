@@ -94,10 +94,11 @@ pub struct ReceiptKey {
     /// of that.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub value: Option<Bytes>,
-    /// Whether the handle has no user, although its connection may have one. A replica thus finds
-    /// its results in every role.
-    #[prost(bool, tag = "6")]
-    pub is_without_user: bool,
+    /// How many of the caller's last constraints are those of the handle. The others are those of
+    /// its connection, and do not select the owner, so a replica finds its results in every role.
+    /// Release 0.1.2 sends no number.
+    #[prost(uint32, optional, tag = "6")]
+    pub handle_constraints: Option<u32>,
 }
 
 /// The part that a transaction has in the queue of those that have failed. The queue serves

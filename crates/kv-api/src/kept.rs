@@ -35,4 +35,11 @@ pub fn is_stand_in(value: &[u8]) -> bool {
     value.starts_with(&NO_DIGEST) && bookkeeping::is_marked(value)
 }
 
+/// Returns whether a result in an idempotency key is known to be that of the application. After the
+/// digest, it begins with white space: a blank before JSON, or the tag of the header in protobuf.
+/// No result of release 0.1.2 does.
+pub fn is_of_application(value: &[u8]) -> bool {
+    value.get(NO_DIGEST.len()).is_some_and(u8::is_ascii_whitespace)
+}
+
 const NO_DIGEST: [u8; 20] = [0; 20];

@@ -270,7 +270,7 @@ seed! { in group:
 
 // apply/idempotency.rs
 seed! { in extended_once: mutant!(M433, self.first_result(receipt, &home)?, None) }
-seed! { in home_of: mutant!(M451, self.caller.user().is_some(), false) }
+seed! { in owned_key: mutant!(M451, handle.user().is_some(), false) }
 
 // apply/jobs.rs
 seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }

@@ -60,6 +60,7 @@ proto_error! {
         51 => InvalidTtl { 1: ttl_ms, 2: limit_ms },
         52 => IdempotencyKeyReused { 1: key },
         53 => UndoConflict { 1: key, 2: count },
+        54 => MemberNotStarted { 1: member, 2: name },
     }
 }
 

@@ -109,9 +109,11 @@ impl Execution<'_, '_> {
             return Err(cause.into());
         }
         let command = command.ok_or(KvError::MalformedCommand)?;
-        self.authorize(&self.caller, Operation::Apply(command))?;
-        if let Command::Extended(ExtendedRequest { receipt: Some(receipt), .. }) = command {
-            self.authorize_result(receipt)?;
+        match command {
+            Command::Extended(ExtendedRequest { receipt: Some(receipt), .. }) => {
+                self.authorize_once(command, receipt)?;
+            }
+            _ => self.authorize(&self.caller, Operation::Apply(command))?,
         }
         // The checks of transactions and of earlier commands depend on the limits of a member.
         if command.since() >= NATIVE_VERSION && !matches!(command, Command::Extended(_)) {

@@ -7,7 +7,10 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, RESULT_SIZE_MAX, ReceiptKey};
 use quorate_kv_api::kept::{self, OWNED_PREFIX, OWNED_RESULTS_VERSION};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{KeyValue, KvError, OpResponse, PutRequest, RangeResponse, bookkeeping};
+use quorate_kv_api::{
+    Caller, Constraint, Credentials, GUARDED_VERSION, KeyValue, KvError, OpResponse, PutRequest,
+    RangeResponse, bookkeeping,
+};
 use quorate_types::codec;
 
 use crate::apply::execute::Execution;
@@ -24,12 +27,29 @@ struct ResultHome {
 }
 
 impl Execution<'_, '_> {
-    /// Refuses a caller that may not keep a result. One that may only read must not fill the store.
-    pub(super) fn authorize_result(&self, receipt: &ReceiptKey) -> Result<(), RequestError> {
-        if self.has_owned_results() && self.cluster.auth.state.may_write_any(&self.caller) {
+    /// Authorizes a command, and the keeping of its result.
+    pub(super) fn authorize_once(
+        &self,
+        command: &Command,
+        receipt: &ReceiptKey,
+    ) -> Result<(), RequestError> {
+        let owned = self.owned_key(receipt);
+        // A caller that may only read must not fill the store.
+        let Some(owned) = owned.filter(|_| self.cluster.auth.state.may_write_any(&self.caller))
+        else {
+            // Receipts keep the refusal, so the order is that of release 0.1.2.
+            return self.caller.constraints().try_for_each(|constraint| {
+                let alone = caller_of([constraint]);
+                self.authorize(&alone, Operation::Apply(command))?;
+                self.authorize_key(&alone, &receipt.key)
+            });
+        };
+        self.authorize(&self.caller, Operation::Apply(command))?;
+        let (connection, handle) = self.split_caller(receipt);
+        if handle.user().is_some() && handle.user() == connection.user() {
             return Ok(());
         }
-        self.authorize_key(&receipt.key)
+        self.authorize_key(&connection, &owned)
     }
 
     /// Returns the kept result, or else executes the request and keeps its result.
@@ -39,7 +59,8 @@ impl Execution<'_, '_> {
         request: &ExtendedRequest,
         receipt: &ReceiptKey,
     ) -> Result<ExtendedResponse, RequestError> {
-        let home = self.home_of(receipt);
+        let is_permitted = self.authorize_key(&self.caller, &receipt.key).is_ok();
+        let home = ResultHome { owned: self.owned_key(receipt), is_permitted };
         if let Some(first) = self.first_result(receipt, &home)? {
             let reused = KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
             return Ok(ExtendedResponse {
@@ -72,7 +93,7 @@ impl Execution<'_, '_> {
             }
             other => other?,
         };
-        kept::append(&response, self.cluster.members().version(), &mut value);
+        kept::append(&response, self.version_for(receipt), &mut value);
         if value.len() > RESULT_SIZE_MAX {
             return Err(KvError::ResponseTooLarge { limit: RESULT_SIZE_MAX as u64 }.into());
         }
@@ -80,24 +101,30 @@ impl Execution<'_, '_> {
         Ok(response)
     }
 
-    fn has_owned_results(&self) -> bool {
-        self.cluster.members().version() >= OWNED_RESULTS_VERSION
+    /// Returns the cluster version whose rules apply to a request.
+    fn version_for(&self, receipt: &ReceiptKey) -> u32 {
+        receipt.handle_constraints.map_or(GUARDED_VERSION, |_| self.cluster.members().version())
     }
 
-    fn authorize_key(&self, key: &Bytes) -> Result<(), RequestError> {
+    fn authorize_key(&self, caller: &Caller, key: &Bytes) -> Result<(), RequestError> {
         let swap = PutRequest { prev_kv: true, ..PutRequest::new(key.clone(), "") };
-        self.authorize(&self.caller, Operation::Apply(&Command::Put(swap)))
+        self.authorize(caller, Operation::Apply(&Command::Put(swap)))
     }
 
+    /// Returns the constraints of the connection, and those of the handle.
+    fn split_caller(&self, receipt: &ReceiptKey) -> (Caller, Caller) {
+        let all = || self.caller.constraints();
+        let outer = all().count().saturating_sub(receipt.handle_constraints() as usize);
+        (caller_of(all().take(outer)), caller_of(all().skip(outer)))
+    }
+
+    /// Returns where a result is kept, unless that is the idempotency key. No grant changes it.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M451))]
-    fn home_of(&self, receipt: &ReceiptKey) -> ResultHome {
-        let is_permitted = self.authorize_key(&receipt.key).is_ok();
-        let is_of_user = self.caller.user().is_some() && !receipt.is_without_user;
-        let owned = (self.has_owned_results() && (is_of_user || !is_permitted)).then(|| {
-            let owner = self.cluster.auth.state.owner(&self.caller);
-            [OWNED_PREFIX.as_bytes(), &owner, b"/", &receipt.key].concat().into()
-        });
-        ResultHome { owned, is_permitted }
+    fn owned_key(&self, receipt: &ReceiptKey) -> Option<Bytes> {
+        let (_, handle) = self.split_caller(receipt);
+        let is_owned = self.version_for(receipt) >= OWNED_RESULTS_VERSION
+            && (handle.user().is_some() || self.authorize_key(&handle, &receipt.key).is_err());
+        is_owned.then(|| key_of_owner(&handle, &receipt.key))
     }
 
     fn first_result(
@@ -105,14 +132,19 @@ impl Execution<'_, '_> {
         receipt: &ReceiptKey,
         home: &ResultHome,
     ) -> Result<Option<KeyValue>, StoreError> {
-        let is_result = |kv: &KeyValue| !self.has_owned_results() || !kept::is_stand_in(&kv.value);
-        let in_key = self.current_version(&receipt.key)?.filter(is_result);
+        let in_key = self.current_version(&receipt.key)?;
+        if self.cluster.members().version() < OWNED_RESULTS_VERSION {
+            return Ok(in_key);
+        }
+        if receipt.handle_constraints.is_none() {
+            return Ok(self.current_version(&key_of_owner(&self.caller, &receipt.key))?.or(in_key));
+        }
+        let in_key = in_key.filter(|kv| !kept::is_stand_in(&kv.value));
         let Some(owned) = &home.owned else { return Ok(in_key) };
-        match (self.current_version(owned)?, in_key) {
-            // Release 0.1.2 keeps the results of users in their idempotency keys.
-            (None, Some(first)) if home.is_permitted && self.may_have_put(&first)? => {
-                Ok(Some(first))
-            }
+        // Release 0.1.2 keeps the results of users in their idempotency keys.
+        let former = in_key.filter(|kv| home.is_permitted && !kept::is_of_application(&kv.value));
+        match (self.current_version(owned)?, former) {
+            (None, Some(first)) if self.may_have_put(&first)? => Ok(Some(first)),
             (first, _) => Ok(first),
         }
     }
@@ -164,4 +196,40 @@ fn repeat(receipt: &ReceiptKey, first: KeyValue) -> Option<ExtendedResponse> {
     let found = RangeResponse { kvs: vec![first], ..RangeResponse::default() };
     response.txn.responses.push(OpResponse::Range(found).into());
     receipt.only_repeats.then_some(response)
+}
+
+fn caller_of<'a>(constraints: impl IntoIterator<Item = &'a Constraint>) -> Caller {
+    constraints.into_iter().fold(Caller::default(), |caller, it| caller.narrowed(it.clone()))
+}
+
+/// Returns the key for a result of a handle: its first user, its further constraints, and `key`.
+fn key_of_owner(handle: &Caller, key: &[u8]) -> Bytes {
+    let first = handle.user().unwrap_or_default();
+    let mut further = Vec::new();
+    for constraint in handle.constraints() {
+        match constraint {
+            Constraint::User(user) | Constraint::Client(Credentials { user, .. })
+                if ![first, ""].contains(&user.as_str()) =>
+            {
+                further.push(escaped(user.as_bytes()));
+            }
+            // No user has the empty name.
+            Constraint::Keys(it) => further.extend([&[][..], &it.key, &it.range_end].map(escaped)),
+            _ => {}
+        }
+    }
+    let path = [&escaped(first.as_bytes())[..], &further.join(&b','), key].join(&b'/');
+    [OWNED_PREFIX.as_bytes(), &path].concat().into()
+}
+
+/// Encodes the separators in the name of an owner as a URL does.
+fn escaped(part: &[u8]) -> Vec<u8> {
+    let mut name = Vec::with_capacity(part.len());
+    for byte in part {
+        match byte {
+            b'%' | b',' | b'/' => name.extend(format!("%{byte:02X}").bytes()),
+            _ => name.push(*byte),
+        }
+    }
+    name
 }

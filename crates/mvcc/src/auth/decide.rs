@@ -73,32 +73,6 @@ impl AuthState {
         })
     }
 
-    /// Returns the name under which a restricted caller keeps results: its users, or without one its
-    /// ranges of keys. It contains no slash. Only root gets the name of another user by acting as it.
-    pub(crate) fn owner(&self, caller: &Caller) -> Vec<u8> {
-        let mut users = Vec::new();
-        let mut ranges = Vec::new();
-        let mut is_root = true;
-        for constraint in caller.constraints() {
-            match constraint {
-                Constraint::User(user) | Constraint::Client(Credentials { user, .. }) => {
-                    if is_root {
-                        users.clear();
-                    }
-                    users.push(escaped(user.as_bytes()));
-                    is_root &= matches!(self.rights(constraint), Ok(Rights::All));
-                }
-                // No user has the empty name.
-                Constraint::Keys(it) => {
-                    ranges.extend([&[][..], &it.key, &it.range_end].map(escaped))
-                }
-                _ => {}
-            }
-        }
-        users.dedup();
-        if users.is_empty() { ranges.join(&b',') } else { users.join(&b',') }
-    }
-
     fn rights<'a>(&'a self, constraint: &'a Constraint) -> Result<Rights<'a>, AuthError> {
         match constraint {
             Constraint::Keys(permission) => Ok(Rights::Range(permission)),
@@ -224,16 +198,4 @@ impl<'a> Rights<'a> {
             Self::Guest(realm) => of_role(realm, GUEST),
         }
     }
-}
-
-/// Encodes the separators in the name of an owner as a URL does.
-fn escaped(part: &[u8]) -> Vec<u8> {
-    let mut name = Vec::with_capacity(part.len());
-    for byte in part {
-        match byte {
-            b'%' | b',' | b'/' => name.extend(format!("%{byte:02X}").bytes()),
-            _ => name.push(*byte),
-        }
-    }
-    name
 }

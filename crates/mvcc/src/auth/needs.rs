@@ -182,7 +182,7 @@ fn of_extended(
     request: &ExtendedRequest,
     check: &mut impl FnMut(Need<'_>) -> AuthTarget,
 ) -> AuthTarget {
-    // The rule for an idempotency key depends on the cluster version: `authorize_result` has it.
+    // The rule for an idempotency key depends on the cluster version: `authorize_once` has it.
     let ExtendedRequest { txn, receipt: _, options: _, turn: _ } = request;
     of_txn(txn, check)?;
     for (put, options) in request.puts() {

@@ -15,8 +15,10 @@ mod early_losses;
 mod endings;
 mod foreign_code;
 mod giving_up;
+mod groups;
 mod history;
 mod hostile;
+mod idempotency;
 mod indexes;
 mod jobs;
 mod late;
@@ -39,6 +41,7 @@ mod restores;
 #[cfg(feature = "tls")]
 mod safe;
 mod shared_locks;
+mod short_runs;
 mod snapshots;
 mod transactions;
 mod undo;

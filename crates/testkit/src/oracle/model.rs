@@ -224,7 +224,6 @@ impl Model {
         let result =
             proposal.command.as_ref().ok_or(KvError::MalformedCommand).and_then(|command| {
                 self.check_known(command)?;
-                self.check_caller(caller, command)?;
                 self.check_keeper(caller, command)?;
                 self.check_alarms(command)?;
                 self.carry_out(caller, command, id)

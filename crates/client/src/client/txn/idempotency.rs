@@ -55,7 +55,7 @@ impl IdempotencyKey {
             ttl_ms: whole_millis(self.kept_for),
             only_repeats: false,
             value: None,
-            is_without_user: client.backend.caller().user().is_none(),
+            handle_constraints: Some(client.backend.caller().constraints().count() as u32),
         })
     }
 }

@@ -96,7 +96,7 @@ fn write_or_repeat(client: Client, mut request: ExtendedRequest) -> Pending<Comm
         if let Err(Error::Refused(KvError::Auth(AuthError::KeysDenied { missing }))) = &first
             && needs_grant
             && request.receipt.iter().any(|receipt| missing.key.ends_with(&receipt.key))
-            && client.reaches_version(OWNED_RESULTS_VERSION).await
+            && client.reaches_version(OWNED_RESULTS_VERSION).await?
         {
             first = client.write(request.clone()).await;
         }

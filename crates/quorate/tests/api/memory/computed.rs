@@ -73,7 +73,8 @@ fn computed_puts_need_the_permissions_for_what_they_reveal_and_write() {
     let narrow = node.restricted_to("a/0", Access::ReadWrite);
     assert!(narrow.put_next("a/", "").wait().unwrap_err().is_permission_denied());
     let once = |key| narrow.txn().then(put("a/0", "")).run_once(key).wait();
-    assert!(once(IdempotencyKey::new("r")).unwrap_err().is_permission_denied());
+    once(IdempotencyKey::new("r")).unwrap();
+    assert!(node.list(Range::prefix("/")).wait().unwrap().is_empty());
     once(IdempotencyKey::new("r").under("a/0/")).unwrap();
 }
 
@@ -174,4 +175,20 @@ fn a_rate_limit_grants_its_permits_once_in_each_window() {
         eventually(|| acquire(BRIEF, "c", 5).unwrap().is_allowed.then_some(()));
     }
     assert!(acquire(Duration::ZERO, "a", 1).unwrap_err().to_string().contains("window"));
+}
+
+#[test]
+fn a_quorum_of_a_new_cluster_serves_them() {
+    let hub = quorate::hub::Hub::new();
+    let nodes = ["a", "b"].map(|name| {
+        let config = quorate::Config::in_memory(&quorate::MemoryData::new()).named(name);
+        let config = config.cluster(quorate::Cluster::of_names("t", ["a", "b", "c"]));
+        quorate::Node::open(config.in_process(&hub).request_timeout(LONG)).unwrap()
+    });
+    nodes[0].put_with_ttl("brief", "", BRIEF).wait().unwrap();
+    // This cluster knows no groups yet.
+    let count = async |_| nodes[1].transact(async |tx| tx.add(add("n", 1)).await).await.unwrap();
+    super::contention::join_all((0..20).map(count));
+    assert_eq!(nodes[0].get("n").wait().unwrap().unwrap().version, 20);
+    await_expiry(&nodes[0], "brief");
 }

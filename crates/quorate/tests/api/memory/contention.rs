@@ -15,7 +15,7 @@ use super::{open, open_three};
 use crate::memory::RESPONDS;
 
 /// Runs futures at once on this thread.
-fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+pub(super) fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut running: Vec<_> = futures.into_iter().map(|it| (Box::pin(it), Poll::Pending)).collect();
     pollster::block_on(poll_fn(|context| {
         for (future, output) in running.iter_mut().filter(|it| it.1.is_pending()) {
@@ -48,26 +48,37 @@ fn total(db: &Client) -> i64 {
     db.add("a/count", 0).wait().expect(RESPONDS)
 }
 
+/// The last runs of conflicting transactions see the same one only if they share a command.
+fn applied_revision(db: &Client) -> i64 {
+    db.status().wait().expect(RESPONDS).revision
+}
+
 #[test]
-fn callers_share_commits_and_each_gets_its_own_number() {
+fn callers_share_commands_and_each_gets_its_own_number_and_revision() {
     let (_network, nodes) = open_three();
     total(&nodes[0]);
     let runs = Cell::new(0);
-    let counted = join_all((0..600).map(|index| {
-        count(&nodes[index % 3], |tx| {
+    let seen = vec![Cell::new(0); 600];
+    let counted = join_all((0..600).map(async |index| {
+        let node = &nodes[index % 3];
+        let counted = count(node, |tx| {
             runs.set(runs.get() + 1);
+            seen[index].set(applied_revision(node));
             tx.write(put_next("log/", ""));
-        })
+        });
+        counted.await
     }));
     let (numbers, revisions): (BTreeSet<i64>, BTreeSet<i64>) =
         counted.into_iter().map(Result::unwrap).map(|it| (it.value, it.revision)).unzip();
     assert!(numbers.into_iter().eq(1..=600));
-    assert!(revisions.len() < 400 && runs.get() < 3_000, "{} and {runs:?}", revisions.len());
+    assert_eq!(revisions.len(), 600);
+    let commands = BTreeSet::from_iter(seen.iter().map(Cell::get)).len();
+    assert!(commands < 400 && runs.get() < 3_000, "{commands} and {runs:?}");
     assert_eq!(nodes[0].delete_prefix("log/").wait().unwrap().deleted, 600);
 }
 
 #[test]
-fn transfers_between_many_contended_keys_share_commits() {
+fn transfers_between_many_contended_keys_share_commands() {
     let node = open();
     let readers = Cell::new(0);
     let transfers = join_all((0..600).map(async |index| {
@@ -79,12 +90,12 @@ fn transfers_between_many_contended_keys_share_commits() {
             while readers.get() < 600 {
                 node.after(Duration::from_millis(100)).await?;
             }
-            tx.add(add(format!("{}", index / 30), -1)).await
+            tx.add(add(format!("{}", index / 30), -1)).await.map(|_| applied_revision(&node))
         });
-        transfer.await.unwrap().revision
+        transfer.await.map(|it| (it.revision, it.value)).unwrap()
     }));
-    let revisions = BTreeSet::from_iter(transfers);
-    assert!(revisions.len() < 400, "{} commits", revisions.len());
+    let (revisions, seen): (BTreeSet<i64>, BTreeSet<i64>) = transfers.into_iter().unzip();
+    assert!(revisions.len() == 600 && seen.len() < 400, "{} commands", seen.len());
     assert!(node.list(quorate::Range::all()).wait().unwrap().iter().all(|kv| kv.value == "0"));
 }
 

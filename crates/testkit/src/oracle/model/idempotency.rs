@@ -11,13 +11,23 @@ use quorate_types::codec;
 use super::Model;
 
 impl Model {
-    /// Rejects a caller that may not keep a result.
+    /// Rejects a caller that may not send a command, or may not keep its result.
     pub(super) fn check_keeper(&self, caller: &Caller, command: &Command) -> Result<(), KvError> {
         let Command::Extended(ExtendedRequest { receipt: Some(receipt), .. }) = command else {
-            return Ok(());
+            return self.check_caller(caller, command);
         };
-        let needs_grant = self.cluster().version < OWNED_SINCE || !self.may_write_any(caller);
-        if needs_grant { self.check_key(caller, receipt) } else { Ok(()) }
+        let home = self.home(caller, receipt);
+        if home != receipt.key && self.may_write_any(caller) {
+            self.check_caller(caller, command)?;
+            let [connection, handle] = sides(caller, receipt);
+            let is_same = handle.user().is_some_and(|user| connection.user() == Some(user));
+            return if is_same { Ok(()) } else { self.check_key(&connection, &home) };
+        }
+        for alone in caller.constraints().map(|it| Caller::application().narrowed(it.clone())) {
+            self.check_caller(&alone, command)?;
+            self.check_key(&alone, &receipt.key)?;
+        }
+        Ok(())
     }
 
     pub(super) fn at_most_once(
@@ -26,16 +36,15 @@ impl Model {
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
         let Some(receipt) = &request.receipt else { return self.in_turn(request) };
-        let is_permitted = self.check_key(caller, receipt).is_ok();
-        let is_of_user = caller.user().is_some() && !receipt.is_without_user;
-        let is_owned = self.cluster().version >= OWNED_SINCE && (is_of_user || !is_permitted);
-        let home =
-            if is_owned { self.owned_key(caller, &receipt.key) } else { receipt.key.clone() };
+        let is_permitted = self.check_key(caller, &receipt.key).is_ok();
+        let home = self.home(caller, receipt);
+        let is_owned = home != receipt.key;
         let is_own = |kv: &KeyValue| {
             kv.mod_revision < self.compact_revision()
                 || self.user_of(kv.mod_revision) == caller.user()
         };
-        let former = self.result_in(&receipt.key).filter(|kv| is_permitted && is_own(kv));
+        let former = self.result_in(&receipt.key).filter(|kv| !kept::is_of_application(&kv.value));
+        let former = former.filter(|kv| is_permitted && is_own(kv));
         if let Some(first) = self.result_in(&home).or(former) {
             let reused = KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
             return repeated(receipt, first).ok_or(reused);
@@ -69,8 +78,8 @@ impl Model {
         Ok(response)
     }
 
-    fn check_key(&self, caller: &Caller, receipt: &ReceiptKey) -> Result<(), KvError> {
-        let swap = PutRequest { prev_kv: true, ..PutRequest::new(receipt.key.clone(), "") };
+    fn check_key(&self, caller: &Caller, key: &Bytes) -> Result<(), KvError> {
+        let swap = PutRequest { prev_kv: true, ..PutRequest::new(key.clone(), "") };
         self.check_caller(caller, &swap.into())
     }
 
@@ -78,16 +87,21 @@ impl Model {
         self.current(key).filter(|kv| !kept::is_stand_in(&kv.value))
     }
 
-    fn owned_key(&self, caller: &Caller, key: &[u8]) -> Bytes {
-        let alone = caller.constraints().map(|it| Caller::application().narrowed(it.clone()));
-        let users: Vec<Caller> = alone.filter(|it| it.user().is_some()).collect();
-        let roots = users.iter().take_while(|user| self.is_root(user)).count();
-        let named = users.iter().skip(roots.min(users.len().saturating_sub(1)));
-        let mut parts: Vec<&[u8]> = named.filter_map(Caller::user).map(str::as_bytes).collect();
-        parts.dedup();
-        for constraint in caller.constraints().filter(|_| users.is_empty()) {
-            if let Constraint::Keys(range) = constraint {
-                parts.extend([&[][..], &range.key, &range.range_end]);
+    /// Returns the key of a result.
+    fn home(&self, caller: &Caller, receipt: &ReceiptKey) -> Bytes {
+        let [_, handle] = sides(caller, receipt);
+        let is_in_key = handle.user().is_none() && self.check_key(&handle, &receipt.key).is_ok();
+        if is_in_key || self.cluster().version < OWNED_SINCE {
+            return receipt.key.clone();
+        }
+        let mut parts: Vec<&[u8]> = vec![handle.user().unwrap_or_default().as_bytes()];
+        for constraint in handle.constraints() {
+            match constraint {
+                Constraint::Keys(range) => parts.extend([&[][..], &range.key, &range.range_end]),
+                Constraint::User(user) if user.as_bytes() != parts[0] => {
+                    parts.push(user.as_bytes())
+                }
+                _ => {}
             }
         }
         let escape = |byte: &u8| match byte {
@@ -96,8 +110,19 @@ impl Model {
         };
         let parts: Vec<Vec<u8>> =
             parts.iter().map(|it| it.iter().flat_map(escape).collect()).collect();
-        [b"!quorate/results/", &parts.join(&b',')[..], b"/", key].concat().into()
+        let further = parts[1..].join(&b',');
+        [&b"!quorate/results"[..], &parts[0], &further, &receipt.key].join(&b'/').into()
     }
+}
+
+/// Returns the constraints of the connection, and those of the handle.
+fn sides(caller: &Caller, receipt: &ReceiptKey) -> [Caller; 2] {
+    let mut sides: [Caller; 2] = Default::default();
+    for (left, constraint) in (0..caller.constraints().count()).rev().zip(caller.constraints()) {
+        let side = &mut sides[usize::from(left < receipt.handle_constraints() as usize)];
+        *side = side.narrowed(constraint.clone());
+    }
+    sides
 }
 
 fn repeated(receipt: &ReceiptKey, first: KeyValue) -> Option<ExtendedResponse> {

@@ -46,10 +46,6 @@ impl Model {
         })?)
     }
 
-    pub(super) fn is_root(&self, caller: &Caller) -> bool {
-        self.judge(caller, self.moments().last, |_| Err(AuthError::NotRoot)).is_ok()
-    }
-
     pub(super) fn may_write_any(&self, caller: &Caller) -> bool {
         let rule = |judge: &AccessCheck<'_>| {
             judge.grants.iter().find(|it| it.access() != Read).map(drop).ok_or(AuthError::NotRoot)

@@ -166,7 +166,7 @@ impl ResultSlot {
         };
         if is_elsewhere && tx.client.backend.caller().is_application() {
             kept = kept.map(|_| None);
-        } else if is_elsewhere && tx.client.reaches_version(OWNED_RESULTS_VERSION).await {
+        } else if is_elsewhere && tx.client.reaches_version(OWNED_RESULTS_VERSION).await? {
             self.is_owned = true;
             return self.ask(&tx.client).await;
         }
@@ -180,7 +180,10 @@ impl ResultSlot {
         value: T,
     ) -> Result<T, Error> {
         let ReceiptKey { key, digest, ttl_ms, .. } = &self.receipt;
-        let json = serde_json::to_vec(&value).map_err(|it| malformed(key.clone(), 0, it.into()))?;
+        // The blank is for `kept::is_of_application`.
+        let mut json = Vec::from_iter(tx.client.backend.caller().user().is_none().then_some(b' '));
+        let written = serde_json::to_writer(&mut json, &value);
+        written.map_err(|it| malformed(key.clone(), 0, it.into()))?;
         let kept = bookkeeping::marked([&digest[..], &json].concat());
         if self.is_owned {
             tx.attempt.has_written = true;
