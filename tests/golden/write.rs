@@ -56,6 +56,11 @@ fn write_services(golden: &Path) -> Outcome {
         let node = Node::open(one_member(live.path()).remove(0).engine(Engine::Checkpoint))?;
         let db = node.namespaced(part);
         services::pay(&db)?;
+        if part == services::PARTS[0] {
+            node.auth().add_user("root", None).wait()?;
+            node.auth().grant_role("root", "root").wait()?;
+        }
+        services::pay(&services::of_user(&db))?;
         db.put_with_ttl("brief", "", Duration::from_secs(2)).wait()?;
         let _abandoned = services::jobs(&db).claim().wait()?;
         db.sleep(Duration::from_millis(400));

@@ -1,4 +1,5 @@
-//! Rolls five replicas from one version to the other and back, beside workers of both versions.
+//! Rolls five replicas to the present version, back and forth again, beside workers of both
+//! versions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -19,8 +20,8 @@ struct Fleet {
 }
 
 /// Checks that no write of a worker fails or is repeated, and that its watch and its lock last.
-pub(crate) fn roll(from: Version, to: Version) -> Outcome {
-    println!("replicas of the version {from:?}");
+pub(crate) fn roll() -> Outcome {
+    let [from, to] = [Version::Released, Version::Present];
     let mut fleet = Fleet {
         pods: Vec::new(),
         addresses: ROLES.map(|_| format!("127.0.0.1:{}", ports::free_port())),
@@ -71,10 +72,15 @@ impl Fleet {
         version.start(&self.folder.path().join(pod.to_string()), pod, &self.addresses)
     }
 
-    /// Replaces each replica twice. It places an order before, and its successor ships that.
+    /// Replaces the replicas. Each places an order before, and its successor ships that.
     fn roll(&mut self, from: Version, to: Version, workers: &[Box<dyn Shop>]) -> Outcome {
-        let steps =
-            [to, from].into_iter().flat_map(|it| (0..ROLES.len()).map(move |pod| (pod, it)));
+        // The way back is open while one member has not been updated. In the last round, the
+        // released worker finds the receipts of the present cluster version.
+        let held = self.pods.iter().position(|pod| pod.state() == "Ready(Voter)");
+        let rounds = [(to, held), (from, held), (to, None), (to, None)].into_iter();
+        let steps = rounds.flat_map(|(version, held)| {
+            (0..ROLES.len()).filter(move |pod| Some(*pod) != held).map(move |pod| (pod, version))
+        });
         for (number, (pod, version)) in (1..).zip(steps) {
             let order = format!("order {number}");
             self.pods[pod].shop().order(&order)?;

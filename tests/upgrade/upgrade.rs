@@ -20,7 +20,7 @@ use quorate_kv_api::protocol::Command;
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The cluster version once all members run the present version.
-const PRESENT_VERSION: u32 = 6;
+const PRESENT_VERSION: u32 = 7;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -71,6 +71,18 @@ macro_rules! open {
 }
 
 impl Cluster {
+    fn new(start: Start, folder: PathBuf) -> Self {
+        Self {
+            start,
+            folder,
+            addresses: NAMES.map(|_| format!("127.0.0.1:{}", ports::free_port())).into(),
+            nodes: Default::default(),
+            acknowledged: Mutex::default(),
+            count: AtomicU64::new(0),
+            ends: AtomicBool::new(false),
+        }
+    }
+
     fn config(&self, slot: usize) -> (PathBuf, &'static str) {
         (self.folder.join(NAMES[slot]), NAMES[slot])
     }
@@ -195,23 +207,37 @@ fn main() -> Outcome {
     roll(Start::First)?;
     roll(Start::Second)?;
     roll(Start::Third)?;
-    replicas::roll(service::Version::Released, service::Version::Present)?;
-    replicas::roll(service::Version::Present, service::Version::Released)
+    [Start::First, Start::Second, Start::Third].into_iter().try_for_each(start_late)?;
+    replicas::roll()
+}
+
+/// Starts a released bootstrap member after two present ones have used the cluster. Release 0.1.2
+/// takes part. An earlier one stops and names the cause, and takes part once it is updated.
+fn start_late(start: Start) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::new(start, folder.path().to_owned());
+    for slot in 0..2 {
+        *cluster.nodes[slot].lock().unwrap() = Some(cluster.open_present(slot)?);
+    }
+    let long = service::TIMEOUT;
+    cluster.present(0, |node| Ok(node.with_timeout(long).add("sum", 1).wait()?))?;
+    let said = match cluster.open_start(2)? {
+        Node::First(node) => format!("{:?}", node.with_timeout(long).get("sum").wait()),
+        Node::Second(node) => format!("{:?}", node.with_timeout(long).get("sum").wait()),
+        Node::Third(node) => format!("{:?}", node.with_timeout(long).add("sum", 1).wait()),
+        _ => unreachable!("a release has started"),
+    };
+    println!("a late member of the version {start:?}: {said}");
+    assert!(said.contains(if start == Start::Third { "Ok(2)" } else { "NewerVersion" }));
+    *cluster.nodes[2].lock().unwrap() = Some(cluster.open_present(2)?);
+    cluster.wait_for_version(PRESENT_VERSION)?;
+    check(&cluster)
 }
 
 fn roll(start: Start) -> Outcome {
     println!("a cluster of the version {start:?}");
     let folder = tempfile::tempdir()?;
-    let addresses: Vec<String> = NAMES.map(|_| format!("127.0.0.1:{}", ports::free_port())).into();
-    let cluster = Cluster {
-        start,
-        folder: folder.path().to_owned(),
-        addresses,
-        nodes: Default::default(),
-        acknowledged: Mutex::default(),
-        count: AtomicU64::new(0),
-        ends: AtomicBool::new(false),
-    };
+    let cluster = Cluster::new(start, folder.path().to_owned());
     for slot in 0..3 {
         *cluster.nodes[slot].lock().unwrap() = Some(cluster.open_start(slot)?);
     }
@@ -303,15 +329,41 @@ fn update_second(cluster: &Cluster) -> Outcome {
     cluster.replace(1, || cluster.open_present(1), "the present version")
 }
 
-/// Version 0.1.2 has the present cluster version, so the way back stays open after the update.
+/// Version 0.1.2 keeps the results of users in their idempotency keys, where they are still found.
 fn update_third(cluster: &Cluster) -> Outcome {
+    use quorate::auth::{Access, Permission};
+    use service::Shop as _;
     let update = |slot| cluster.replace(slot, || cluster.open_present(slot), "the present version");
+    let order = |slot: usize, user, name| match &*cluster.nodes[slot].lock().unwrap() {
+        Some(Node::Third(node)) => node.as_user(user).order(name),
+        Some(Node::Present(node)) => node.as_user(user).order(name),
+        _ => unreachable!("the member runs one of the two"),
+    };
     cluster.wait_until_written(200);
-    (0..3).try_for_each(update)?;
+    (0..2).try_for_each(update)?;
+    let auth = cluster.present(0, |node| Ok(node.auth()))?;
+    auth.add_role("shop").wait()?;
+    auth.grant("shop", Permission::between("/", "z", Access::ReadWrite)).wait()?;
+    for user in ["a", "b"] {
+        auth.add_user(user, None).wait()?;
+        auth.grant_role(user, "shop").wait()?;
+    }
+    for (slot, name, number) in [(2, "old", 1), (0, "old", 1), (0, "new", 2), (2, "new", 2)] {
+        assert_eq!(order(slot, "a", name)?, [number; 2]);
+    }
+    check_later_commands_wait(cluster, 6)?;
+    cluster.replace(1, || cluster.open_start(1), "0.1.2 again")?;
+    (1..3).try_for_each(update)?;
     cluster.wait_for_version(PRESENT_VERSION)?;
-    (0..3)
-        .try_for_each(|slot| cluster.replace(slot, || cluster.open_start(slot), "0.1.2 again"))?;
-    (0..3).try_for_each(update)
+    for (user, name, number) in [("a", "old", 1), ("a", "new", 2), ("b", "old", 3), ("a", "old", 1)] {
+        assert_eq!(order(0, user, name)?, [number; 2]);
+    }
+    cluster.close(1)?;
+    match cluster.open_start(1) {
+        Ok(_) => return Err("0.1.2 opens an unknown format".into()),
+        Err(error) => println!("0.1.2 is refused: {error}"),
+    }
+    update(1)
 }
 
 /// Proposes each row of the table of commands that the third member, a released one, does not
@@ -343,6 +395,7 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
         Some(Node::Second(node)) => {
             node.get("after the refusals").wait()?.map(|it| it.mod_revision)
         }
+        Some(Node::Third(node)) => node.get("after the refusals").wait()?.map(|it| it.mod_revision),
         _ => return Err("the third member is not a released one".into()),
     };
     assert_eq!(read, Some(written));

@@ -21,6 +21,7 @@
 //!   `format-9-services` has timers, jobs and results of idempotency keys, and no text.
 //!   `format-9-replicas` also has the notes of replicas, and receipts with the bytes that their
 //!   workers sent.
+//! - `format-10` and its further folders, by version 0.1.3: the same with results in protobuf.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
@@ -108,22 +109,30 @@ fn folders_of_the_checkpoint_engine_open_with_their_whole_content() {
 
 #[test]
 fn timers_and_results_go_on_in_a_folder_and_after_its_backup() {
-    let folder = copy_of("format-9-services");
-    let opened = Node::open(one_member(folder.path()).remove(0)).unwrap();
-    opened.get("sum").wait().unwrap();
+    (9..=STATE_FORMAT).for_each(|format| check_services(format).unwrap());
+}
+
+fn check_services(format: u32) -> Result<(), Box<dyn std::error::Error>> {
+    let folder = copy_of(&format!("format-{format}-services"));
+    let opened = Node::open(one_member(folder.path()).remove(0))?;
+    opened.get("sum").wait()?;
     let mut saved = Vec::new();
-    opened.backup(&mut saved).unwrap();
-    let other = TempDir::new().unwrap();
+    opened.backup(&mut saved)?;
+    let other = TempDir::new()?;
     let config = one_member(other.path()).remove(0);
-    backup::restore(&saved[..], &config, &backup::Restore::default()).unwrap();
-    for node in [opened, Node::open(config).unwrap()] {
+    backup::restore(&saved[..], &config, &backup::Restore::default())?;
+    for node in [opened, Node::open(config)?] {
         for db in services::PARTS.map(|part| node.namespaced(part)) {
-            assert_eq!(services::pay(&db).unwrap(), [Some(1), Some(3)]);
-            let job = services::jobs(&db).claim().wait().unwrap();
+            assert_eq!(services::pay(&db)?, [Some(1), Some(3)]);
+            if format >= 10 {
+                assert_eq!(services::pay(&services::of_user(&db))?, [Some(1), Some(3)]);
+            }
+            let job = services::jobs(&db).claim().wait()?;
             assert_eq!((job.attempt(), &job.payload()[..]), (2, &b"payload"[..]));
-            assert_eq!(db.get("brief").wait().unwrap(), None);
+            assert_eq!(db.get("brief").wait()?, None);
         }
     }
+    Ok(())
 }
 
 #[test]

@@ -140,6 +140,18 @@ fn bytes_are_stable() {
 }
 
 #[test]
+fn the_kept_result_of_a_group_is_stable() {
+    let executed =
+        ExtendedResponse { header: ResponseHeader::at(2), ..ExtendedResponse::default() };
+    let refused = GroupedResult::Refused(KvError::LeaseNotFound { lease: 7 });
+    let results = vec![GroupedResult::Executed(executed.into()), refused, GroupedResult::Skipped];
+    let group = GroupResponse { results, ..GroupResponse::default() };
+    let expected = "0a00120c0a0a0a080a02180212020a00120c120a0a08080a12001a02080712021a00";
+    assert_eq!(format!("{:x}", stored(&group)), expected);
+    assert_eq!(GroupResponse::read_fields(stored(&group)), Some(group));
+}
+
+#[test]
 fn deepest_directory_travels_and_deeper_one_is_refused() {
     let response = |depth| V2Response { event: nested(depth), ..V2Response::default() };
     let deepest = response(Limits::V2_DEPTH_MAX);

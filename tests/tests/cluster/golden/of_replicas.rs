@@ -87,7 +87,8 @@ fn receive(stream: &mut TcpStream, kind: u8) -> io::Result<Vec<u8>> {
         let mut rest = &payload[..];
         while !rest.is_empty() {
             let size = prost::decode_length_delimiter(&mut rest)?;
-            if rest[0] == kind {
+            // Version 2 begins with the key of a field, whose number is one more.
+            if [kind, (kind + 1) << 3 | 2].contains(&rest[0]) {
                 return Ok(rest[..size].to_vec());
             }
             rest = &rest[size..];

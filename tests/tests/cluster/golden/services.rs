@@ -20,3 +20,8 @@ pub(crate) fn pay(db: &Client) -> Result<[Option<i64>; 2], Error> {
 pub(crate) fn jobs(db: &Client) -> Jobs {
     Jobs::new(db, "jobs").visibility_timeout(Duration::from_secs(2))
 }
+
+/// Returns a handle whose results lie outside of its namespace, from format 10 on.
+pub(crate) fn of_user(db: &Client) -> Client {
+    db.namespaced("user/").as_user("root")
+}
