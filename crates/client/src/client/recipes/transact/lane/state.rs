@@ -29,7 +29,7 @@ pub(super) struct LaneState {
     /// The last ticket before the group's first read. A later caller may know of writes that the
     /// view lacks, and waits for the next group.
     ticket_last_current: u64,
-    /// Limits groups after a failure, because all that have built on it run again.
+    /// Limits groups after a refusal, because all that have built on it run again.
     count_max: Option<usize>,
     queue: BTreeSet<u64>,
     running: Option<RunningTurn>,
@@ -268,19 +268,17 @@ impl LaneState {
 
     /// Adapts the next turn and the size of the next group to the last commit.
     fn learn(&mut self, verdicts: &[CommitVerdict]) {
-        use CommitVerdict::{Committed, Conflict, Repeat, RepeatAlone};
+        use CommitVerdict::{Committed, Conflict, Failed, Repeat, RepeatAlone};
         let committed = verdicts.iter().filter(|it| matches!(it, Committed(_))).count();
         if committed > 0 {
             self.waiter = None;
             self.losses = 0;
         } else if let Conflict { has_yielded, .. } = verdicts[0] {
             self.losses += u32::from(!has_yielded);
-            // That is how processes ask for their turns.
-            if has_yielded || self.losses == 1 {
-                return;
-            }
         }
-        let count_max = match verdicts.iter().any(|it| matches!(it, Repeat | RepeatAlone)) {
+        // Conflicts do not count: small groups would keep lanes apart, and so cause more of them.
+        let mut later = verdicts.iter().skip_while(|it| !matches!(it, Failed(_) | RepeatAlone));
+        let count_max = match later.any(|it| matches!(it, Repeat | RepeatAlone)) {
             true => Some(2 * committed + 1),
             false => self.count_max.map(|count| count + committed),
         };
