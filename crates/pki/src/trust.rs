@@ -96,9 +96,13 @@ impl Trust {
         if bundle.is_empty() {
             return Err(TlsFileError::new(authorities, "it contains no certificate"));
         }
-        let trust = Self::new(bundle).map_err(|error| TlsFileError::new(authorities, error))?;
+        let invalid = |file, error| {
+            let cause = if let Error::General(words) = error { words } else { error.to_string() };
+            TlsFileError::new(file, format!("invalid authorities or revocation lists: {cause}"))
+        };
+        let trust = Self::new(bundle).map_err(|error| invalid(authorities, error))?;
         let Some(file) = revocations else { return Ok(trust) };
-        trust.without_revoked(texts.text(file)).map_err(|error| TlsFileError::new(file, error))
+        trust.without_revoked(texts.text(file)).map_err(|error| invalid(file, error))
     }
 
     /// Accepts servers with any name. The caller must check the name after the handshake.

@@ -32,11 +32,10 @@ struct ReloadState<T> {
 impl<T: Send + Sync + 'static> ReloadedTls<T> {
     /// Creates the settings without reading any file. `trusted` are authorities and revocation
     /// lists. Their changes take effect even while one of the `own` files cannot be used.
-    pub fn new(
-        trusted: Vec<Pem>,
-        own: Vec<Pem>,
-        build: impl Fn(&PemTexts, Option<&PemTexts>) -> Result<T, TlsFileError> + Send + Sync + 'static,
-    ) -> Arc<Self> {
+    pub fn new<F>(trusted: Vec<Pem>, own: Vec<Pem>, build: F) -> Arc<Self>
+    where
+        F: Fn(&PemTexts, Option<&PemTexts>) -> Result<T, TlsFileError> + Send + Sync + 'static,
+    {
         let looked = Some(Instant::now());
         let state = ReloadState { loaded: None, looked, failure: None, failure_count: 0 };
         let sources = [trusted.clone(), own].concat();
@@ -49,7 +48,13 @@ impl<T: Send + Sync + 'static> ReloadedTls<T> {
     ///
     /// If they cannot be used.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        self.load_changed().map(drop)
+        let former = self.state().loaded.as_ref().map(|(texts, _)| texts.clone());
+        let load = |texts| self.load(texts, former.as_deref());
+        let result = PemTexts::read(&self.sources).and_then(load);
+        if let (Err(_), Some(former)) = (&result, &former) {
+            let _first_error_counts = former.with_present(&self.trusted).and_then(load);
+        }
+        result
     }
 
     /// Reads the files on this thread, and returns the settings for a new connection.
@@ -58,18 +63,12 @@ impl<T: Send + Sync + 'static> ReloadedTls<T> {
     ///
     /// If the files could never be used.
     pub fn latest(&self) -> Result<Arc<T>, TlsFileError> {
-        let result = self.load_changed();
+        let result = self.reload();
         let former = std::mem::replace(&mut self.state().failure, result.clone().err());
         let loaded = self.loaded()?;
-        match result {
-            Ok(true) if !self.sources.is_empty() => {
-                info!(files = ?self.sources, "loaded the TLS certificates")
-            }
-            Err(error) if former.as_ref() != Some(&error) => {
-                self.state().failure_count += 1;
-                warn!(%error, "cannot reload the TLS certificates, keeping the loaded ones");
-            }
-            _ => {}
+        if let Some(error) = result.err().filter(|error| former.as_ref() != Some(error)) {
+            self.state().failure_count += 1;
+            warn!(%error, "cannot reload the TLS certificates, keeping the loaded ones");
         }
         Ok(loaded)
     }
@@ -103,24 +102,16 @@ impl<T: Send + Sync + 'static> ReloadedTls<T> {
         self.state().failure_count
     }
 
-    /// Returns whether the files have changed.
-    fn load_changed(&self) -> Result<bool, TlsFileError> {
-        let former = self.state().loaded.as_ref().map(|(texts, _)| texts.clone());
-        let load = |texts| self.load(texts, former.as_deref());
-        let result = PemTexts::read(&self.sources).and_then(load);
-        if let (Err(_), Some(former)) = (&result, &former) {
-            let _first_error_counts = former.with_present(&self.trusted).and_then(load);
-        }
-        result
-    }
-
-    fn load(&self, texts: PemTexts, former: Option<&PemTexts>) -> Result<bool, TlsFileError> {
+    fn load(&self, texts: PemTexts, former: Option<&PemTexts>) -> Result<(), TlsFileError> {
         if former == Some(&texts) {
-            return Ok(false);
+            return Ok(());
         }
         let built = (self.build)(&texts, former)?;
         self.state().loaded = Some((Arc::new(texts), Arc::new(built)));
-        Ok(true)
+        if !self.sources.is_empty() {
+            info!(files = ?self.sources, "loaded the TLS certificates");
+        }
+        Ok(())
     }
 
     fn loaded(&self) -> Result<Arc<T>, TlsFileError> {
