@@ -355,7 +355,8 @@ fn update_third(cluster: &Cluster) -> Outcome {
     cluster.replace(1, || cluster.open_start(1), "0.1.2 again")?;
     (1..3).try_for_each(update)?;
     cluster.wait_for_version(PRESENT_VERSION)?;
-    for (user, name, number) in [("a", "old", 1), ("a", "new", 2), ("b", "old", 3), ("a", "old", 1)] {
+    let calls = [("a", "old", 1), ("a", "new", 2), ("b", "old", 3), ("a", "old", 1)];
+    for (user, name, number) in calls {
         assert_eq!(order(0, user, name)?, [number; 2]);
     }
     cluster.close(1)?;

@@ -1,7 +1,7 @@
 //! Correction of a flipped bit in a small file.
 //!
-//! A checksum cannot both find the bit and confirm it, because other damage looks like a flipped bit
-//! by chance. So the right content must be known from elsewhere.
+//! A checksum cannot both find the bit and confirm it, because other damage looks like a flipped
+//! bit by chance. So the right content must be known from elsewhere.
 
 use std::path::Path;
 

@@ -163,7 +163,8 @@ impl Visit<'_> for DeclaredNames<'_> {
     /// of a log line, which operators rely on.
     fn visit_macro(&mut self, call: &Macro) {
         // These macros name the existing members of a type, and declare none.
-        let lists_members = call.path.is_ident("wire_enum") || call.path.is_ident("wire_struct");
+        let lists_members =
+            ["proto_enum", "proto_struct", "proto_error"].iter().any(|it| call.path.is_ident(it));
         let tokens = flatten(call.tokens.clone());
         let text = |index: usize| tokens.get(index).map_or("", |token| token.text.as_str());
         for (index, token) in tokens.iter().enumerate() {

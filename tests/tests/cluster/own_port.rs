@@ -55,11 +55,13 @@ fn beside_a_private_port_the_route_admits_only_callers_with_credentials() {
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let public = format!("http://{}/quorate", listener.local_addr().unwrap());
         runtime.spawn(node.serve(listener, axum::Router::new(), std::future::pending()));
-        // A member responds to the preface of each client that it considers.
+        // A member responds to the preface of each client that it considers; 0xFF is a refusal.
         let is_heard = |first: &[u8]| {
             let Ok(mut socket) = Dialer::default().dial(&public, WAIT_MAX) else { return false };
             socket.set_read_timeout(Some(WAIT_MAX)).unwrap();
-            socket.write_all(first).and_then(|()| socket.read_exact(&mut [0])).is_ok()
+            let mut response = [0];
+            socket.write_all(first).and_then(|()| socket.read_exact(&mut response)).is_ok()
+                && response != [0xFF]
         };
         assert_eq!(is_heard(b"QRTCLNT\0"), clients_prove);
         if clients_prove {

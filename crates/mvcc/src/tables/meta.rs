@@ -257,8 +257,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 10])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 10, supported: 9 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 11])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 11, supported: 10 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

@@ -71,9 +71,9 @@ fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<St
 
 #[test]
 fn invalid_tables_are_refused() {
-    let newer = open_with(META, "format", &[0, 0, 0, 10]).err();
+    let newer = open_with(META, "format", &[0, 0, 0, 11]).err();
     assert!(
-        matches!(newer, Some(StoreError::NewerFormat { found: 10, supported: 9 })),
+        matches!(newer, Some(StoreError::NewerFormat { found: 11, supported: 10 })),
         "{newer:?}"
     );
     let others = [Table("sessions"), Table("leases")].map(|table| (table, "bad"));

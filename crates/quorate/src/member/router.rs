@@ -54,8 +54,8 @@ impl Node {
     /// Serves `app` and [`Self::router`] on `listener` until `shutdown` completes, and then closes
     /// the member and the server. Needs the feature `axum`, and a runtime with timers.
     ///
-    /// If the member has a port of its own and its address does not name the route, the route admits
-    /// only members and clients with a secret or with TLS.
+    /// If the member has a port of its own and its address does not name the route, the route
+    /// admits only members and clients with a secret or with TLS.
     ///
     /// 1. New requests to `app` get the status 503. Running handlers have 10 s to respond.
     /// 2. The member [closes](Self::close). It is reachable until it has transferred leadership.

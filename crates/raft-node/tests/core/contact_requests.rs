@@ -35,7 +35,13 @@ impl Cluster {
     /// Delivers a contact request to a member.
     pub(crate) fn contact(&mut self, to: usize, request: Bytes) -> Result<Bytes, &'static str> {
         let response = self.members[to].core.on_contact(request);
-        self.poll(to).expect("the member goes on");
+        match self.poll(to) {
+            Err(error @ CoreError::DataLost) => {
+                self.members[to].stopped = Some(error);
+                self.away.insert(to);
+            }
+            other => other.expect("the member goes on"),
+        }
         response
     }
 }

@@ -315,6 +315,7 @@ fn only_a_peer_that_knows_a_member_can_send_it_contacts() {
         let response = cluster.contact(0, message.encode_to_vec().into()).expect("an answer");
         let response = ContactMessage::decode(response).expect("one of ours");
         assert_eq!(response.contacts, None, "unknown peers get no contacts");
+        assert!(cluster.stopped(0).is_none());
         cluster.receive(MemberId::new(9), 0, Bytes::new()).expect("it goes on");
         let refusal = cluster.probe(0).counters.last_refusal;
         assert_eq!(refusal == Some("message cannot be decoded"), is_heard, "{receiver:?}");

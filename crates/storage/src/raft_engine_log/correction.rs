@@ -1,5 +1,5 @@
-//! Correction of the headers in the files of a closed log. The content of a record is never changed:
-//! nothing but its own checksum could confirm the change.
+//! Correction of the headers in the files of a closed log. The content of a record is never
+//! changed: nothing but its own checksum could confirm the change.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;

@@ -129,7 +129,7 @@ impl<T, R> Core<T, R> {
         if request.removal == Some(RemovalNotice::new(own.boot_id, reason)) {
             self.rivals.note(RivalClaim::LostData { member: self.member }, now);
             // One member without a quorum does not outweigh the peers that accept this one.
-            // Contacts do not make it one of those: an empty member takes them from anybody.
+            // Contacts do not make it one of those: an empty member takes them from any process.
             let is_member = self.membership_shown.members().contains(&from);
             let is_alone = self.decides_alone() && !is_member;
             let has_quorum = request.seniority.is_some_and(|it| it.has_leader);

@@ -83,8 +83,8 @@ fn repair_closed(
     Err(damage)
 }
 
-/// Checks the files, and corrects their headers. That includes the header of the last record before a
-/// crash, which would pass for a torn one.
+/// Checks the files, and corrects their headers. That includes the header of the last record before
+/// a crash, which would pass for a torn one.
 pub(super) fn check_correcting(
     path: &Path,
     noted: u64,
