@@ -151,7 +151,8 @@ impl ResultSlot {
         }
     }
 
-    /// Reads a result that is not owned. The cluster version may rise meanwhile.
+    /// Reads a result that is not owned. A handle that has not connected or caught up learns the
+    /// cluster version only with this read.
     async fn read<T: DeserializeOwned>(
         &mut self,
         tx: &mut AsyncTransaction,
@@ -164,11 +165,17 @@ impl ResultSlot {
             Ok(kept) => kept.as_deref().is_some_and(is_stand_in),
             Err(error) => error.is_permission_denied(),
         };
-        if is_elsewhere && tx.client.backend.caller().is_application() {
-            kept = kept.map(|_| None);
-        } else if is_elsewhere && tx.client.reaches_version(OWNED_RESULTS_VERSION).await? {
+        let client = &tx.client;
+        if client.backend.caller().is_application() {
+            kept = kept.map(|kept| kept.filter(|_| !is_elsewhere));
+        } else if client.backend.cluster_version() >= OWNED_RESULTS_VERSION
+            || is_elsewhere && client.reaches_version(OWNED_RESULTS_VERSION).await?
+        {
             self.is_owned = true;
-            return self.ask(&tx.client).await;
+            let first = self.ask(client).await;
+            if self.is_owned {
+                return first;
+            }
         }
         kept?.map(|kept| self.recall(&kept, tx.revision_of(&self.receipt.key))).transpose()
     }
