@@ -40,11 +40,17 @@ fn open() -> Node {
 
 impl Network {
     fn new(limits: ClientLimits) -> Self {
+        let mut network = Self::unconnected(limits);
+        network.finish(network.dispatcher.connected()).unwrap();
+        network
+    }
+
+    fn unconnected(limits: ClientLimits) -> Self {
         let node = open();
         let timeout = Duration::from_secs(60);
         let options = DispatchOptions { timeout, ..DispatchOptions::new(vec!["a".into()], 7) };
         let dispatcher = Dispatcher::new(options, node.runtime(), Waker::noop().clone());
-        let mut network = Self {
+        Self {
             host: node.operator.client_host(limits, None),
             client: dispatcher.client(),
             node,
@@ -52,9 +58,7 @@ impl Network {
             connections: BTreeMap::new(),
             held: None,
             loses_replies: false,
-        };
-        network.finish(network.dispatcher.connected()).unwrap();
-        network
+        }
     }
 
     fn step(&mut self) {
@@ -346,6 +350,20 @@ fn writes_of_others_on_a_former_route_delay_nothing() {
     switch.client(Duration::from_secs(3_600)).put("k", "first").wait().unwrap();
     switch.set_route(Some(node.route()));
     switch.client(Duration::from_secs(60)).put("k", "second").wait().unwrap();
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_result_belongs_to_its_user_also_before_the_first_connection() {
+    let mut network = Network::unconnected(ClientLimits::default());
+    network.node.auth().add_user("root", None).wait().unwrap();
+    network.node.auth().grant_role("root", "root").wait().unwrap();
+    let call = network.client.as_user("root").transact_once("k", (), async |_| Ok::<_, Error>(1));
+    let mut call = std::pin::pin!(call.into_future());
+    while call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+        network.step();
+    }
+    assert_eq!(network.version("!quorate/results/root///quorate/requests/k"), Some(1));
 }
 
 #[test]
