@@ -150,6 +150,12 @@ impl Model {
         (first < end).then(|| Moments { first, last: end - 1 })
     }
 
+    /// Does the same for the last revision of the command that has made `revision`.
+    pub(crate) fn moments_after(&self, revision: i64) -> Option<Moments> {
+        let head = self.heads.get(self.heads.partition_point(|head| *head < revision))?;
+        self.moments_at(*head).filter(|_| revision >= self.heads[0])
+    }
+
     /// Returns the revision of the store at a moment.
     pub(crate) fn head_at(&self, moment: Moment) -> i64 {
         self.heads[moment]

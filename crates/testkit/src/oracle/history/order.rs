@@ -12,7 +12,7 @@ use super::reads;
 use super::writes::CommandCalls;
 use crate::oracle::applied::AppliedLog;
 use crate::oracle::history::{Call, CallEnd, Record};
-use crate::oracle::model::{Moment, Moments};
+use crate::oracle::model::{Model, Moment, Moments};
 use crate::response::{ReadData, revision_of, revision_of_refusal};
 use crate::timeline::describe_record;
 use crate::violation::Violation;
@@ -150,9 +150,11 @@ impl MomentSearch<'_> {
     fn moment_of_read(&self) -> Result<Moment, Violation> {
         let Self { record, known, shown, last, .. } = *self;
         let model = self.applied.model();
+        // The progress of a watch may end within a group. No other read sees a part of one.
+        let moments_of = if may_lag(record) { Model::moments_after } else { Model::moments_at };
         let all = match head(record) {
             None => reads::without_head(record, model),
-            Some(revision) => model.moments_at(revision).ok_or_else(|| {
+            Some(revision) => moments_of(model, revision).ok_or_else(|| {
                 let detail =
                     format!("revision {revision} does not exist: {}", describe_record(record));
                 Violation::new("read-revision", detail)

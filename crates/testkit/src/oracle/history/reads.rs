@@ -16,7 +16,7 @@ use crate::violation::Violation;
 /// cannot be older than the revision that it covers.
 pub(super) fn without_head(record: &Record, model: &Model) -> Moments {
     let covered = match record.ending() {
-        Some(CallEnd::Read(Ok(ReadData::Hash(hash)))) => model.moments_at(hash.revision),
+        Some(CallEnd::Read(Ok(ReadData::Hash(hash)))) => model.moments_after(hash.revision),
         _ => None,
     };
     Moments { first: covered.map_or(0, |moments| moments.first), ..model.moments() }
