@@ -12,8 +12,8 @@ use crate::client::computed::whole_millis;
 /// The name of a request that must take effect only once, such as the header `Idempotency-Key` of
 /// an HTTP request; see [`Txn::run_once`](crate::Txn::run_once). Strings convert into it.
 ///
-/// Each namespace and each user has its own idempotency keys, and needs no permission for them. The
-/// result is kept in a key with a time to live, which counts for the quota.
+/// Each namespace and each user has its own idempotency keys. A caller that may write any key needs
+/// no further permission. The result is a key with a time to live, which counts for the quota.
 ///
 /// ```
 /// let day = std::time::Duration::from_secs(86_400);
