@@ -50,6 +50,8 @@ pub(super) struct TxnAttempts {
 #[derive(Default)]
 pub(super) struct AttemptState {
     begun: Instant,
+    /// A revision that was current after the call began.
+    pub(super) confirmed: Option<i64>,
     /// What its group has fetched and written.
     pub(super) view: Option<Arc<GroupView>>,
     /// The single keys that it has read.
@@ -117,10 +119,12 @@ impl AsyncTransaction {
                 self.draft.revision = view.revision;
                 self.attempt.view = Some(view);
             }
-            TurnStart::First(keys) if keys.len() > 1 && !request.is_alone => {
-                self.prefetch(keys).await
+            TurnStart::First { keys, confirmed } => {
+                self.attempt.confirmed = confirmed;
+                if keys.len() > 1 && !request.is_alone {
+                    self.prefetch(keys).await;
+                }
             }
-            TurnStart::First(_) => {}
         }
         self.attempt.begun = self.client.now();
         self.attempts.seat = Some(seat);

@@ -61,9 +61,9 @@ pub(super) async fn send_in_turn(
         let (_, begun) = *since.insert(moved.unwrap_or((wait.ahead, client.now())));
         let end = begun + Duration::from_millis(wait.wait_ms.into());
         // A waiter may leave without changing the key, so this asks again from time to time.
-        let limit =
-            ((pause + *round_trip * 2) * wait.ahead).min(end.saturating_since(client.now()));
-        let done = pin!(others_done(client, &wait, *revision));
+        let per_waiter = pause + *round_trip * 2;
+        let limit = (per_waiter * wait.ahead).min(end.saturating_since(client.now()));
+        let done = pin!(others_done(client, &wait, *revision, per_waiter));
         match TimeLimit::new(client, Some(limit)).wait(client, done).await {
             Ok(Some(revision)) => {
                 return vec![conflict(&wait.key, revision, true); group.len()];
@@ -76,14 +76,29 @@ pub(super) async fn send_in_turn(
 }
 
 /// Waits for a change by each waiter ahead, and returns the last revision.
-async fn others_done(client: &Client, wait: &TurnWait, revision: i64) -> Result<i64, Error> {
+///
+/// The changes of a group arrive together, but so may those of several waiters. If that leaves it
+/// open whether all are done, they are after a time of `quiet`.
+async fn others_done(
+    client: &Client,
+    wait: &TurnWait,
+    mut revision: i64,
+    quiet: Duration,
+) -> Result<i64, Error> {
     let watch = Watch::key(wait.key.clone()).from_revision(revision + 1);
     let mut seen = 0;
     if let Ok(mut changes) = ChangeFeed::of(client, watch).await {
-        while let Ok(Some(events)) = changes.next().await {
+        for arrivals in 1.. {
+            let limit = TimeLimit::new(client, (seen >= wait.ahead as usize).then_some(quiet));
+            let events = match limit.wait(client, pin!(changes.next())).await {
+                Ok(Some(Some(events))) => events,
+                Ok(None) => return Ok(revision),
+                Ok(Some(None)) | Err(_) => break,
+            };
             seen += events.len();
-            if let Some(last) = events.last().filter(|_| seen >= wait.ahead as usize) {
-                return Ok(last.revision());
+            revision = events.last().map_or(revision, |last| last.revision());
+            if arrivals >= wait.ahead {
+                return Ok(revision);
             }
         }
     }

@@ -19,8 +19,8 @@
 //! In a group, a key may have been read from an earlier transaction. By 1 it then has the revision
 //! of that transaction's put, or does not exist after its deletion. 2 leaves such keys out.
 //!
-//! A transaction that writes nothing needs no commit: all that it read is the state at R, which a
-//! quorum confirmed after the transaction had begun.
+//! A transaction that writes nothing needs no commit: all that it read is the state at R, which was
+//! current at some time after the transaction had begun.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -157,7 +157,7 @@ impl AsyncTransaction {
     pub(super) async fn fetch(&mut self, range: Range) -> Result<Vec<KeyValue>, Error> {
         let range = match self.draft.revision {
             Some(revision) => range.revision(revision).at_least(revision),
-            None => range,
+            None => self.attempt.confirmed.into_iter().fold(range, Range::at_least),
         };
         let found = self.client.range(range).await.inspect_err(|error| {
             self.attempt.is_compacted |= matches!(error, Error::Refused(KvError::Compacted { .. }));

@@ -31,8 +31,13 @@ pub(super) const TURN_MIN: Duration = Duration::from_millis(250);
 pub(super) enum TurnStart {
     /// The view of a group.
     Continued(Arc<GroupView>),
-    /// No group, and the keys that the next transactions will probably read.
-    First(Vec<Bytes>),
+    /// No group.
+    First {
+        /// The keys that the next transactions will probably read.
+        keys: Vec<Bytes>,
+        /// A revision that was current after all their calls began, which saves asking a quorum.
+        confirmed: Option<i64>,
+    },
 }
 
 /// What a transaction asks of its turn.

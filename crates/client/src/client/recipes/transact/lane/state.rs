@@ -29,6 +29,11 @@ pub(super) struct LaneState {
     /// The last ticket before the group's first read. A later caller may know of writes that the
     /// view lacks, and waits for the next group.
     ticket_last_current: u64,
+    /// The revision of the last conflict, and the last ticket before its commit was sent.
+    conflicted: Option<(i64, u64)>,
+    /// Whether the last commit has followed a conflict. The next turn is then likely that of
+    /// another process, and one transaction suffices to queue behind it.
+    expects_conflict: bool,
     /// Limits groups after a refusal, because all that have built on it run again.
     count_max: Option<usize>,
     queue: BTreeSet<u64>,
@@ -75,6 +80,8 @@ struct OpenGroup {
 }
 
 struct GroupCommit {
+    /// That of the lane when it was sent.
+    ticket_last: u64,
     tickets: Vec<u64>,
     /// `None` while a thread polls it.
     work: Option<CommitWork>,
@@ -124,7 +131,10 @@ impl LaneState {
                 Some(group) => TurnStart::Continued(group.view.clone()),
                 None => {
                     self.ticket_last_current = self.ticket_last;
-                    TurnStart::First(self.expected_reads(ticket))
+                    TurnStart::First {
+                        keys: self.expected_reads(ticket),
+                        confirmed: self.confirmed(),
+                    }
                 }
             }));
         }
@@ -138,6 +148,11 @@ impl LaneState {
         seat.waker = Some(waker.clone());
         self.queue.insert(ticket);
         Poll::Pending
+    }
+
+    fn confirmed(&self) -> Option<i64> {
+        let (revision, ticket_last) = self.conflicted?;
+        (ticket_last == self.ticket_last).then_some(revision)
     }
 
     pub(super) fn expect_reads(&mut self, ticket: u64, keys: Vec<Bytes>) {
@@ -175,8 +190,9 @@ impl LaneState {
         group.client.timeout = group.client.timeout.max(client.timeout);
         group.transactions.push(txn);
         group.tickets.push(ticket);
-        group.is_closed =
-            is_last || group.tickets.len() >= self.count_max.unwrap_or(GROUP_COUNT_MAX);
+        group.is_closed = is_last
+            || self.expects_conflict
+            || group.tickets.len() >= self.count_max.unwrap_or(GROUP_COUNT_MAX);
         Some(())
     }
 
@@ -224,7 +240,9 @@ impl LaneState {
             (send_in_turn(&client, &transactions, waiter, took, &mut round_trip).await, round_trip)
         });
         let waker = Waker::noop().clone();
-        self.commit = Some(GroupCommit { tickets, work: Some(work), waker, was_wanted: false });
+        let ticket_last = self.ticket_last;
+        self.commit =
+            Some(GroupCommit { ticket_last, tickets, work: Some(work), waker, was_wanted: false });
         self.wake_committer();
     }
 
@@ -249,9 +267,13 @@ impl LaneState {
         took: Duration,
         now: Instant,
     ) {
-        let GroupCommit { tickets, .. } = self.commit.take().expect(BORROWED);
-        self.round_trip = took.min(ROUND_TRIP_MAX);
+        let GroupCommit { ticket_last, tickets, .. } = self.commit.take().expect(BORROWED);
         self.learn(&verdicts);
+        self.conflicted = match verdicts[0] {
+            CommitVerdict::Conflict { revision, .. } => Some((revision, ticket_last)),
+            _ => None,
+        };
+        self.round_trip = took.min(ROUND_TRIP_MAX);
         if !matches!(verdicts[0], CommitVerdict::Failed(Error::TimedOut | Error::OutcomeUnknown)) {
             self.progressed = now;
         }
@@ -270,6 +292,7 @@ impl LaneState {
     fn learn(&mut self, verdicts: &[CommitVerdict]) {
         use CommitVerdict::{Committed, Conflict, Failed, Repeat, RepeatAlone};
         let committed = verdicts.iter().filter(|it| matches!(it, Committed(_))).count();
+        self.expects_conflict = committed > 0 && self.conflicted.is_some();
         if committed > 0 {
             self.waiter = None;
             self.losses = 0;
