@@ -7,4 +7,4 @@ mod secret;
 
 pub use self::pem::{PemTexts, TlsFileError};
 pub use self::reload::ReloadedTls;
-pub use self::secret::{NEWLINE_HINT, check_secret, ends_with_newline};
+pub use self::secret::{NEWLINE_HINT, check_secret, ends_with_newline, weakness};

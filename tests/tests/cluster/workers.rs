@@ -93,7 +93,8 @@ fn the_authority_of_the_members_is_refused_for_clients() {
     let authorities = pem(&members.0.pem());
     let own = TlsConfig { certificate: pem(&certificate), key: pem(&key), ..Default::default() };
     let tls = TlsConfig { authorities, ..own };
-    let config = Config::new("data").at(address()).over_tcp(Security::Tls(Tls::new(tls)));
+    let config =
+        Config::in_memory(&MemoryData::new()).at(address()).over_tcp(Security::Tls(Tls::new(tls)));
     let validate = |authority: &Authority| {
         let authority = pem(&authority.0.pem());
         let clients = RemoteClients::certificates(pem(&certificate), pem(&key), authority);
@@ -102,6 +103,20 @@ fn the_authority_of_the_members_is_refused_for_clients() {
     assert_eq!(validate(&members), Err("remote_clients"));
     assert_eq!(validate(&Authority::new("members")), Err("remote_clients"));
     assert_eq!(validate(&Authority::new("clients")), Ok(()));
+
+    // A running member refuses it as well.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, Authority::new("clients").0.pem()).unwrap();
+    let clients = RemoteClients::certificates(pem(&certificate), pem(&key), file.path().into());
+    let node = Node::open(config.remote_clients(clients)).unwrap();
+    let renewed = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&renewed, members.0.pem()).unwrap();
+    renewed.persist(&file).unwrap();
+    let deadline = node.now() + TIMEOUT;
+    while node.metrics().connections.unwrap().tls_files_refused == 0 {
+        assert!(node.now() < deadline, "the new file is accepted");
+        thread::sleep(Duration::from_millis(50));
+    }
 }
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_client::remote::secret;
 use quorate_pki::server::{ServerFiles, ServerTls};
-use quorate_streams::tls::{PemTexts, ReloadedTls, TlsFileError};
+use quorate_streams::tls::{PemTexts, ReloadedTls, TlsFileError, weakness};
 use quorate_transport::tcp::{Pem, Security};
 use rustls::RootCertStore;
 
@@ -48,6 +48,17 @@ impl RemoteClients {
             }
         };
         loaded.map(Some).map_err(|error| invalid(error, "usable credentials"))
+    }
+
+    pub(crate) fn warn_of_weak_secret(&self) {
+        if let ClientProof::Secret(secret) = &self.proof
+            && let Some(weakness) = weakness(secret)
+        {
+            tracing::warn!(
+                "the secret of remote clients is easy to guess, because {weakness}: use the output \
+                 of `openssl rand -hex 32`"
+            );
+        }
     }
 
     /// Checks the credentials of clients at a port with those of `members`.

@@ -23,6 +23,8 @@ impl Acceptor {
     /// Returns `None` if the member serves no remote clients.
     pub(crate) fn new(config: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(settings) = &config.remote_clients else { return Ok(None) };
+        #[cfg(feature = "tls-no-provider")]
+        settings.warn_of_weak_secret();
         Ok(Some(Self {
             protection: settings.protection(),
             #[cfg(feature = "tls-no-provider")]

@@ -139,6 +139,7 @@ mod tests {
 
     fn fill(path: &Path) {
         fs::write(path.join("IDENTITY"), "member").unwrap();
+        fs::write(path.join("IDENTITY-COPY"), "member").unwrap();
         fs::create_dir(path.join("log")).unwrap();
     }
 
@@ -171,7 +172,13 @@ mod tests {
         fs::create_dir(root.path().join("kept-new")).unwrap();
         fs::rename(root.path().join("IDENTITY"), root.path().join("kept-new/IDENTITY")).unwrap();
         assert_eq!(folders(&ReplicaFolder::hold(root.path()).unwrap()), ["kept-1"]);
-        assert!(["log", "IDENTITY"].iter().all(|it| root.path().join("kept-1").join(it).exists()));
+        assert!(
+            ["log", "IDENTITY", "IDENTITY-COPY"].iter().all(|it| root
+                .path()
+                .join("kept-1")
+                .join(it)
+                .exists())
+        );
     }
 
     #[test]

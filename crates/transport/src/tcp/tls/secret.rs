@@ -4,13 +4,12 @@
 //! member signs its own certificate with it. So a valid certificate proves knowledge of the secret,
 //! and nothing has to be created, stored or renewed by hand.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use quorate_streams::tls::{NEWLINE_HINT, check_secret, ends_with_newline};
+use quorate_streams::tls::{NEWLINE_HINT, check_secret, ends_with_newline, weakness};
 use quorate_types::{ClusterId, MemberId};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer,
@@ -54,21 +53,6 @@ impl SharedSecret {
         &self.0
     }
 
-    /// Returns why the secret is easy to guess, if that is obvious. Random bytes, and random text
-    /// in hexadecimal digits or Base64, pass.
-    fn weakness(&self) -> Option<&'static str> {
-        let distinct: BTreeSet<u8> = self.0.iter().copied().collect();
-        if distinct.len() < DISTINCT_BYTES_MIN {
-            return Some("it repeats a few characters");
-        }
-        let text = String::from_utf8_lossy(&self.0).to_lowercase();
-        if WORDS_OF_EXAMPLES.iter().any(|word| text.contains(word)) {
-            return Some("it contains a word that is common in examples");
-        }
-        let is_of_words = |byte: &u8| byte.is_ascii_lowercase() || b" -_.".contains(byte);
-        self.0.iter().all(is_of_words).then_some("it consists of words")
-    }
-
     /// Returns the key of the authority that all members share.
     fn authority_key(&self) -> Result<KeyPair, String> {
         check_secret(&self.0)
@@ -109,7 +93,7 @@ impl Issuer {
         member: Option<(ClusterId, MemberId)>,
     ) -> Result<Self, TransportError> {
         let issued = Mutex::new(issue(&secret, member)?);
-        if let (Some((_, member)), Some(weakness)) = (member, secret.weakness()) {
+        if let (Some((_, member)), Some(weakness)) = (member, weakness(&secret.0)) {
             warn!(
                 %member,
                 "the shared secret is easy to guess, because {weakness}: an attacker could join \
@@ -182,14 +166,6 @@ fn certify(
     Ok(PemParts { trust: quorate_pki::Trust::new(authorities)?, chain, key, as_client: None })
 }
 
-/// 32 random hexadecimal digits contain fewer than 8 different ones once in ten million cases.
-const DISTINCT_BYTES_MIN: usize = 8;
-
-/// Words that tokens and passwords in tutorials and templates contain. Too long to occur in random
-/// text.
-const WORDS_OF_EXAMPLES: [&str; 9] =
-    ["etcd", "cluster", "token", "secret", "passw", "example", "quorate", "changeme", "12345678"];
-
 /// The bytes before the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const ED25519_KEY_HEAD: &[u8] = &[
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
@@ -201,30 +177,3 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
 /// The largest tolerated difference between the clocks of two members. Members need the correct
 /// time for nothing else.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(7 * 86_400);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_that_are_easy_to_guess_are_detected() {
-        let weakness = |secret: &[u8]| SharedSecret::new(secret).weakness();
-        for weak in [
-            "etcd-cluster-token-1",
-            "my-etcd-cluster-01",
-            "ClusterOfTheSecondFloor7",
-            "aaaaaaaaaaaaaaaaaaaaaaaa",
-            "correct horse battery staple",
-        ] {
-            assert!(weakness(weak.as_bytes()).is_some(), "{weak}");
-        }
-        for good in [
-            "d41d8cd98f00b204e9800998ecf8427e",
-            "1B2M2Y8AsgTpgAmY7PhCfg==",
-            "4f9c2f9e-6d0e-4c39-9a5b-0f0a86d0f6c7",
-        ] {
-            assert_eq!(weakness(good.as_bytes()), None, "{good}");
-        }
-        assert_eq!(weakness(&(0..16).map(|byte| byte * 13).collect::<Vec<u8>>()), None);
-    }
-}
