@@ -130,3 +130,6 @@ seed! { in claim_or_wait: mutant!(M437, txn.when(is_open), txn) }
 seed! { in send_moves:
     mutant!(M438, client.txn().when(version(key(number)).equals(0)), client.txn())
 }
+
+// remote/switch.rs
+seed! { in enter: mutant!(M455, !self.is_draining(), true) }

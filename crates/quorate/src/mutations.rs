@@ -65,3 +65,6 @@ seed! { in is_vouched_for: mutant!(M413, report.heard.contains(&id), false) }
 
 // member/maintenance/expiry.rs
 seed! { in step: mutant!(M435, now - since, (now - since) * 2) }
+
+// member/maintenance/closing.rs
+seed! { in propose: mutant!(M456, ticker.lock().last_tick(now, clock).map(Into::into), None) }

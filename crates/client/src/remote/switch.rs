@@ -238,6 +238,7 @@ impl SwitchState {
     }
 
     /// Returns the route of a request, unless it has to wait. [`RequestOrder::note_sent`] follows.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M455))]
     fn enter(&mut self, order: RequestOrder, deadline: Instant) -> Option<Arc<Route>> {
         if order == RequestOrder::Any {
             return self.use_route();

@@ -292,7 +292,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M454, M, "", "client/src/client/recipes/transact/commit.rs", Together),
 ];
 
-/// Bugs that no run of the simulator can reach, and the tests that find them instead.
+/// Bugs that no [`Scenario`] can reach, and the tests that find them instead.
 pub const EXCLUDED: &[ExcludedBug] = &[
     ExcludedBug {
         mutant: Mutant::M36,
@@ -318,7 +318,15 @@ pub const EXCLUDED: &[ExcludedBug] = &[
     of_the_log(Mutant::M169),
     of_an_opening(Mutant::M314),
     of_an_opening(Mutant::M315),
+    of_a_process(Mutant::M455),
+    of_a_process(Mutant::M456),
 ];
+
+/// A bug in how a whole replica starts or ends.
+const fn of_a_process(mutant: Mutant) -> ExcludedBug {
+    let reason = "only a simulation of services runs the threads of a replica";
+    ExcludedBug { mutant, reason, test: "crates/testkit/tests/testkit/deployments.rs" }
+}
 
 /// A bug in what a store on disk records when it is opened.
 const fn of_an_opening(mutant: Mutant) -> ExcludedBug {

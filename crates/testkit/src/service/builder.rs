@@ -39,6 +39,9 @@ pub(super) struct Scenario {
     /// Since 1970.
     pub(super) start_time: Duration,
     pub(super) log_level: Level,
+    /// The seeded bug of the thread that has created the simulation.
+    #[cfg(feature = "mutants")]
+    pub(super) bug: Option<quorate_types::mutants::SelectionCopy>,
 }
 
 impl Sim {
@@ -79,6 +82,8 @@ impl Sim {
             probe: None,
             start_time: START_TIME,
             log_level: Level::INFO,
+            #[cfg(feature = "mutants")]
+            bug: quorate_types::mutants::inherit(),
         };
         ServiceSim { common: self, scenario, conditions: Vec::new() }
     }

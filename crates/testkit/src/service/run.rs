@@ -71,6 +71,8 @@ fn run_here(
     progress: &RunProgress,
     is_traced: bool,
 ) -> Journal {
+    #[cfg(feature = "mutants")]
+    let _selected = scenario.bug.clone().map(quorate_types::mutants::SelectionCopy::enter);
     executor::begin(plan.noise, scenario.start_time);
     // The first hash map of a thread draws the keys of all later ones.
     executor::exchange();

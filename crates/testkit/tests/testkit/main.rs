@@ -6,6 +6,8 @@ mod check_command;
 #[cfg(feature = "cli")]
 mod command;
 mod coverage;
+#[cfg(all(feature = "tokio", target_os = "linux", target_env = "gnu"))]
+mod deployments;
 mod plans;
 mod platform;
 mod recipes;

@@ -557,4 +557,8 @@ mutants! {
     M453,
     /// All transactions of a group report its last revision.
     M454,
+    /// Writes enter the new route of a replica while others are in flight on the former one.
+    M455,
+    /// A closing member does not record the time that has passed for keys.
+    M456,
 }

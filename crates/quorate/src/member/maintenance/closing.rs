@@ -31,6 +31,7 @@ impl Maintenance {
 }
 
 impl LastCommands {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M456))]
     pub(crate) fn propose(member: &Member) -> Self {
         let state = member.reader().ok().map(|it| (it.expiry_clock(), it.members().version()));
         let now = member.driver.now();
@@ -41,8 +42,9 @@ impl LastCommands {
                 .extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now, version)));
             commands.extend(ticker.lock().last_tick(now, clock).map(Into::into));
         }
-        let pending = commands.iter().map(|command| member.propose(command, TIMEOUT)).collect();
-        Self { pending, deadline: now + TIMEOUT }
+        let timeout = TIMEOUT_MAX.min(TIMEOUT_MIN + member.driver.last_sync() * SYNCS);
+        let pending = commands.iter().map(|command| member.propose(command, timeout)).collect();
+        Self { pending, deadline: now + timeout }
     }
 
     pub(crate) fn have_ended(&mut self, now: Instant) -> bool {
@@ -58,4 +60,10 @@ impl LastCommands {
     }
 }
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// The fsync in flight, that of the commands, and one for a slower follower.
+const SYNCS: u32 = 3;
+
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// A disk that hangs must not use up the grace period of the process.
+const TIMEOUT_MAX: Duration = Duration::from_secs(8);
