@@ -99,6 +99,16 @@ fn https_without_certificates_is_rejected() {
 }
 
 #[test]
+fn a_short_token_is_rejected_and_not_printed() {
+    let flags = ["--peer-auto-tls", "--initial-cluster-token=7f3e91c4"];
+    let mut cluster = Cluster::new(1, "https", &flags);
+    cluster.start(0);
+    assert_eq!(cluster.wait(0), Some(2));
+    let said = text(&cluster.log(0));
+    assert!(said.contains("is too short") && !said.contains("7f3e91c4"), "{said}");
+}
+
+#[test]
 fn a_member_warns_before_its_certificate_expires() {
     for (days, warns) in [(20, true), (40, false)] {
         let mut cluster = Cluster::new(1, "https", &[]);
