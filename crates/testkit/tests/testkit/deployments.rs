@@ -1,5 +1,7 @@
 //! What holds for the client of a replica while replicas start, change their role and close.
 
+use std::time::Duration;
+
 use quorate::Replica;
 use quorate_testkit::service::{Env, ServiceResult, ServiceSim};
 use quorate_testkit::{FaultClass, Faults, Level, Sim, millis, secs};
@@ -30,30 +32,31 @@ fn pipelines() -> ServiceSim {
     sim.run_for(secs(6)).seeds(0..12).must_reach("puts of a new member")
 }
 
-/// Runs for a quarter of a second, which is less than the interval in which time is recorded.
+/// Closes its replica before the next record of the time is due.
 async fn short_run(env: Env) -> ServiceResult {
     let replica = Replica::start(env.replica_config(), env.replicas().voters(1))?;
     let db = replica.client().with_timeout(secs(60));
-    let ttl = secs(2);
-    let (begun, runs) = env.shared(|(begun, runs): &mut (Option<Instant>, u32)| {
-        *runs += 1;
-        (*begun.get_or_insert_with(Instant::now), *runs)
-    });
-    if runs == 1 {
+    let ttl = secs(100);
+    let served = env.shared(|served: &mut Duration| *served);
+    let begun = env.shared(|begun: &mut Option<Instant>| *begun.get_or_insert_with(Instant::now));
+    if served.is_zero() {
         db.put_with_ttl("key", "", ttl).await?;
     } else if db.get("key").await?.is_none() {
         assert!(begun.elapsed() >= ttl, "the key has expired early");
         env.reached("expired");
         return Ok(replica.on_stop().await?);
     }
-    assert!(runs < 16, "the time to live stands still");
+    assert!(served < ttl + secs(5), "the time to live stands still");
+    let ready = Instant::now();
     sleep(millis(250)).await;
-    Ok(replica.shutdown().await?)
+    replica.shutdown().await?;
+    env.shared(|served: &mut Duration| *served += ready.elapsed());
+    Ok(())
 }
 
 fn short_runs(faults: Faults) -> ServiceSim {
     let sim = Sim::new("runs").replicas(1, short_run).faults(faults);
-    sim.run_for(secs(60)).seeds(0..3).must_reach("expired")
+    sim.run_for(secs(200)).seeds(0..3).must_reach("expired")
 }
 
 #[test]
