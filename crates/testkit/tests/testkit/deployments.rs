@@ -50,7 +50,8 @@ async fn short_run(env: Env) -> ServiceResult {
     let ready = Instant::now();
     sleep(millis(250)).await;
     replica.shutdown().await?;
-    env.shared(|served: &mut Duration| *served += ready.elapsed());
+    // A new replica stays for five seconds. The fsyncs of its end follow its last record.
+    env.shared(|served: &mut Duration| *served += ready.elapsed().min(secs(5)));
     Ok(())
 }
 
