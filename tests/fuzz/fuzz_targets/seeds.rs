@@ -22,8 +22,8 @@ use quorate_kv_api::{
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };
 use quorate_mvcc::TABLES;
-use quorate_types::codec::{decode, encode};
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::positional::{decode, encode};
+use quorate_types::{ClusterId, MemberId, codec};
 
 #[path = "../../../crates/raft-node/tests/core/cluster.rs"]
 mod cluster;
@@ -130,26 +130,25 @@ fn peer_messages() -> Vec<Vec<u8>> {
     inputs
 }
 
-/// Returns the pinned bytes of queries, responses and refusals within their messages, each in one
-/// frame and in two parts.
+/// Returns the pinned bytes of queries, responses and refusals within their messages, each in both
+/// versions, in one frame and in two parts.
 fn client_messages() -> Vec<Vec<u8>> {
     let head = RequestHead { id: 1, timeout: Duration::from_secs(1), caller: None };
     let payload = Command::from(PutRequest::new("a", "1")).to_payload();
-    let mut messages = vec![
-        encode(&ClientMessage::Ping),
-        encode(&ClientMessage::Write(head.clone(), WriteBody { tag: Some((1, 1, 1)), payload })),
-        encode(&MemberMessage::Heartbeat(Default::default())),
-    ];
-    let golden = include_str!("../../../crates/kv-api/src/codec/golden.txt");
+    let write = WriteBody { tag: Some((1, 1, 1)), payload };
+    let mut requests = vec![ClientMessage::Ping, ClientMessage::Write(head.clone(), write)];
+    let mut replies = vec![MemberMessage::Heartbeat(Default::default())];
+    let golden = include_str!("../../../crates/kv-api/src/codec/golden_1.txt");
     for line in golden.lines() {
         let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("it is hexadecimal");
         let bytes: Bytes = (0..line.len()).step_by(2).map(byte).collect();
-        let query = decode(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it));
+        requests.extend(decode(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it)));
         let results = [decode(bytes.clone()).map(Ok), decode(bytes).map(Error::Refused).map(Err)];
-        messages.extend(query.as_ref().map(encode));
-        let replies = results.into_iter().flatten().map(|it| MemberMessage::Reply(1, it));
-        messages.extend(replies.map(|it| encode(&it)));
+        replies.extend(results.into_iter().flatten().map(|it| MemberMessage::Reply(1, it)));
     }
+    let mut messages: Vec<Bytes> = Vec::new();
+    messages.extend(requests.iter().flat_map(|it| [encode(it), codec::encode(it)]));
+    messages.extend(replies.iter().flat_map(|it| [encode(it), codec::encode(it)]));
     let input = |pieces: &[Vec<u8>]| [vec![16], join(pieces.iter().map(Vec::as_slice))].concat();
     let inputs = |message: &Bytes| {
         let (first, last) = message.split_at(message.len() / 2);
