@@ -9,7 +9,7 @@ pub use quorate_streams::tls::ReloadedTls;
 use quorate_streams::tls::{PemTexts, TlsFileError};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::NoServerSessionStorage;
-use rustls::version::{TLS12, TLS13};
+use rustls::version::TLS13;
 use rustls::{Error, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
@@ -82,7 +82,7 @@ impl ServerFiles {
         let load = |authority| Trust::load(texts, authority, self.revocations.as_ref());
         let mut trust = self.authority.as_ref().map(load).transpose()?;
         trust.iter_mut().for_each(|trust| trust.is_mandatory = !self.admits_anonymous);
-        let versions: &[_] = if self.allows_tls12 { &[&TLS13, &TLS12] } else { &[&TLS13] };
+        let versions = if self.allows_tls12 { rustls::ALL_VERSIONS } else { &[&TLS13] };
         let config = server_config(trust.map(Arc::new), (chain, texts.key(&self.key)?), versions);
         let unusable = |error| TlsFileError::new(format!("{file} with {}", self.key), error);
         let mut config = config.map_err(unusable)?;
