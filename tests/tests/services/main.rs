@@ -3,6 +3,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 mod checks;
+mod contention;
 mod depot;
 mod determinism;
 mod network;

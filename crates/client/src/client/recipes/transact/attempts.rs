@@ -87,7 +87,7 @@ impl AsyncTransaction {
         let expected = std::mem::take(&mut self.attempt.keys);
         self.attempt = AttemptState { begun: self.client.now(), ..AttemptState::default() };
         let seat = self.attempts.seat.take();
-        self.await_turn(seat, expected, self.client.timeout).await
+        self.await_turn(seat, expected, None).await
     }
 
     /// Queues in the lane of the first key that the closure reads, which saves a futile attempt.
@@ -99,7 +99,8 @@ impl AsyncTransaction {
         };
         if self.draft.revision.is_none() && !self.attempt.has_written {
             let seat = LaneSeat::if_contended(&self.client, key);
-            let _runs_on_its_own = self.await_turn(seat, vec![key.clone()], FIRST_WAIT_MAX).await;
+            let _runs_on_its_own =
+                self.await_turn(seat, vec![key.clone()], Some(FIRST_WAIT_MAX)).await;
         }
     }
 
@@ -107,13 +108,19 @@ impl AsyncTransaction {
         &mut self,
         seat: Option<LaneSeat>,
         expected: Vec<Bytes>,
-        timeout: Duration,
+        wait_max: Option<Duration>,
     ) -> Result<(), Error> {
         let Some(seat) = seat else { return Ok(()) };
         let allowed = (TURN_MIN + self.attempts.took * 3).min(self.client.timeout / 2);
         let TxnAttempts { is_alone, is_blocking, was_interrupted, .. } = self.attempts;
         let needs_complete_view = is_blocking || was_interrupted;
-        let request = TurnRequest { is_alone, needs_complete_view, allowed, timeout };
+        let request = TurnRequest {
+            is_alone,
+            needs_complete_view,
+            allowed,
+            timeout: wait_max.unwrap_or(self.client.timeout),
+            is_optional: wait_max.is_some(),
+        };
         match seat.turn(request, expected).await? {
             TurnStart::Continued(view) => {
                 self.draft.revision = view.revision;

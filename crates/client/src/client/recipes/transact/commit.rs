@@ -5,10 +5,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, Turn, TurnWait};
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _};
 use quorate_kv_api::{KvError, TxnRequest};
+use quorate_types::Instant;
 
 use super::draft::PreparedTxn;
 use crate::client::error::Error;
@@ -37,13 +39,14 @@ pub(super) enum CommitVerdict {
 
 /// Commits a group under the name `waiter`. If others come first, waits until they are done.
 /// `took` is how long an attempt is expected to take. `round_trip` gets the time of the last
-/// request.
+/// request, and `yielded` that of each response that lets the group wait.
 pub(super) async fn send_in_turn(
     client: &Client,
     group: &[PreparedTxn],
     waiter: u64,
     took: Duration,
     round_trip: &mut Duration,
+    yielded: &Mutex<Instant>,
 ) -> Vec<CommitVerdict> {
     let needs_ms = (NEEDS_MIN + took * 3).as_millis().min(TURN_MS_MAX.into()) as u32;
     let mut turn = Turn { waiter, needs_ms, overtakes: false };
@@ -56,6 +59,7 @@ pub(super) async fn send_in_turn(
         let (CommitVerdict::Conflict { revision, .. }, Some(wait)) = (&verdicts[0], wait) else {
             return verdicts;
         };
+        *yielded.lock() = client.now();
         // The wait counts from when the queue last moved.
         let moved = since.filter(|(ahead, _)| *ahead <= wait.ahead);
         let (_, begun) = *since.insert(moved.unwrap_or((wait.ahead, client.now())));

@@ -51,6 +51,8 @@ pub(super) struct TurnRequest {
     pub(super) allowed: Duration,
     /// How long it waits while the lane commits nothing.
     pub(super) timeout: Duration,
+    /// Whether it can do without a turn. Otherwise the turns of other processes do not count.
+    pub(super) is_optional: bool,
 }
 
 /// What a turn ends with.

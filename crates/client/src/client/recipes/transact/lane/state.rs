@@ -7,6 +7,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_kv_api::group::GROUP_COUNT_MAX;
 use quorate_types::Instant;
 use quorate_types::errors::StopCause;
@@ -29,9 +30,9 @@ pub(super) struct LaneState {
     /// The last ticket before the group's first read. A later caller may know of writes that the
     /// view lacks, and waits for the next group.
     ticket_last_current: u64,
-    /// The revision of the last conflict, and the last ticket before its commit was sent.
-    conflicted: Option<(i64, u64)>,
-    /// Whether the last commit has followed a conflict. The next turn is then likely that of
+    /// The revision at which it has got its turn, and the last ticket before it asked for that.
+    turn_start: Option<(i64, u64)>,
+    /// Whether the last commit had to wait its turn. The next turn is then likely that of
     /// another process, and one transaction suffices to queue behind it.
     expects_conflict: bool,
     /// Limits groups after a refusal, because all that have built on it run again.
@@ -46,8 +47,10 @@ pub(super) struct LaneState {
     round_trip: Duration,
     /// The turns that were lost since the last success.
     losses: u32,
-    /// When the cluster last responded.
+    /// When the last commit has ended with a response.
     progressed: Instant,
+    /// When the cluster has last let a commit wait for other processes.
+    yielded: Arc<Mutex<Instant>>,
     is_stopped: bool,
     to_wake: Vec<Waker>,
 }
@@ -55,6 +58,7 @@ pub(super) struct LaneState {
 struct SeatState {
     entered: Instant,
     timeout: Duration,
+    is_optional: bool,
     waker: Option<Waker>,
     verdict: Option<CommitVerdict>,
     expected: Vec<Bytes>,
@@ -93,7 +97,14 @@ struct GroupCommit {
 impl LaneState {
     pub(super) fn enter(&mut self, entered: Instant, timeout: Duration) -> u64 {
         self.ticket_last += 1;
-        let seat = SeatState { entered, timeout, waker: None, verdict: None, expected: Vec::new() };
+        let seat = SeatState {
+            entered,
+            timeout,
+            is_optional: false,
+            waker: None,
+            verdict: None,
+            expected: Vec::new(),
+        };
         self.seats.insert(self.ticket_last, seat);
         self.ticket_last
     }
@@ -139,7 +150,8 @@ impl LaneState {
             }));
         }
         seat.timeout = request.timeout;
-        if seat.is_overdue(self.progressed, now) {
+        seat.is_optional = request.is_optional;
+        if seat.is_overdue(self.progressed, &self.yielded, now) {
             return Poll::Ready(Err(Error::TimedOut));
         }
         if self.queue.len() >= QUEUE_MAX && !self.queue.contains(&ticket) {
@@ -151,7 +163,7 @@ impl LaneState {
     }
 
     fn confirmed(&self) -> Option<i64> {
-        let (revision, ticket_last) = self.conflicted?;
+        let (revision, ticket_last) = self.turn_start?;
         (ticket_last == self.ticket_last).then_some(revision)
     }
 
@@ -183,7 +195,7 @@ impl LaneState {
             transactions: Vec::new(),
             tickets: Vec::new(),
             begun,
-            closes: now + GROUP_AGE_MAX + self.round_trip * 2,
+            closes: now.min(begun + FIRST_CLOSURE_MAX) + GROUP_AGE_MAX + self.round_trip * 2,
             is_closed: false,
         });
         Arc::make_mut(&mut group.view).add(draft, &txn);
@@ -235,9 +247,13 @@ impl LaneState {
         let OpenGroup { client, transactions, tickets, begun, .. } = group;
         let waiter = *self.waiter.get_or_insert_with(|| client.random().max(1));
         let took = (now.saturating_since(begun) + self.round_trip) * (1 + self.losses);
+        let yielded = self.yielded.clone();
         let work = Box::pin(async move {
             let mut round_trip = Duration::ZERO;
-            (send_in_turn(&client, &transactions, waiter, took, &mut round_trip).await, round_trip)
+            (
+                send_in_turn(&client, &transactions, waiter, took, &mut round_trip, &yielded).await,
+                round_trip,
+            )
         });
         let waker = Waker::noop().clone();
         let ticket_last = self.ticket_last;
@@ -269,8 +285,11 @@ impl LaneState {
     ) {
         let GroupCommit { ticket_last, tickets, .. } = self.commit.take().expect(BORROWED);
         self.learn(&verdicts);
-        self.conflicted = match verdicts[0] {
-            CommitVerdict::Conflict { revision, .. } => Some((revision, ticket_last)),
+        self.turn_start = match verdicts[0] {
+            // A watch has reported it, so the member for local reads has it.
+            CommitVerdict::Conflict { revision, has_yielded: true, .. } => {
+                Some((revision, ticket_last))
+            }
             _ => None,
         };
         self.round_trip = took.min(ROUND_TRIP_MAX);
@@ -292,7 +311,7 @@ impl LaneState {
     fn learn(&mut self, verdicts: &[CommitVerdict]) {
         use CommitVerdict::{Committed, Conflict, Failed, Repeat, RepeatAlone};
         let committed = verdicts.iter().filter(|it| matches!(it, Committed(_))).count();
-        self.expects_conflict = committed > 0 && self.conflicted.is_some();
+        self.expects_conflict = committed > 0 && self.turn_start.is_some();
         if committed > 0 {
             self.waiter = None;
             self.losses = 0;
@@ -313,7 +332,7 @@ impl LaneState {
         let others_wait = !self.queue.is_empty() || self.group.is_some();
         self.running.take_if(|running| others_wait && now >= running.until);
         for (ticket, seat) in &mut self.seats {
-            if seat.is_overdue(self.progressed, now) && self.queue.contains(ticket) {
+            if seat.is_overdue(self.progressed, &self.yielded, now) && self.queue.contains(ticket) {
                 self.to_wake.extend(seat.waker.take());
             }
         }
@@ -353,8 +372,9 @@ impl LaneState {
 }
 
 impl SeatState {
-    fn is_overdue(&self, progressed: Instant, now: Instant) -> bool {
+    fn is_overdue(&self, progressed: Instant, yielded: &Mutex<Instant>, now: Instant) -> bool {
         now >= self.entered.max(progressed) + self.timeout
+            && (self.is_optional || now >= *yielded.lock() + self.timeout)
     }
 }
 
@@ -374,6 +394,9 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// How long further closures join a group if commits take no time.
 const GROUP_AGE_MAX: Duration = Duration::from_millis(25);
+
+/// A slower closure stays alone, because a second one could outlast the turn of the process.
+const FIRST_CLOSURE_MAX: Duration = Duration::from_secs(1);
 
 /// A lane outlasts its callers, because those of a busy key come again.
 const KEPT_FOR: Duration = Duration::from_millis(200);
