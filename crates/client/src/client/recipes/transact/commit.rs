@@ -81,8 +81,8 @@ pub(super) async fn send_in_turn(
 
 /// Waits for a change by each waiter ahead, and returns the last revision.
 ///
-/// The changes of a group arrive together, but so may those of several waiters. If that leaves it
-/// open whether all are done, they are after a time of `quiet`.
+/// The changes of a group arrive together, but so may those of several waiters. So once there are
+/// as many changes as waiters, the wait also ends if no further one arrives for `quiet`.
 async fn others_done(
     client: &Client,
     wait: &TurnWait,

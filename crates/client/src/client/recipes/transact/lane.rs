@@ -51,7 +51,7 @@ pub(super) struct TurnRequest {
     pub(super) allowed: Duration,
     /// How long it waits while the lane commits nothing.
     pub(super) timeout: Duration,
-    /// Whether it can do without a turn. Otherwise the turns of other processes do not count.
+    /// Whether it can run without a turn. If not, `timeout` restarts each time the lane yields.
     pub(super) is_optional: bool,
 }
 

@@ -30,7 +30,7 @@ pub(super) struct LaneState {
     /// The last ticket before the group's first read. A later caller may know of writes that the
     /// view lacks, and waits for the next group.
     ticket_last_current: u64,
-    /// The revision at which it has got its turn, and the last ticket before it asked for that.
+    /// The revision at which the lane got its turn, and its last ticket when it asked for it.
     turn_start: Option<(i64, u64)>,
     /// Whether the last commit had to wait its turn. The next turn is then likely that of
     /// another process, and one transaction suffices to queue behind it.
@@ -84,7 +84,7 @@ struct OpenGroup {
 }
 
 struct GroupCommit {
-    /// That of the lane when it was sent.
+    /// The last ticket of the lane when this commit was sent.
     ticket_last: u64,
     tickets: Vec<u64>,
     /// `None` while a thread polls it.
