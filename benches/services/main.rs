@@ -1,9 +1,10 @@
 //! Counters, transactions, times to live and jobs beside plain puts, on three members over TCP.
 //!
 //! ```text
-//! cargo bench -p quorate-benches --bench services -- [rates] [jobs] [idle] [backlog] [expiry] [N]
+//! cargo bench -p quorate-benches --bench services -- [PART...] [N]
 //! ```
 //!
+//! The parts are `rates`, `jobs`, `idle`, `caches`, `backlog` and `expiry`.
 //! `N` is the number of jobs or keys of the last two parts; default a million.
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use quorate::recipes::Jobs;
 use quorate::{Client, Error, Range, add};
 use quorate_benches::cluster::{At, EngineKind, Members, Network, Shape};
+use quorate_benches::process::cpu_time;
 use tokio::task::JoinSet;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -23,7 +25,7 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        parts = ["rates", "jobs", "idle", "backlog", "expiry"].map(str::to_owned).into();
+        parts = ["rates", "jobs", "idle", "caches", "backlog", "expiry"].map(str::to_owned).into();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
     for part in parts {
@@ -33,6 +35,7 @@ fn main() -> Outcome {
             "rates" => runtime.block_on(rates(&callers(&members, 64), CONTENDED))?,
             "jobs" => runtime.block_on(rates(&callers(&members, 256), JOBS))?,
             "idle" => runtime.block_on(idle(&members))?,
+            "caches" => runtime.block_on(caches(&callers(&members, 1)[0]))?,
             "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,
             "expiry" => runtime.block_on(expiry(&members, count))?,
             other => return Err(format!("unknown part {other}").into()),
@@ -155,6 +158,34 @@ async fn idle(members: &Members) -> Outcome {
         println!("100 workers in {processes} processes take 100 jobs with {claims} claims");
     }
     Ok(())
+}
+
+/// Measures the processor time of 2,000 caches whose keys do not change.
+async fn caches(db: &Client) -> Outcome {
+    for writes in [false, true] {
+        let without = percent_of_core(db, writes).await?;
+        let mut caches = Vec::new();
+        for number in 0..2_000 {
+            caches.push(db.cached(format!("tenants/{number}/")).await?);
+        }
+        db.after(Duration::from_secs(1)).await?;
+        let added = percent_of_core(db, writes).await? - without;
+        println!("2,000 caches add {added:.1} % of a core; other keys change: {writes}");
+    }
+    Ok(())
+}
+
+async fn percent_of_core(db: &Client, writes: bool) -> Outcome<f64> {
+    let used = || cpu_time(None).ok_or("the processor time is unknown");
+    let begun = Instant::now();
+    let before = used()?;
+    for _ in 0..90 {
+        db.after(Duration::from_millis(100)).await?;
+        if writes {
+            db.put("other", "").await?;
+        }
+    }
+    Ok(100.0 * (used()? - before).div_duration_f64(begun.elapsed()))
 }
 
 async fn backlog(clients: &[Client], count: u64) -> Outcome {

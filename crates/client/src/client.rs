@@ -47,24 +47,28 @@ mod health;
 pub mod members;
 
 pub mod backend;
-pub(crate) mod background;
+pub mod background;
+mod confirmation;
 mod conversions;
 pub(crate) mod lazy_call;
 pub mod lazy_request;
 pub mod liveness;
+mod local;
+mod mirror;
 pub mod pending;
 pub mod request;
 mod staleness;
 pub mod streamed;
+mod wait_line;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
 use quorate_kv_api::{KvError, V2_VERSION};
-use quorate_types::{Instant, SplitMix64, Task};
+use quorate_types::{Instant, SplitMix64};
 
-use crate::client::backend::{Backend, ResponsePromise, Runtime, TaskKind};
+use crate::client::backend::{Backend, Runtime};
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::staleness::LastQuorumRead;
@@ -114,11 +118,9 @@ pub struct Client {
     runtime: Arc<dyn Runtime>,
     timeout: Duration,
     confirmed: Arc<LastQuorumRead>,
-    local: Arc<recipes::LocalQueues>,
+    local: Arc<local::LocalState>,
     /// The prefix that the backend adds to all keys.
     namespace: Option<Arc<[u8]>>,
-    /// Whether the member is in another process.
-    pub(crate) is_remote: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -139,7 +141,6 @@ impl Client {
             confirmed: Arc::default(),
             local: Arc::default(),
             namespace: None,
-            is_remote: false,
         }
     }
 
@@ -202,13 +203,7 @@ impl Client {
     ///
     /// [`Error::Stopped`] if the member stops before that.
     pub fn after(&self, duration: Duration) -> Pending<()> {
-        let (promise, pending) = self.runtime.promise();
-        let alarm = Delay { at: self.now() + duration, promise: Some(promise) };
-        let task = self.runtime.spawn(TaskKind::Own, Box::new(alarm));
-        pending.then(move |_| {
-            drop(task);
-            Ok(())
-        })
+        self.runtime().timer(self.now() + duration)
     }
 
     /// Returns the status of this member, such as its revision and whether it is the leader. The
@@ -334,7 +329,7 @@ impl Client {
 
     /// Reads from one view of the member's own state.
     pub(crate) fn view(&self, query: ViewQuery) -> Pending<Response> {
-        self.backend.query(Query::View(query), self.timeout)
+        self.backend.query(Query::View(query), self.timeout).yielding()
     }
 
     /// Starts a query, and picks the result from its response.
@@ -344,25 +339,10 @@ impl Client {
         pick: impl FnOnce(Response) -> Option<T> + Send + 'static,
     ) -> Pending<T> {
         self.local.owner.check();
-        self.backend.query(query, self.timeout).then(|response| Ok(pick(response).expect(IN_KIND)))
-    }
-}
-
-/// A timer that fulfills a promise.
-struct Delay {
-    at: Instant,
-    promise: Option<ResponsePromise>,
-}
-
-impl Task for Delay {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        if now < self.at {
-            return Some(self.at);
-        }
-        if let Some(promise) = self.promise.take() {
-            promise(Ok(Response::Done));
-        }
-        None
+        self.backend
+            .query(query, self.timeout)
+            .yielding()
+            .then(|response| Ok(pick(response).expect(IN_KIND)))
     }
 }
 

@@ -140,9 +140,7 @@ impl Dispatcher {
         let application = Caller::application();
         let caller = user.map(|user| application.narrowed(Constraint::User(user)));
         let backend = RemoteBackend::new(self.handle(), caller);
-        let mut client = Client::over(Arc::new(backend), self.runtime.clone(), self.timeout);
-        client.is_remote = true;
-        client
+        Client::over(Arc::new(backend), self.runtime.clone(), self.timeout)
     }
 
     /// Returns a handle once a member has welcomed the client.

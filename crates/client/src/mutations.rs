@@ -39,7 +39,7 @@ seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
 seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
 
 // client/recipes/ownership.rs
-seed! { in is_lost: mutant!(M261, self.is_gone(found), false) }
+seed! { in check_lost: mutant!(M261, self.is_gone(found), false) }
 
 // client/recipes/queue_entry.rs
 seed! { in take_only: mutant!(M260, entry.queued.is_tied(prefix.as_bytes()).await?, false) }
@@ -133,3 +133,9 @@ seed! { in send_moves:
 
 // remote/switch.rs
 seed! { in enter: mutant!(M455, !self.is_draining(), true) }
+
+// client/confirmation.rs
+seed! { in time_of: it.0 <= mutant!(M460, revision, i64::MAX) }
+
+// client/watch/follower.rs
+seed! { in advance: from_revision(mutant!(M461, next, next + 1)) }

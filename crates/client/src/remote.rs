@@ -10,7 +10,6 @@ mod runtime;
 pub mod secret;
 pub mod simulated;
 pub mod switch;
-mod tasks;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
 mod wakers;

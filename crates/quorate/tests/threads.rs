@@ -5,17 +5,6 @@ use std::time::{Duration, Instant};
 
 use quorate::backend::TaskKind;
 use quorate::{Config, MemoryData, Node};
-use quorate_types::Task;
-
-/// A background task that owns a member.
-struct Holds(Option<Node>);
-
-impl Task for Holds {
-    fn step(&mut self, _now: quorate::Instant) -> Option<quorate::Instant> {
-        drop(self.0.take());
-        None
-    }
-}
 
 /// Returns the names of all threads of members, as far as the system reports them.
 fn threads() -> Vec<String> {
@@ -33,7 +22,11 @@ fn stopped_members_leave_no_threads() {
             0 => drop(node),
             1 => node.kill(),
             2 => node.close().wait().expect("it closes"),
-            _ => node.client().runtime().spawn(TaskKind::Own, Box::new(Holds(Some(node)))).detach(),
+            _ => node
+                .client()
+                .runtime()
+                .spawn(TaskKind::Own, Box::pin(async { drop(node) }))
+                .detach(),
         }
     }
     let begun = Instant::now();

@@ -4,6 +4,7 @@
 pub(crate) mod actor;
 pub(crate) mod backend;
 pub(crate) mod cast;
+pub(crate) mod executors;
 pub(crate) mod record;
 pub(crate) mod remote;
 pub(crate) mod script;

@@ -30,6 +30,7 @@ mod stalls;
 mod steady;
 mod steps;
 mod storage;
+mod tasks;
 mod tight_disks;
 mod usurpation;
 mod v2_waits;
@@ -223,6 +224,7 @@ impl<'a> World<'a> {
             return Ok(true);
         }
         self.note(&event);
+        let _counted = quorate_types::time_slice::counted();
         self.dispatch(event)?;
         self.after_event();
         Ok(true)
@@ -234,6 +236,7 @@ impl<'a> World<'a> {
             self.crash(slot, down, kind);
         }
         self.wake_parked();
+        self.wake_tasks();
         self.wake_actors();
         self.wake_remote();
         self.wake_administrators();

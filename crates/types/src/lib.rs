@@ -17,6 +17,8 @@ pub mod codec;
 mod command;
 mod compat;
 pub mod errors;
+#[doc(hidden)]
+pub mod executor;
 mod ids;
 mod log;
 mod mutant;
@@ -32,6 +34,10 @@ mod task;
 pub mod threads;
 mod throttle;
 mod time;
+#[doc(hidden)]
+pub mod time_slice;
+#[doc(hidden)]
+pub mod wakers;
 
 pub use command::CommandId;
 #[doc(hidden)]

@@ -9,6 +9,7 @@ mod determinism;
 mod network;
 mod planted_bugs;
 mod processes;
+mod roles;
 #[path = "../../common/sampling.rs"]
 mod sampling;
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
+use quorate_types::executor::{Executor, TaskFuture};
 
 use crate::client::error::Error;
 use crate::client::pending::Pending;
@@ -68,7 +69,14 @@ pub trait Runtime: Send + Sync {
     fn sleep(&self, duration: Duration);
 
     /// Runs a task in the background until it ends, its handle is dropped or the runtime stops.
-    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle;
+    fn spawn(&self, kind: TaskKind, task: TaskFuture) -> TaskHandle;
+
+    /// Starts a timer. Dropping it cancels it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`] if the runtime stops before `at`.
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()>;
 
     /// Blocks the calling thread until `poll` is ready or the time `until` has come. Returns
     /// whether it was ready.
@@ -135,6 +143,14 @@ impl TaskHandle {
     /// Creates the handle of a task that is cancelled by calling `withdraw`.
     pub fn new(withdraw: impl FnOnce() + Send + Sync + 'static) -> Self {
         Self(Some(Box::new(withdraw)))
+    }
+
+    /// Starts a task. Applications must not use this.
+    #[doc(hidden)]
+    pub fn spawn(executor: &Arc<Executor>, task: TaskFuture) -> Self {
+        let number = executor.spawn(task);
+        let executor = executor.clone();
+        Self::new(move || executor.cancel(number))
     }
 
     /// Lets the task run to its end.

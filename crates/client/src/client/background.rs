@@ -1,11 +1,11 @@
 //! Work that continues in the background after its caller has given up.
 
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
 
 use crate::client::Client;
 use crate::client::backend::TaskKind;
@@ -15,10 +15,43 @@ use crate::client::pending::Pending;
 /// Runs `work`: the first step on the calling thread and the rest in the background, until it is
 /// done or the member stops.
 pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Send + 'static) {
-    let mut work = FutureTask(Box::pin(work));
-    if work.step(client.now()).is_some() {
-        client.runtime().spawn(TaskKind::Own, Box::new(work)).detach();
+    let mut work = Box::pin(work);
+    if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+        client.runtime.spawn(TaskKind::Own, work).detach();
     }
+}
+
+/// Awaits `work`, and returns `None` if the deadline comes first.
+///
+/// # Errors
+///
+/// [`Error::Stopped`].
+pub async fn before<T>(
+    client: &Client,
+    deadline: Instant,
+    work: impl Future<Output = T>,
+) -> Result<Option<T>, Error> {
+    let mut work = pin!(work);
+    let mut timer = None;
+    poll_fn(|context| {
+        if let Poll::Ready(result) = work.as_mut().poll(context) {
+            return Poll::Ready(Ok(Some(result)));
+        }
+        let timer = timer.get_or_insert_with(|| client.runtime().timer(deadline));
+        timer.poll_result(context).map_ok(|()| None)
+    })
+    .await
+}
+
+/// Awaits `work`, and returns `None` once `end` is ready.
+pub(crate) async fn unless<T>(end: impl Future, work: impl Future<Output = T>) -> Option<T> {
+    let mut end = pin!(end);
+    let mut work = pin!(work);
+    poll_fn(|context| match end.as_mut().poll(context) {
+        Poll::Ready(_) => Poll::Ready(None),
+        Poll::Pending => work.as_mut().poll(context).map(Some),
+    })
+    .await
 }
 
 /// Repeats a request until it was carried out or can no longer be; returns the error then.
@@ -53,18 +86,6 @@ pub(crate) async fn persist_removal<T: Unpin>(
         }
     }
 }
-
-struct FutureTask(Pin<Box<dyn Future<Output = ()> + Send>>);
-
-impl Task for FutureTask {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        let polled = self.0.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        polled.is_pending().then(|| now + POLL_INTERVAL)
-    }
-}
-
-/// How often background work is polled. No caller waits for it.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The delay before a failed request is repeated.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);

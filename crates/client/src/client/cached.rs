@@ -1,22 +1,23 @@
 //! The keys of a prefix in memory, kept current in the background.
 
-mod follow;
 mod view;
 
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::Instant;
 
-use self::follow::{CacheState, CacheTask, ParseEntry};
 pub use self::view::CachedView;
 use crate::client::Client;
-use crate::client::backend::{TaskHandle, TaskKind};
+use crate::client::background::before;
+use crate::client::confirmation::Confirmations;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
+use crate::client::mirror::{Mirror, ValueParser, parser};
+use crate::client::watch::follower::{KeyFollower, KeyUpdate, ProgressDemand, ProgressTracker};
 
 impl Client {
     /// Loads the keys with a prefix into memory, and keeps them current; see [`Cached`].
@@ -61,13 +62,15 @@ impl Client {
     ) -> LazyRequest<Cached<T>> {
         let client = self.clone();
         let prefix = prefix.into();
-        let parse: ParseEntry<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
+        let parse = parser(parse);
         LazyRequest::new(self.runtime(), async move {
-            let mut follow = CacheTask::new(client.clone(), prefix, parse);
-            poll_fn(|context| follow.poll_loaded(context)).await?;
-            let shared = follow.shared();
-            let task = Arc::new(client.runtime().spawn(TaskKind::Foreign, Box::new(follow)));
-            Ok(Cached { client, shared, _task: task })
+            let confirmations = Confirmations::of(&client);
+            let demand = Arc::<ProgressDemand>::default();
+            let mut follower = KeyFollower::of_prefix(&client, prefix.clone());
+            follower.progress = Some(ProgressTracker::new(confirmations.clone(), demand.clone()));
+            let derive = derive_views(prefix.len(), confirmations.clone(), parse);
+            let views = Arc::new(Mirror::open(client, follower, derive).await?);
+            Ok(Cached { views, confirmations, demand })
         })
     }
 }
@@ -75,7 +78,7 @@ impl Client {
 /// The keys of a prefix in memory. Reading them takes no lock and sends no request. A *name* is a
 /// key without the prefix.
 ///
-/// A background task applies the changes about every 10 ms, whole revisions at a time. If a
+/// A background task applies the changes as they arrive, whole revisions at a time. If a
 /// compaction overtakes it, it loads the keys again. Without a quorum the content stays, and its
 /// [age](Self::age) grows. Clones share the content; the task ends when the last one is dropped.
 ///
@@ -88,39 +91,39 @@ impl Client {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Cached<T = Bytes> {
-    client: Client,
-    shared: Arc<CacheState<T>>,
-    /// Held only to be dropped with the last clone.
-    _task: Arc<TaskHandle>,
+    views: Arc<Mirror<CachedView<T>>>,
+    confirmations: Arc<Confirmations>,
+    demand: Arc<ProgressDemand>,
 }
 
 impl<T: Send + Sync + 'static> Cached<T> {
     /// Returns the value of a name.
     pub fn get(&self, name: impl AsRef<[u8]>) -> Option<Arc<T>> {
-        self.shared.view.load().values.get(name.as_ref()).cloned()
+        self.views.value().values.get(name.as_ref()).cloned()
     }
 
     /// Returns all values as of one revision, in constant time. Later changes do not affect it.
     pub fn view(&self) -> Arc<CachedView<T>> {
-        self.shared.view.load_full()
+        Arc::clone(&self.views.value())
     }
 
     /// Returns the revision of the store that the content is equal to.
     pub fn revision(&self) -> i64 {
-        self.shared.view.load().revision
+        self.views.value().revision
     }
 
     /// Returns how stale the content is at most: it has every write that was acknowledged this long
-    /// ago. A quorum confirms it twice a second.
+    /// ago. A quorum confirms all caches of a client together, twice a second.
     pub fn age(&self) -> Duration {
-        let confirmed = self.shared.view.load().confirmed;
-        self.client.now().saturating_since(confirmed)
+        let view = self.views.value();
+        let shared = self.confirmations.time_of(view.revision);
+        self.views.client.now().saturating_since(view.confirmed.max(shared))
     }
 
     /// Returns the error that has ended the updates, such as a lost permission or a member that has
     /// stopped; `None` while they go on.
     pub fn failure(&self) -> Option<Error> {
-        self.shared.failure.get().cloned()
+        self.views.failure()
     }
 
     /// Waits until the content has reached a revision, for example that of the caller's own write.
@@ -130,32 +133,62 @@ impl<T: Send + Sync + 'static> Cached<T> {
     /// [`Error::TimedOut`] after the [timeout](Client::timeout) of the handle; the
     /// [failure](Self::failure) of the updates.
     pub fn at_least(&self, revision: i64) -> LazyRequest<Arc<CachedView<T>>> {
-        let cached = self.clone();
-        LazyRequest::new(self.client.runtime(), async move {
-            let client = &cached.client;
+        let Self { views, demand, .. } = self.clone();
+        LazyRequest::new(views.client.runtime(), async move {
+            let client = &views.client;
             let deadline = client.now() + client.timeout();
-            while cached.revision() < revision {
-                if let Some(failure) = cached.failure() {
-                    return Err(failure);
+            let mut pause = DEMAND_PAUSE_FIRST;
+            loop {
+                let reached = views.until(|view| view.revision >= revision);
+                match before(client, deadline.min(client.now() + pause), reached).await? {
+                    Some(result) => return result,
+                    None if client.now() >= deadline => return Err(Error::TimedOut),
+                    // The revision may be that of another key.
+                    None => demand.raise(client),
                 }
-                if client.now() >= deadline {
-                    return Err(Error::TimedOut);
-                }
-                client.after(follow::POLL_INTERVAL / 2).await?;
+                pause *= 2;
             }
-            Ok(cached.view())
         })
+    }
+}
+
+/// Returns a function that builds a view, and returns it at the end of each revision.
+fn derive_views<T>(
+    prefix_size: usize,
+    confirmations: Arc<Confirmations>,
+    parse: ValueParser<T>,
+) -> impl FnMut(KeyUpdate) -> Option<CachedView<T>> {
+    let mut draft = CachedView::empty(Instant::ZERO);
+    move |update| {
+        match update {
+            KeyUpdate::Reset(asked) => draft = CachedView::empty(asked),
+            KeyUpdate::Put(kv) => draft.set(&kv.key[prefix_size..], Some(parse(&kv.value))),
+            KeyUpdate::Delete(kv) => draft.set(&kv.key[prefix_size..], None),
+            KeyUpdate::Reached(revision) => {
+                draft.revision = revision;
+                draft.confirmed = draft.confirmed.max(confirmations.time_of(revision));
+                return Some(draft.copy());
+            }
+        }
+        None
     }
 }
 
 impl<T> Clone for Cached<T> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), shared: self.shared.clone(), _task: self._task.clone() }
+        Self {
+            views: self.views.clone(),
+            confirmations: self.confirmations.clone(),
+            demand: self.demand.clone(),
+        }
     }
 }
 
 impl<T> std::fmt::Debug for Cached<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Cached").field(&self.shared.view.load()).finish()
+        f.debug_tuple("Cached").field(&self.views.value()).finish()
     }
 }
+
+/// A change of the prefix usually arrives within this time, and then needs no request.
+const DEMAND_PAUSE_FIRST: Duration = Duration::from_millis(5);

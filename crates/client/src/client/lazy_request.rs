@@ -162,6 +162,10 @@ impl<T: Send> Sequence<T> {
         if let Some(blocked) = &self.thread {
             blocked.get_or_init(|| thread::current().id());
         }
+        // A short wait must not end with a yield.
+        if until.is_some() {
+            quorate_types::time_slice::restart();
+        }
         let mut result = None;
         let steps = &mut self.steps;
         self.runtime.wait(until, &mut |context| {

@@ -2,28 +2,29 @@
 
 mod handle;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
 
 pub use handle::Lease;
 
 use crate::client::Client;
 use crate::client::backend::{Runtime, TaskHandle, TaskKind};
+use crate::client::background::before;
 use crate::client::error::Error;
-use crate::client::pending::{Pending, Wait};
+use crate::client::pending::Pending;
 use crate::client::remote_error::RemoteError;
+use crate::client::wait_line::WaitLine;
 
 impl Client {
     /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never
@@ -144,18 +145,17 @@ impl Client {
             runtime: self.runtime(),
             lost: AtomicBool::new(false),
             alive_until: AtomicU64::new((since + ttl).as_nanos()),
-            waiting: Mutex::default(),
-            numbers: AtomicU64::new(0),
+            waiting: WaitLine::default(),
         });
         let keeping = KeeperTask {
             client: self.clone(),
             lease,
             ttl,
-            pending: VecDeque::new(),
+            pending: Vec::new(),
             next: now,
             shared: shared.clone(),
         };
-        let task = self.runtime().spawn(TaskKind::Own, Box::new(keeping));
+        let task = self.runtime().spawn(TaskKind::Own, Box::pin(keeping.run()));
         LeaseKeeper { lease, shared, _task: task }
     }
 
@@ -227,16 +227,13 @@ struct LeaseState {
     /// The earliest time at which the lease may expire, in nanoseconds. The time to live counts
     /// from the moment when the last acknowledged renewal was sent, or later.
     alive_until: AtomicU64,
-    /// The wakers to call when the lease is lost, by number.
-    waiting: Mutex<BTreeMap<u64, Waker>>,
-    numbers: AtomicU64,
+    waiting: WaitLine,
 }
 
 impl LeaseState {
     fn lose(&self) {
         self.lost.store(true, Ordering::SeqCst);
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        waiting.into_values().for_each(|waker| self.runtime.wake(waker));
+        self.waiting.wake_all(&*self.runtime);
     }
 
     /// Returns whether the lease may be lost. It does not rely on the background task: in a process
@@ -308,48 +305,10 @@ impl LeaseKeeper {
     /// None: the loss is the result.
     pub fn lost(&self) -> Pending<()> {
         let shared = self.shared.clone();
-        let number = shared.numbers.fetch_add(1, Ordering::Relaxed);
-        Pending::waiting(Box::new(LossWait { shared, number }))
-    }
-}
-
-/// A wait for the loss of a lease. Dropping it removes its waker.
-struct LossWait {
-    shared: Arc<LeaseState>,
-    number: u64,
-}
-
-impl LossWait {
-    fn wait_until(&mut self, until: Option<Instant>) -> bool {
-        self.shared.runtime.clone().wait(until, &mut |context| self.poll(context).map(|_| ()))
-    }
-}
-
-impl Wait<()> for LossWait {
-    fn wait(mut self: Box<Self>) -> Result<(), Error> {
-        assert!(self.wait_until(None), "there is no time limit");
-        Ok(())
-    }
-
-    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<(), Error>> {
-        let until = self.shared.runtime.now() + timeout;
-        self.wait_until(Some(until)).then_some(Ok(()))
-    }
-
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        let former = self.shared.waiting.lock().insert(self.number, context.waker().clone());
-        drop(former);
-        // Checked last: the lease is marked as lost before the wakers run.
-        let is_lost = self.shared.is_lost_at(self.shared.runtime.now());
-        if is_lost { Poll::Ready(Ok(())) } else { Poll::Pending }
-    }
-}
-
-impl Drop for LossWait {
-    fn drop(&mut self) {
-        // Dropped after the lock was released: the waker may own another wait of this kind.
-        let waker = self.shared.waiting.lock().remove(&self.number);
-        drop(waker);
+        Pending::steps(shared.runtime.clone(), async move {
+            let is_lost = || shared.is_lost_at(shared.runtime.now()).then_some(Ok(()));
+            shared.waiting.until(is_lost).await
+        })
     }
 }
 
@@ -368,7 +327,7 @@ struct KeeperTask {
     lease: i64,
     ttl: Duration,
     /// Renewals in flight, in the order in which they were sent, with the time of sending.
-    pending: VecDeque<(Instant, Pending<LeaseKeepAliveResponse>)>,
+    pending: Vec<(Instant, Pending<LeaseKeepAliveResponse>)>,
     /// The time of the next renewal, whether earlier ones were acknowledged or not.
     next: Instant,
     shared: Arc<LeaseState>,
@@ -399,42 +358,39 @@ impl KeeperTask {
         false
     }
 
-    /// Accepts all responses that have arrived. Returns whether the lease is lost.
-    fn take_responses(&mut self, now: Instant) -> bool {
-        for _ in 0..self.pending.len() {
-            let Some((asked, mut pending)) = self.pending.pop_front() else { break };
-            match pending.poll_result(&mut Context::from_waker(Waker::noop())) {
-                Poll::Pending => self.pending.push_back((asked, pending)),
-                Poll::Ready(response) => {
-                    if self.take(asked, now, response) {
-                        return true;
-                    }
-                }
+    /// Accepts all responses that have arrived. With any, returns whether the lease is lost.
+    fn poll_responses(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        let count = self.pending.len();
+        let mut is_lost = false;
+        for (asked, mut pending) in std::mem::take(&mut self.pending) {
+            match pending.poll_result(context) {
+                Poll::Pending => self.pending.push((asked, pending)),
+                Poll::Ready(response) => is_lost |= self.take(asked, self.client.now(), response),
             }
         }
-        false
+        if self.pending.len() < count { Poll::Ready(is_lost) } else { Poll::Pending }
     }
-}
 
-impl Task for KeeperTask {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        if self.shared.lost.load(Ordering::SeqCst) {
-            return None;
+    async fn run(mut self) {
+        let client = self.client.clone();
+        while !self.shared.lost.load(Ordering::SeqCst) {
+            let now = client.now();
+            // A late response still extends the lease, counted from when the renewal was sent. So
+            // renewals stay in flight until then, and the next one does not wait for them.
+            if now >= self.next && self.pending.len() < RENEWALS_MAX {
+                self.pending
+                    .push((now, client.with_timeout(self.ttl).lease_keep_alive(self.lease)));
+                self.next = now + self.ttl / 3;
+            }
+            let next = if self.pending.len() < RENEWALS_MAX { self.next } else { Instant::MAX };
+            let due = next.min(self.shared.alive_until());
+            let is_lost = before(&client, due, poll_fn(|it| self.poll_responses(it))).await;
+            if matches!(is_lost, Ok(Some(true)) | Err(_))
+                || client.now() >= self.shared.alive_until()
+            {
+                return;
+            }
         }
-        // A late response still extends the lease, counted from when the renewal was sent. So
-        // renewals stay in flight until then, and the next one does not wait for them.
-        if now >= self.next && self.pending.len() < RENEWALS_MAX {
-            let renewal = self.client.with_timeout(self.ttl).lease_keep_alive(self.lease);
-            self.pending.push_back((now, renewal));
-            self.next = now + self.ttl / 3;
-        }
-        if self.take_responses(now) || now >= self.shared.alive_until() {
-            self.shared.lose();
-            return None;
-        }
-        let interval = if self.client.is_remote { REMOTE_POLL_INTERVAL } else { POLL_INTERVAL };
-        let soon = if self.pending.is_empty() { self.next } else { now + interval };
-        Some(soon.min(self.shared.alive_until()))
     }
 }
 
@@ -444,14 +400,6 @@ impl Drop for KeeperTask {
         self.shared.lose();
     }
 }
-
-/// How often renewals in flight are checked: short compared to any time to live, long compared to
-/// the duration of a renewal.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Each remote client has its own thread, and a crowd of them must not wake up that often while the
-/// members hold an election.
-const REMOTE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum number of renewals in flight: one for each third of the time to live, and one more.
 const RENEWALS_MAX: usize = 4;

@@ -2,10 +2,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
+use quorate_types::time_slice::{self, YieldPoint};
 
 use crate::client::error::Error;
 
@@ -14,8 +15,8 @@ use crate::client::error::Error;
 ///
 /// The request was sent when this handle was created. Dropping the handle does not cancel the
 /// request: a write may still take place. Awaiting a read may read from the disk for a moment
-/// inside `poll`. A read that needs no other member may be ready at once, so a loop of such reads
-/// does not yield to other tasks.
+/// inside `poll`. A read that needs no other member may be ready at once. A loop of such reads
+/// lets other tasks run after about 2 ms.
 ///
 /// # Errors
 ///
@@ -42,7 +43,21 @@ use crate::client::error::Error;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "a request may fail: await it or wait for it"]
-pub struct Pending<T>(Option<PendingState<T>>);
+pub struct Pending<T>(PendingParts<T>);
+
+struct PendingParts<T> {
+    state: Option<PendingState<T>>,
+    pace: ReadPace,
+}
+
+/// How a request counts for the time slice of its task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadPace {
+    /// A loss or a timer must not yield, because `select!` would overlook it.
+    Exempt,
+    Unpolled(YieldPoint),
+    Polled,
+}
 
 impl<T> std::fmt::Debug for Pending<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -52,7 +67,8 @@ impl<T> std::fmt::Debug for Pending<T> {
 
 enum PendingState<T> {
     Ready(Result<T, Error>),
-    Waiting(Box<dyn Wait<T>>),
+    /// With the partial result of [`Wait::poll_into`].
+    Waiting(Box<dyn Wait<T>>, Option<Box<T>>),
     /// The result is a part of a response.
     Picking(Box<dyn Wait<Response>>, fn(Response) -> T),
 }
@@ -66,13 +82,29 @@ impl<T> Pending<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn ready(result: Result<T, Error>) -> Self {
-        Self(Some(PendingState::Ready(result)))
+        Self::of(PendingState::Ready(result))
     }
 
     /// Creates a handle of a request in flight, which `wait` completes.
     #[doc(hidden)]
     pub fn waiting(wait: Box<dyn Wait<T>>) -> Self {
-        Self(Some(PendingState::Waiting(wait)))
+        Self::of(PendingState::Waiting(wait, None))
+    }
+
+    fn of(state: PendingState<T>) -> Self {
+        Self(PendingParts { state: Some(state), pace: ReadPace::Exempt })
+    }
+
+    /// Marks a read, which lets other tasks run first if its task has run for long.
+    pub(crate) fn yielding(mut self) -> Self {
+        self.0.pace = ReadPace::Unpolled(YieldPoint::default());
+        self
+    }
+
+    /// Marks a read that must not be late.
+    pub(crate) fn without_yielding(mut self) -> Self {
+        self.0.pace = ReadPace::Exempt;
+        self
     }
 
     /// Blocks the thread until the response arrives, for at most a little more than the request
@@ -94,9 +126,9 @@ impl<T> Pending<T> {
     ///
     /// If the result was taken before, by [`Self::wait_timeout`] or by polling; and in a waker.
     pub fn wait(self) -> Result<T, Error> {
-        match self.0.expect(TAKEN) {
+        match self.0.state.expect(TAKEN) {
             PendingState::Ready(result) => result,
-            PendingState::Waiting(wait) => wait.wait(),
+            PendingState::Waiting(wait, _) => wait.wait(),
             PendingState::Picking(wait, pick) => wait.wait().map(pick),
         }
     }
@@ -125,22 +157,22 @@ impl<T> Pending<T> {
     ///
     /// As [`Self::wait`].
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
-        let result = match self.0.as_mut().expect(TAKEN) {
-            PendingState::Waiting(wait) => wait.wait_timeout(timeout),
+        let result = match self.0.state.as_mut().expect(TAKEN) {
+            PendingState::Waiting(wait, _) => wait.wait_timeout(timeout),
             PendingState::Picking(wait, pick) => wait.wait_timeout(timeout).map(|it| it.map(pick)),
             PendingState::Ready(_) => self.take_ready(),
         };
         if result.is_some() {
-            self.0 = None;
+            self.0.state = None;
         }
         result
     }
 
     fn take_ready(&mut self) -> Option<Result<T, Error>> {
-        match self.0.take() {
+        match self.0.state.take() {
             Some(PendingState::Ready(result)) => Some(result),
             other => {
-                self.0 = other;
+                self.0.state = other;
                 None
             }
         }
@@ -149,16 +181,26 @@ impl<T> Pending<T> {
     /// Polls the request as a future.
     #[doc(hidden)]
     pub fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+        let has_waited = self.0.pace == ReadPace::Polled;
+        if let ReadPace::Unpolled(point) = &mut self.0.pace {
+            ready!(point.poll(context));
+            self.0.pace = ReadPace::Polled;
+        }
         if let Some(result) = self.take_ready() {
             return Poll::Ready(result);
         }
-        let polled = match self.0.as_mut().expect(TAKEN) {
-            PendingState::Waiting(wait) => wait.poll(context),
+        let polled = match self.0.state.as_mut().expect(TAKEN) {
+            PendingState::Waiting(wait, partial) => wait.poll_into(partial, context),
             PendingState::Picking(wait, pick) => wait.poll(context).map_ok(pick),
             PendingState::Ready(_) => Poll::Pending,
         };
         if polled.is_ready() {
-            self.0 = None;
+            if has_waited {
+                time_slice::restart();
+            }
+            self.0.state = None;
+        } else if !has_waited && self.0.pace == ReadPace::Polled {
+            time_slice::refund();
         }
         polled
     }
@@ -167,9 +209,9 @@ impl<T> Pending<T> {
 impl Pending<Response> {
     /// Takes the result out of the response. Unlike [`Self::then`], it needs no allocation.
     pub(crate) fn pick<T: 'static>(self, pick: fn(Response) -> T) -> Pending<T> {
-        match self.0 {
-            Some(PendingState::Waiting(wait)) => Pending(Some(PendingState::Picking(wait, pick))),
-            other => Self(other).then(move |response| Ok(pick(response))),
+        match self.0.state {
+            Some(PendingState::Waiting(wait, _)) => Pending::of(PendingState::Picking(wait, pick)),
+            _ => self.then(move |response| Ok(pick(response))),
         }
     }
 }
@@ -180,16 +222,18 @@ impl<A: 'static> Pending<A> {
         self,
         finish: impl FnOnce(A) -> Result<T, Error> + Send + 'static,
     ) -> Pending<T> {
-        match self.0.expect(TAKEN) {
+        let mut mapped = match self.0.state.expect(TAKEN) {
             PendingState::Ready(response) => Pending::ready(response.and_then(finish)),
             PendingState::Picking(wait, pick) => {
                 let finish = Some(move |response| finish(pick(response)));
                 Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish }))
             }
-            PendingState::Waiting(wait) => {
+            PendingState::Waiting(wait, _) => {
                 Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish: Some(finish) }))
             }
-        }
+        };
+        mapped.0.pace = self.0.pace;
+        mapped
     }
 }
 
@@ -216,6 +260,16 @@ pub trait Wait<T>: Send {
     ///
     /// The [`Error`] of the request.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>>;
+
+    /// Does the same, and may keep a part of the result outside, because `T` need not be `Send`.
+    #[doc(hidden)]
+    fn poll_into(
+        &mut self,
+        _partial: &mut Option<Box<T>>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<T, Error>> {
+        self.poll(context)
+    }
 }
 
 /// A wait that converts its result with `finish`.

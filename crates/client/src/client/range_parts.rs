@@ -123,7 +123,7 @@ impl RangeParts {
     }
 
     /// Returns the request for the next part, after sending it if necessary; `None` at the end.
-    fn pending(&mut self) -> Option<&mut Pending<RangeResponse>> {
+    pub(super) fn pending(&mut self) -> Option<&mut Pending<RangeResponse>> {
         if self.ended {
             return None;
         }

@@ -5,6 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::vec;
 
 use quorate_kv_api::{KeyValue, RangeResponse};
+use quorate_types::time_slice::YieldPoint;
 
 use crate::client::Client;
 use crate::client::error::Error;
@@ -53,6 +54,7 @@ impl Client {
         Scan {
             parts: self.range_parts(range.into().without_count()),
             begun: Vec::new().into_iter(),
+            point: YieldPoint::default(),
         }
     }
 }
@@ -73,6 +75,7 @@ impl Client {
 #[derive(Debug)]
 pub struct Scan {
     parts: RangeParts,
+    point: YieldPoint,
     begun: vec::IntoIter<KeyValue>,
 }
 
@@ -101,6 +104,9 @@ impl Scan {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<KeyValue, Error>>> {
+        if self.begun.len() > 0 {
+            ready!(self.point.poll(context));
+        }
         loop {
             if let Some(kv) = self.begun.next() {
                 return Poll::Ready(Some(Ok(kv)));

@@ -2,6 +2,7 @@
 
 mod changes;
 mod collection;
+mod decoding;
 mod encoding;
 mod indexed;
 mod page;
@@ -250,9 +251,11 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     /// [`Client::list`].
     pub fn list(&self) -> Pending<Vec<Entry<T>>> {
         let reader = self.reader();
-        self.client
-            .list(Range::prefix(self.prefix.clone()))
-            .then(move |found| found.into_iter().map(|kv| reader.read(kv)).collect())
+        decoding::decoded(
+            self.client.range(Range::prefix(self.prefix.clone()).without_count()),
+            |found| Vec::with_capacity(found.kvs.len()),
+            move |entries, kv| reader.read(kv).map(|entry| entries.push(entry)),
+        )
     }
 
     /// Watches all values from now on; see [`Changes`].

@@ -1,6 +1,7 @@
 //! Watches: all changes since a given revision, in order, without loss or repetition.
 
 mod events;
+pub(super) mod follower;
 mod selection;
 
 use std::iter::FusedIterator;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Event, ResponseHeader, WatchQuery, WatchUpdate};
+use quorate_types::time_slice::YieldPoint;
 
 pub use self::events::Events;
 pub use self::selection::Watch;
@@ -149,6 +151,7 @@ pub struct Watcher {
     pending: Option<Pending<Response>>,
     /// The rest of a response that is returned event by event, in reverse order.
     begun: Option<WatchResponse>,
+    point: YieldPoint,
     ended: bool,
 }
 
@@ -162,6 +165,7 @@ impl Watcher {
             progress_interval: watch.progress_interval,
             pending: None,
             begun: None,
+            point: YieldPoint::default(),
             ended: false,
         }
     }
@@ -327,7 +331,9 @@ impl Watcher {
         let query = &self.query;
         let timeout = self.progress_interval.unwrap_or(IDLE_MAX);
         Some(
-            self.pending.get_or_insert_with(|| backend.query(Query::Watch(query.clone()), timeout)),
+            self.pending.get_or_insert_with(|| {
+                backend.query(Query::Watch(query.clone()), timeout).yielding()
+            }),
         )
     }
 

@@ -10,6 +10,7 @@ use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Constraint, KeySpan, KvError, Limits, NativeCommand,
     NativeQuery, NativeResponse, Restored, TxnResponse,
 };
+use quorate_types::executor::TaskFuture;
 use quorate_types::{Instant, Task};
 
 use super::seam::{Promise, Request, Response, Seam};
@@ -137,11 +138,30 @@ impl Runtime for SeamBackend {
         self.0.sleep(duration);
     }
 
-    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+    fn spawn(&self, kind: TaskKind, mut future: TaskFuture) -> TaskHandle {
+        let task = Box::new(StepFn(move |now| {
+            let polled = future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            polled.is_pending().then(|| now + TASK_POLL_INTERVAL)
+        }));
         match kind {
             TaskKind::Own => self.0.spawn(task),
             TaskKind::Foreign => self.0.spawn_foreign(task),
         }
+    }
+
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
+        let (promise, pending) = self.promise();
+        let mut promise = Some(promise);
+        let task = self.0.spawn(Box::new(StepFn(move |now| {
+            if let Some(promise) = promise.take_if(|_| now >= at) {
+                promise(Ok(protocol::Response::Done));
+            }
+            promise.is_some().then_some(at)
+        })));
+        pending.then(move |_| {
+            drop(task);
+            Ok(())
+        })
     }
 
     fn wait(
@@ -168,9 +188,27 @@ impl Runtime for SeamBackend {
     }
 }
 
+struct StepFn<F>(F);
+
+impl<F: FnMut(Instant) -> Option<Instant> + Send> Task for StepFn<F> {
+    fn step(&mut self, now: Instant) -> Option<Instant> {
+        self.0(now)
+    }
+}
+
 struct ClientSeam(Client);
 
 impl ClientSeam {
+    fn spawn_steps(&self, kind: TaskKind, mut task: Box<dyn Task>) -> TaskHandle {
+        let runtime = self.0.runtime();
+        let steps = async move {
+            while let Some(next) = task.step(runtime.now())
+                && runtime.clone().timer(next).await.is_ok()
+            {}
+        };
+        self.0.runtime().spawn(kind, Box::pin(steps))
+    }
+
     fn write(&self, command: Command, timeout: Duration) -> Pending<Response> {
         self.0.backend().submit(command, timeout).then(|it| Ok(Response::from_present(it)))
     }
@@ -265,11 +303,11 @@ impl Seam for ClientSeam {
     }
 
     fn spawn(&self, task: Box<dyn Task>) -> TaskHandle {
-        self.0.runtime().spawn(TaskKind::Own, task)
+        self.spawn_steps(TaskKind::Own, task)
     }
 
     fn spawn_foreign(&self, task: Box<dyn Task>) -> TaskHandle {
-        self.0.runtime().spawn(TaskKind::Foreign, task)
+        self.spawn_steps(TaskKind::Foreign, task)
     }
 
     fn block_on(
@@ -293,3 +331,6 @@ impl Seam for ClientSeam {
 
 /// How often the status of a seam that does not notify is read.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A task of a seam gets no waker.
+const TASK_POLL_INTERVAL: Duration = Duration::from_millis(10);

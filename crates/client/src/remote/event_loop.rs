@@ -71,7 +71,7 @@ impl EventLoop {
             runtime.wakers.batch(|| self.read(&mut buffer));
             self.waker.set_awake(false);
             self.adopt_dialed();
-            let task_due = runtime.own.run_due(|| runtime.now()).unwrap_or(Instant::MAX);
+            let task_due = runtime.own.run_due(runtime.now()).unwrap_or(Instant::MAX);
             let Some(due) = self.send(&mut actions) else { return };
             let timeout = match self.links.values().any(|link| link.is_readable) {
                 true => Duration::ZERO,

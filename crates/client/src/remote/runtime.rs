@@ -7,19 +7,22 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
+use quorate_types::Instant;
+use quorate_types::errors::StopCause;
+use quorate_types::executor::{Executor, TaskFuture};
 use quorate_types::threads::{self, Parker, draw_number};
-use quorate_types::{Instant, Task};
+use quorate_types::wakers::direct;
 
-use super::tasks::TaskQueue;
 use super::wakers::{WakerQueue, assert_may_block};
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 
 pub(super) struct ThreadRuntime {
     start: std::time::Instant,
     /// The tasks that the event loop runs.
-    pub(super) own: Arc<TaskQueue>,
-    foreign: OnceLock<Arc<TaskQueue>>,
+    pub(super) own: Arc<Executor>,
+    foreign: OnceLock<Arc<Executor>>,
     pub(super) wakers: Arc<WakerQueue>,
     /// The random part of all unique names.
     name: Unique,
@@ -28,13 +31,15 @@ pub(super) struct ThreadRuntime {
 
 impl ThreadRuntime {
     pub(super) fn new(event_loop: Waker) -> Self {
-        let own = Arc::new(TaskQueue::default());
-        own.run_by(event_loop);
+        let wakers = Arc::<WakerQueue>::default();
+        let queue = wakers.clone();
+        let own = Executor::new(move |waker| queue.push(waker));
+        own.set_host(event_loop);
         Self {
             start: std::time::Instant::now(),
             own,
             foreign: OnceLock::new(),
-            wakers: Arc::default(),
+            wakers,
             name: Unique { member: draw_number(), life: draw_number(), number: 0 },
             uniques: AtomicU64::new(0),
         }
@@ -55,19 +60,19 @@ impl ThreadRuntime {
     }
 
     /// Starts the thread for foreign tasks. Without it, the event loop runs them.
-    fn start_foreign(&self) -> Arc<TaskQueue> {
-        let queue = Arc::new(TaskQueue::default());
+    fn start_foreign(&self) -> Arc<Executor> {
+        let queue = Executor::new(Waker::wake);
         let started = run_on_thread("quorate-foreign", queue.clone(), self.start);
         if started.is_ok() { queue } else { self.own.clone() }
     }
 }
 
 /// Starts a thread that runs `tasks` until they are stopped.
-fn run_on_thread(name: &str, tasks: Arc<TaskQueue>, start: std::time::Instant) -> io::Result<()> {
+fn run_on_thread(name: &str, tasks: Arc<Executor>, start: std::time::Instant) -> io::Result<()> {
     let body = move || {
         let parker = Parker::new();
-        tasks.run_by(parker.clone().into());
-        while let Some(next) = tasks.run_due(|| since(start)) {
+        tasks.set_host(parker.clone().into());
+        while let Some(next) = tasks.run_due(since(start)) {
             parker.park(next.saturating_since(since(start)));
         }
     };
@@ -83,12 +88,19 @@ impl Runtime for ThreadRuntime {
         threads::sleep(duration);
     }
 
-    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+    fn spawn(&self, kind: TaskKind, task: TaskFuture) -> TaskHandle {
         let queue = match kind {
             TaskKind::Own => &self.own,
             TaskKind::Foreign => self.foreign.get_or_init(|| self.start_foreign()),
         };
-        queue.spawn(task, self.now())
+        TaskHandle::spawn(queue, task)
+    }
+
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
+        let sleep = self.own.sleep_until(at);
+        Pending::steps(self, async {
+            sleep.await.then_some(()).ok_or(Error::Stopped(StopCause::Closed))
+        })
     }
 
     fn wait(
@@ -97,7 +109,8 @@ impl Runtime for ThreadRuntime {
         poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
     ) -> bool {
         let parker = Parker::new();
-        let waker = Waker::from(parker.clone());
+        let unparker = Waker::from(parker.clone());
+        let waker = direct(Box::new(move || unparker.wake_by_ref()));
         while poll(&mut Context::from_waker(&waker)).is_pending() {
             let left = until.unwrap_or(Instant::MAX).saturating_since(self.now());
             if left.is_zero() {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use quorate_kv_api::Limits;
 use quorate_kv_api::protocol::Response;
-use quorate_types::{ClusterId, Instant, Task};
+use quorate_types::{ClusterId, Instant};
 
 use self::backend::SwitchBackend;
 pub use self::route::Route;
@@ -92,9 +92,7 @@ impl Switch {
     /// Returns a handle. Its requests wait for a route until their timeout.
     pub fn client(self: &Arc<Self>, timeout: Duration) -> Client {
         let backend = Arc::new(SwitchBackend::new(self.clone()));
-        let mut client = Client::over(backend, self.runtime.clone(), timeout);
-        client.is_remote = true;
-        client
+        Client::over(backend, self.runtime.clone(), timeout)
     }
 
     /// Sends further requests on `route`. Returns the former one: once the caller has its only
@@ -146,7 +144,7 @@ impl Switch {
     fn start_task(self: &Arc<Self>, mut state: MutexGuard<'_, SwitchState>) {
         if state.needs_task() && !std::mem::replace(&mut state.has_task, true) {
             drop(state);
-            self.runtime.spawn(TaskKind::Own, Box::new(ParkedTask(self.clone()))).detach();
+            self.runtime.spawn(TaskKind::Own, Box::pin(tend_parked(self.clone()))).detach();
         }
     }
 
@@ -277,22 +275,26 @@ impl RequestOrder {
 }
 
 /// Ends parked requests at their deadlines, and sends them when a former route has drained.
-struct ParkedTask(Arc<Switch>);
+async fn tend_parked(switch: Arc<Switch>) {
+    while let Some(next) = look_at_parked(&switch)
+        && switch.runtime.own.sleep_until(next).await
+    {}
+}
 
-impl Task for ParkedTask {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        let mut state = self.0.state.lock();
-        let parked = std::mem::take(&mut state.parked).into_iter();
-        let (late, waiting): (VecDeque<_>, _) = parked.partition(|it| it.deadline <= now);
-        state.parked = waiting;
-        self.0.release(&mut state);
-        state.has_task = state.needs_task();
-        let pause = if state.is_draining() { DRAIN_INTERVAL } else { EXPIRY_INTERVAL };
-        let next = state.has_task.then(|| now + pause);
-        drop(state);
-        late.into_iter().for_each(|it| (it.send)(Err(Error::TimedOut)));
-        next
-    }
+/// Returns when to look again, if at all.
+fn look_at_parked(switch: &Switch) -> Option<Instant> {
+    let now = switch.runtime.now();
+    let mut state = switch.state.lock();
+    let parked = std::mem::take(&mut state.parked).into_iter();
+    let (late, waiting): (VecDeque<_>, _) = parked.partition(|it| it.deadline <= now);
+    state.parked = waiting;
+    switch.release(&mut state);
+    state.has_task = state.needs_task();
+    let pause = if state.is_draining() { DRAIN_INTERVAL } else { EXPIRY_INTERVAL };
+    let next = state.has_task.then(|| now + pause);
+    drop(state);
+    late.into_iter().for_each(|it| (it.send)(Err(Error::TimedOut)));
+    next
 }
 
 /// As many requests as a member keeps by default.

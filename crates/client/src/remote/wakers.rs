@@ -1,12 +1,12 @@
 //! The thread that calls the wakers of the application, so that a slow one delays no renewal.
 
 use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::{Condvar, Mutex};
 use quorate_types::threads::is_simulated;
+use quorate_types::wakers::{contain, is_direct};
 
 /// Wakers to be called. Their thread is started with the first one.
 #[derive(Default)]
@@ -31,6 +31,9 @@ thread_local! {
 
 impl WakerQueue {
     pub(super) fn push(self: &Arc<Self>, waker: Waker) {
+        if is_direct(&waker) {
+            return waker.wake();
+        }
         let mut state = self.state.lock();
         if !state.is_started && !state.is_stopped && !is_simulated() {
             let queue = self.clone();
@@ -89,5 +92,5 @@ pub(super) fn assert_may_block() {
 }
 
 fn call(waker: Waker) {
-    let _panicked = catch_unwind(AssertUnwindSafe(|| waker.wake()));
+    let _panicked = contain(|| waker.wake());
 }

@@ -14,7 +14,6 @@ use std::time::Duration;
 use quorate_client::remote::channel::Protection;
 use quorate_raft_node::driver::{Duty, spawn};
 use quorate_transport::tcp::TcpTransport;
-use quorate_types::{Instant, Task};
 
 use self::event_loop::EventLoop;
 pub(crate) use self::handshake::Acceptor;
@@ -99,32 +98,19 @@ impl ClientServer {
         let _ended = self.ended.lock().recv_timeout(event_loop::DRAIN_TIMEOUT * 2);
     }
 
-    /// Sends the clients away. Returns a task that waits as [`Self::drain`] does, and then calls
-    /// `then`.
-    pub(crate) fn drain_then(self, then: impl FnOnce() + Send + 'static) -> Box<dyn Task> {
+    /// Sends the clients away. Returns a future that waits as [`Self::drain`] does.
+    pub(crate) fn drained(self, client: Client) -> impl Future<Output = ()> {
         self.mailbox.enter(Phase::Draining);
-        Box::new(DrainTask { server: self, then: Some(then) })
+        async move {
+            let is_running = || self.ended.lock().try_recv() == Err(TryRecvError::Empty);
+            while is_running() && client.after(Duration::from_millis(2)).await.is_ok() {}
+        }
     }
 }
 
 impl Drop for ClientServer {
     fn drop(&mut self) {
         self.mailbox.enter(Phase::Stopped);
-    }
-}
-
-struct DrainTask<F> {
-    server: ClientServer,
-    then: Option<F>,
-}
-
-impl<F: FnOnce() + Send> Task for DrainTask<F> {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        if self.server.ended.lock().try_recv() == Err(TryRecvError::Empty) {
-            return Some(now + Duration::from_millis(2));
-        }
-        self.then.take()?();
-        None
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_raft_node::driver::{Duty, StartError, Task, Timers, start_thread};
-use quorate_types::Instant;
+use quorate_raft_node::driver::{Duty, StartError, Timers, start_thread};
 
 /// The tasks of a member that call application code. Their thread is started with the first task.
 /// Nothing waits for that thread, not even the shutdown of the member.
@@ -28,20 +27,15 @@ fn start(own: &Arc<Timers>) -> Result<Arc<Timers>, StartError> {
 /// Creates timers for another thread, which stop with `own`.
 pub(crate) fn beside(own: &Timers) -> Arc<Timers> {
     let timers = Arc::new(own.beside());
-    own.spawn(Box::new(StopTask(timers.clone())));
+    let guard = StopGuard(timers.clone());
+    own.executor().spawn(Box::pin(async { drop((guard, std::future::pending::<()>().await)) }));
     timers
 }
 
-/// A task that does nothing except being dropped when the member stops.
-struct StopTask(Arc<Timers>);
+/// Stops timers when it is dropped.
+struct StopGuard(Arc<Timers>);
 
-impl Task for StopTask {
-    fn step(&mut self, _: Instant) -> Option<Instant> {
-        Some(Instant::MAX)
-    }
-}
-
-impl Drop for StopTask {
+impl Drop for StopGuard {
     fn drop(&mut self) {
         self.0.stop();
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::{Instant, MemberId, Task};
+use quorate_types::MemberId;
 
 use crate::client::Client;
 use crate::client::liveness::Liveness;
@@ -49,61 +49,31 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
     })
 }
 
-/// Transfers leadership to any other member if this one is the leader, and then stops this member.
+/// Transfers leadership to any other member if this one is the leader.
 ///
 /// Each candidate has an equal share of an election timeout to take over, so that members that are
 /// offline do not delay the shutdown for long. It also has the time for the fsyncs of a transfer,
 /// because asking the next one would split the votes.
-pub(crate) struct HandOver {
-    member: Arc<Member>,
-    /// The candidates that were not tried yet.
-    others: Vec<MemberId>,
-    /// The time that each candidate has.
-    part: Duration,
-    /// The time to try the next candidate.
-    next: Instant,
-    last_commands: Option<LastCommands>,
-}
-
-impl HandOver {
-    pub(crate) fn new(member: Arc<Member>) -> Self {
-        let me = member.member_id;
-        let probe = member.driver.probe();
-        let leads = probe.leader == Some(me);
-        let others: Vec<_> =
-            probe.membership.voters().filter(|voter| leads && *voter != me).collect();
-        let part = member.election_timeout / u32::try_from(others.len().max(1)).unwrap_or(u32::MAX);
-        let sync = member.driver.last_sync().min(member.election_timeout * SYNC_TIMEOUTS_MAX);
-        let part = part + sync * TRANSFER_SYNCS;
-        Self { member, others, part, next: Instant::ZERO, last_commands: None }
-    }
-}
-
-impl Task for HandOver {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        let commands =
-            self.last_commands.get_or_insert_with(|| LastCommands::propose(&self.member));
-        if !commands.have_ended(now) {
-            return Some(now + POLL_INTERVAL);
-        }
-        let driver = &self.member.driver;
-        let leader = driver.probe().leader;
-        let is_over = leader.is_some_and(|leader| leader != self.member.member_id);
-        if !is_over && now < self.next {
-            return Some(now + POLL_INTERVAL);
-        }
-        match self.others.pop() {
-            Some(other) if !is_over => {
-                driver.transfer_leader(other);
-                self.next = now + self.part;
-                Some(now + POLL_INTERVAL)
-            }
-            _ => {
-                driver.halt();
-                None
+pub(crate) async fn hand_over(member: &Member, client: &Client) -> Result<(), Error> {
+    LastCommands::propose(member).ended(client).await?;
+    let driver = &member.driver;
+    let me = member.member_id;
+    let probe = driver.probe();
+    let leads = probe.leader == Some(me);
+    let others: Vec<_> = probe.membership.voters().filter(|voter| leads && *voter != me).collect();
+    let part = member.election_timeout / u32::try_from(others.len().max(1)).unwrap_or(u32::MAX);
+    let sync = driver.last_sync().min(member.election_timeout * SYNC_TIMEOUTS_MAX);
+    for other in others.into_iter().rev() {
+        driver.transfer_leader(other);
+        let deadline = client.now() + part + sync * TRANSFER_SYNCS;
+        while client.now() < deadline {
+            client.after(POLL_INTERVAL).await?;
+            if driver.probe().leader.is_some_and(|leader| leader != me) {
+                return Ok(());
             }
         }
     }
+    Ok(())
 }
 
 /// The target catches up, which may take two, and writes its term; the others write their votes.

@@ -26,7 +26,7 @@ use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
 use crate::member::client_server::{Acceptor, ClientServer};
 use crate::member::foreign_tasks::{self, ForeignTasks};
-use crate::member::leadership::HandOver;
+use crate::member::leadership::hand_over;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::closing::LastCommands;
@@ -306,11 +306,15 @@ impl Node {
     pub fn close(mut self) -> Pending<()> {
         let ending = self.owner.end(true).expect("a node ends once");
         let member = self.member().clone();
-        let hand_over = move || _ = member.timers.spawn(Box::new(HandOver::new(member.clone())));
-        match self.clients.take() {
-            Some(clients) => _ = self.member().timers.spawn(clients.drain_then(hand_over)),
-            None => hand_over(),
-        }
+        let client = self.client();
+        let drained = self.clients.take().map(|clients| clients.drained(client.clone()));
+        self.member().timers.executor().spawn(Box::pin(async move {
+            if let Some(drained) = drained {
+                drained.await;
+            }
+            let _stopped = hand_over(&member, &client).await;
+            member.driver.halt();
+        }));
         Pending::waiting(Box::new(ending))
     }
 

@@ -47,6 +47,7 @@ mod transactions;
 mod undo;
 mod without_quorum;
 mod work_of_threads;
+mod yielding;
 
 use std::time::{Duration, Instant};
 

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
+use quorate_types::wakers::is_direct;
+
 use super::sync::channel::{self, Receiver, Sender};
 use super::sync::{Mutex, thread_local};
 use super::wake_queue::{WakeQueue, call};
@@ -54,7 +56,8 @@ impl WakeRelay {
     }
 
     /// Queues wakers, or returns them if they must be called directly.
-    fn queue(&self, wakers: Vec<Waker>) -> Vec<Waker> {
+    fn queue(&self, mut wakers: Vec<Waker>) -> Vec<Waker> {
+        wakers.extract_if(.., |waker| is_direct(waker)).for_each(Waker::wake);
         if wakers.is_empty() || self.is_direct() {
             return wakers;
         }
@@ -86,7 +89,7 @@ impl Drop for OpenRelay {
 pub fn wake(waker: Waker) {
     // Destructors of other thread-local values may get here after this one is gone.
     match RELAY.try_with(|relay| relay.borrow().clone()).ok().flatten() {
-        Some(relay) if !relay.is_direct() => relay.wake_all(vec![waker]),
+        Some(relay) if !relay.is_direct() && !is_direct(&waker) => relay.wake_all(vec![waker]),
         _ => call(waker),
     }
 }

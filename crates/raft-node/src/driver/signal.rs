@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
+use quorate_types::wakers::direct;
+
 use super::clock::Deadline;
 use super::relay::wake;
 use super::sync::{Condvar, Mutex};
@@ -30,6 +32,12 @@ impl Signal {
         drop(state);
         self.changed.notify_one();
         waker.into_iter().for_each(wake);
+    }
+
+    /// Returns a waker that fires it without a switch of threads.
+    pub(super) fn waker(self: &Arc<Self>) -> Waker {
+        let signal = self.clone();
+        direct(Box::new(move || signal.fire()))
     }
 
     /// Blocks until the signal has fired or `deadline` has passed; returns whether it has fired.
@@ -75,7 +83,7 @@ impl Wake for Signal {
 /// As [`Signal::wait`].
 pub fn block_on(deadline: Deadline, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) -> bool {
     let signal = Arc::new(Signal::default());
-    let waker = Waker::from(signal.clone());
+    let waker = signal.waker();
     let mut context = Context::from_waker(&waker);
     loop {
         if poll(&mut context).is_ready() {

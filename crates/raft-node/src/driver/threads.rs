@@ -1,7 +1,6 @@
 //! The threads of a member, and containment of application code that runs on them.
 
 use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::StartError;
@@ -102,18 +101,9 @@ impl ThreadState {
     }
 }
 
-/// Runs application code, or drops an application's value, on a thread of a member, and catches
-/// panics. `None` if it panicked.
+/// Runs application code, and catches panics. `None` if it panicked.
 pub fn contain<T>(foreign: impl FnOnce() -> T) -> Option<T> {
-    let payload = match catch_unwind(AssertUnwindSafe(foreign)) {
-        Ok(value) => return Some(value),
-        Err(payload) => payload,
-    };
-    // The panic payload belongs to the application, too, and may panic when it is dropped.
-    if let Err(again) = catch_unwind(AssertUnwindSafe(|| drop(payload))) {
-        std::mem::forget(again);
-    }
-    None
+    quorate_types::wakers::contain(foreign)
 }
 
 /// # Panics

@@ -19,7 +19,8 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
+use quorate_types::executor::TaskFuture;
 
 use super::stage::{ActorHub, ActorOp, CallKind, current};
 
@@ -163,10 +164,17 @@ impl Runtime for SimulatedMember {
         stage.sleep(actor, duration);
     }
 
-    fn spawn(&self, _kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+    fn spawn(&self, _kind: TaskKind, task: TaskFuture) -> TaskHandle {
         let stage = self.stage.clone();
         let number = self.stage.leave_task(self.slot, self.incarnation, task);
         TaskHandle::new(move || stage.ask(ActorOp::Withdrawal { number }))
+    }
+
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
+        let sleep = self.stage.executors.of((self.slot, self.incarnation)).sleep_until(at);
+        Pending::steps(self, async {
+            sleep.await.then_some(()).ok_or(Error::Stopped(StopCause::Closed))
+        })
     }
 
     fn wait(

@@ -19,7 +19,8 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_raft_node::driver::Completer;
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
+use quorate_types::executor::TaskFuture;
 
 /// The state shared by the simulator and the actors of one run.
 pub(crate) struct ActorHub {
@@ -27,6 +28,7 @@ pub(crate) struct ActorHub {
     simulator: Condvar,
     actors: Vec<Condvar>,
     pub(crate) remote: Arc<super::remote::RemoteLog>,
+    pub(crate) executors: super::executors::ExecutorTable,
 }
 
 /// A request of an actor to the simulator.
@@ -43,7 +45,7 @@ pub(crate) enum ActorOp {
         completer: Completer<Result<Response, Error>>,
     },
     /// A background task for a member, with a unique number.
-    Task { slot: usize, incarnation: u64, number: u64, task: Box<dyn Task> },
+    Task { slot: usize, incarnation: u64, number: u64, task: TaskFuture },
     /// Starts the remote client of an actor.
     Connect { actor: usize, dispatcher: Arc<Dispatcher> },
     /// Cancels a task.
@@ -148,6 +150,7 @@ impl ActorHub {
             shared: Mutex::new(shared),
             simulator: Condvar::new(),
             remote: Arc::default(),
+            executors: Default::default(),
             actors: (0..actors).map(|_| Condvar::new()).collect(),
         }
     }
@@ -249,7 +252,7 @@ impl ActorHub {
     }
 
     /// Passes a task to a member; returns its number.
-    pub(crate) fn leave_task(&self, slot: usize, incarnation: u64, task: Box<dyn Task>) -> u64 {
+    pub(crate) fn leave_task(&self, slot: usize, incarnation: u64, task: TaskFuture) -> u64 {
         let mut shared = self.lock();
         shared.tasks += 1;
         let number = shared.tasks;

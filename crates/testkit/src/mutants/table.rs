@@ -290,6 +290,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M452, M, "", "client/src/client/recipes/transact/lane/state.rs", Together),
     recipe(Mutant::M453, M, "", "client/src/client/recipes/transact/group.rs", Together),
     recipe(Mutant::M454, M, "", "client/src/client/recipes/transact/commit.rs", Together),
+    recipe(Mutant::M460, M, "", "client/src/client/confirmation.rs", Caches),
+    recipe(Mutant::M461, M, "", "client/src/client/watch/follower.rs", Caches),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -37,10 +37,13 @@ enum HeldResource {
 
 impl HeldResource {
     fn is_lost(&self) -> bool {
+        let is_true = |check: quorate::Pending<bool>| matches!(check.wait(), Ok(true));
         match self {
-            Self::Guard(guard) => guard.is_lost(),
-            Self::Leads(leadership) => leadership.is_lost(),
-            Self::Inside(participation) => participation.is_lost(),
+            Self::Guard(guard) => guard.is_lost() && is_true(guard.check_lost()),
+            Self::Leads(leadership) => leadership.is_lost() && is_true(leadership.check_lost()),
+            Self::Inside(participation) => {
+                participation.is_lost() && is_true(participation.check_lost())
+            }
         }
     }
 

@@ -197,7 +197,7 @@ impl World<'_> {
                 self.request_health_report(slot, incarnation);
             }
             ActorOp::Task { slot, incarnation, number, task } => {
-                self.add_task(slot, incarnation, number, task);
+                self.add_task((slot, incarnation), number, task);
             }
             ActorOp::Connect { actor, dispatcher } => {
                 self.add_remote_client(actor, dispatcher);

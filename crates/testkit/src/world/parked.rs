@@ -1,5 +1,4 @@
-//! Calls that wait at a member until its state has reached some condition, and the background tasks
-//! of its clients.
+//! Calls that wait at a member until its state has reached some condition.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,12 +6,11 @@ use std::time::Duration;
 
 use quorate_mvcc::{Milestone, WatchBatch, WatchPosition, WatchQuery};
 use quorate_raft_node::core::ProposeError;
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
 
 use super::World;
 use super::steps::note_limits;
 use super::v2_waits::V2Position;
-use crate::actors::remote::NO_MEMBER;
 use crate::member::Ticket;
 use crate::oracle::history::{Call, CallEnd};
 use crate::response::ReadData;
@@ -29,8 +27,7 @@ pub(super) struct ParkedWork {
     pub(super) woken: Arc<Mutex<Vec<Ticket>>>,
     /// Counts wake-ups; selects the noise.
     wakes: u64,
-    /// Background tasks, by number.
-    tasks: BTreeMap<u64, MemberTask>,
+    pub(super) tasks: super::tasks::TaskHost,
 }
 
 pub(super) struct ParkedCall {
@@ -44,11 +41,6 @@ pub(super) struct ParkedCall {
     reached: Option<WatchPosition>,
     /// The same for a wait on the v2 store.
     pub(super) v2: V2Position,
-}
-
-struct MemberTask {
-    slot: usize,
-    task: Box<dyn Task>,
 }
 
 impl ParkedWork {
@@ -230,64 +222,13 @@ impl World<'_> {
         }
     }
 
-    /// Adds a background task of a client to its member.
-    pub(super) fn add_task(
-        &mut self,
-        slot: usize,
-        incarnation: u64,
-        number: u64,
-        task: Box<dyn Task>,
-    ) {
-        if slot != NO_MEMBER && self.members[slot].process(incarnation).is_none() {
-            return;
-        }
-        self.holders.add_task(number);
-        self.parked.tasks.insert(number, MemberTask { slot, task });
-        self.queue.push(self.now, Event::Task { member: slot, incarnation, number });
-    }
-
-    /// Cancels a task, if it has not ended.
-    pub(super) fn withdraw_task(&mut self, number: u64) {
-        self.holders.withdraw_task(number);
-        let task = self.parked.tasks.remove(&number);
-        drop(task);
-    }
-
-    /// Runs a task of a member that is due.
-    pub(super) fn step_task(&mut self, slot: usize, number: u64) -> Result<(), Violation> {
-        let now = self.now;
-        let incarnation = self.members.get(slot).map_or(0, |member| member.incarnation);
-        let origin = self.holders.origin_of_task(number);
-        let event = Event::Task { member: slot, incarnation, number };
-        if origin.is_some_and(|origin| self.stalls.defers(origin.actor, event)) {
-            return Ok(());
-        }
-        if let Some(stage) = &self.stage {
-            stage.set_time(now);
-        }
-        let Some(parked) = self.parked.tasks.get_mut(&number) else { return Ok(()) };
-        match parked.task.step(now) {
-            Some(next) => {
-                let at = next.max(now + SHORTEST_STEP);
-                self.queue.push(at, Event::Task { member: slot, incarnation, number });
-            }
-            None => {
-                self.parked.tasks.remove(&number);
-            }
-        }
-        self.holders.running = origin;
-        self.take_asks()?;
-        self.holders.running = None;
-        Ok(())
-    }
-
     /// Drops all waiting calls and tasks of a member at the end of its incarnation.
     pub(super) fn drop_parked(&mut self, slot: usize) {
         for ticket in self.parked.tickets_of(slot) {
             self.parked.calls.remove(&ticket);
             self.end_call(ticket, CallEnd::Failed);
         }
-        self.parked.tasks.retain(|_, parked| parked.slot != slot);
+        self.parked.tasks.stop(slot);
     }
 }
 
@@ -295,4 +236,4 @@ impl World<'_> {
 const WAKE_DELAY_MAX: Duration = Duration::from_micros(50);
 
 /// Time must pass between two steps of a task.
-const SHORTEST_STEP: Duration = Duration::from_micros(1);
+pub(super) const SHORTEST_STEP: Duration = Duration::from_micros(1);

@@ -101,7 +101,12 @@ fn api() -> Vec<Function> {
     let mut api = Vec::new();
     for (file, code) in sources("quorate/src").into_iter().chain(sources("client/src")) {
         let found = functions(&file, &code);
-        let below = ["client/backend.rs", "client/liveness.rs", "client/recipes/queue_key.rs"];
+        let below = [
+            "client/backend.rs",
+            "client/background.rs",
+            "client/liveness.rs",
+            "client/recipes/queue_key.rs",
+        ];
         let is_below = below.contains(&&*file);
         let is_whole = (file.starts_with("client") && !is_below)
             || found.iter().any(|function| function.owner == "Client");

@@ -561,4 +561,8 @@ mutants! {
     M455,
     /// A closing member does not record the time that has passed for keys.
     M456,
+    /// A cache takes the confirmation of a revision that it has not reached.
+    M460,
+    /// A follower of keys skips the revision after its read.
+    M461,
 }

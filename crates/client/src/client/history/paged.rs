@@ -4,6 +4,8 @@ use std::iter::FusedIterator;
 use std::task::{Context, Poll, ready};
 use std::vec;
 
+use quorate_types::time_slice::YieldPoint;
+
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
@@ -30,12 +32,17 @@ impl<T> Page<T> {
 #[must_use = "nothing is read until this is iterated"]
 pub struct Paged<T> {
     page: Page<T>,
+    point: YieldPoint,
     pending: Option<Pending<Page<T>>>,
 }
 
 impl<T> Paged<T> {
     pub(super) fn new(first: Pending<Page<T>>) -> Self {
-        Self { page: Page { items: Vec::new().into_iter(), next: None }, pending: Some(first) }
+        Self {
+            page: Page { items: Vec::new().into_iter(), next: None },
+            point: YieldPoint::default(),
+            pending: Some(first),
+        }
     }
 
     /// Requests the next page, unless that is in flight or there is none.
@@ -53,6 +60,7 @@ impl<T> Paged<T> {
     ///
     /// [`Stream::poll_next`]: futures_core::Stream::poll_next
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
+        ready!(self.point.poll(context));
         if let Some(item) = self.page.items.next() {
             return Poll::Ready(Some(Ok(item)));
         }

@@ -235,8 +235,20 @@ impl Leadership {
     /// assert!(!leadership.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    ///
+    /// At a worker or a replica without data, this blocks for a round trip. In a task, await
+    /// [`Self::check_lost`].
     pub fn is_lost(&self) -> bool {
-        self.entry.is_lost()
+        self.check_lost().wait().unwrap_or(true)
+    }
+
+    /// Returns what [`Self::is_lost`] does, as a request that can be awaited.
+    ///
+    /// # Errors
+    ///
+    /// None: without a response within a second, only the session counts.
+    pub fn check_lost(&self) -> Pending<bool> {
+        self.entry.check_lost()
     }
 
     /// Returns a future that completes when leadership [is lost](Self::is_lost).

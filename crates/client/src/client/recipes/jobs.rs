@@ -12,13 +12,13 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{PutOptions, SEQUENCE_SIZE};
 use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state};
 
-pub(super) use self::claiming::WorkerPool;
+use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
 pub use self::job::Job;
 use super::AsyncTransaction;
-use super::local::ScopedKey;
 use crate::client::computed::{put_next, whole_millis};
 use crate::client::error::Error;
+use crate::client::local::ScopedKey;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, TxnOp, delete, put};
 use crate::client::{Client, IN_KIND};
@@ -78,7 +78,7 @@ impl Jobs {
         let folder = Bytes::from(name.into() + "/");
         let queue = JobQueue {
             client: client.clone(),
-            pool: client.local.workers.get(ScopedKey::new(client, folder.clone())),
+            pool: client.local.shared(ScopedKey::new(client, folder.clone())),
             folder,
             visibility_timeout: Duration::from_secs(30),
             attempts_max: 10,

@@ -1,13 +1,11 @@
 //! Time limits for waits that leave no trace when they are cancelled.
 
-use std::future::{Future, poll_fn};
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use quorate_types::Instant;
 
 use crate::client::Client;
+use crate::client::background::before;
 use crate::client::error::Error;
 
 /// A time limit. It never interrupts work that may leave a trace: after a timeout, nothing is left
@@ -33,18 +31,9 @@ impl TimeLimit {
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<Option<T>, Error> {
         let Some(until) = self.0 else { return work.await.map(Some) };
-        let left = until.saturating_since(client.now());
-        if left.is_zero() {
+        if client.now() >= until {
             return Ok(None);
         }
-        let mut work = pin!(work);
-        let mut over = client.after(left);
-        poll_fn(|context| {
-            if let Poll::Ready(result) = work.as_mut().poll(context) {
-                return Poll::Ready(result.map(Some));
-            }
-            over.poll_result(context).map(|over| over.map(|()| None))
-        })
-        .await
+        before(client, until, work).await?.transpose()
     }
 }

@@ -1,28 +1,21 @@
 //! Values that follow a key.
 
-mod cell;
-mod reload;
-
 use std::fmt::Display;
-use std::future::poll_fn;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::RecipeError;
-use super::follow::{KeyFollower, KeySelector};
 use crate::client::Client;
-use crate::client::backend::TaskKind;
 use crate::client::lazy_request::LazyRequest;
-use cell::{CellWait, LiveCell};
-use reload::{ParseConfig, ReloadTask};
+use crate::client::mirror::{Mirror, ValueParser, parser};
+use crate::client::watch::follower::{KeyFollower, KeyUpdate};
 
 /// The parsed value of a key, which is parsed again in the background whenever the key changes.
 ///
 /// [`Self::get`] sends no request, so it can be called as often as necessary. The value lags behind
-/// the cluster by a few hundredths of a second and the replication delay of this member; a
-/// disconnected member keeps its last value.
+/// the cluster by the replication delay of this member; a disconnected member keeps its last value.
 ///
 /// A value that cannot be parsed only sets [`LiveState::problem`]. The default applies while the
 /// key does not exist, and until its first valid value since this was opened.
@@ -47,8 +40,7 @@ use reload::{ParseConfig, ReloadTask};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct LiveConfig<T> {
-    client: Client,
-    shared: Arc<LiveCell<T>>,
+    states: Arc<Mirror<LiveState<T>>>,
 }
 
 /// The state of a [`LiveConfig`] at one moment.
@@ -115,14 +107,10 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     ) -> LazyRequest<Self> {
         let client = client.clone();
         let key = key.into();
-        let parse: ParseConfig<T> = Box::new(move |value| parse(value).map_err(|e| e.to_string()));
+        let derive = derive_states(Arc::new(default), parser(parse));
         LazyRequest::new(client.runtime(), async move {
-            let shared = Arc::new(LiveCell::new(default));
-            let follower = KeyFollower::new(&client, KeySelector::One(key.clone()));
-            let mut reload = ReloadTask::new(follower, key, parse, &shared);
-            poll_fn(|context| reload.poll(context)).await?;
-            shared.keep(client.runtime().spawn(TaskKind::Foreign, Box::new(reload)));
-            Ok(Self { client, shared })
+            let follower = KeyFollower::of_key(&client, key);
+            Ok(Self { states: Arc::new(Mirror::open(client, follower, derive).await?) })
         })
     }
 
@@ -136,7 +124,7 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn get(&self) -> Arc<T> {
-        self.shared.state().value
+        self.states.value().value.clone()
     }
 
     /// Returns the value, its revision, and the problem of a newer value.
@@ -150,7 +138,7 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn state(&self) -> LiveState<T> {
-        self.shared.state()
+        LiveState::clone(&self.states.value())
     }
 
     /// Waits for a state that is newer than `after`, the [revision](LiveState::revision) of an
@@ -171,20 +159,50 @@ impl<T: Send + Sync + 'static> LiveConfig<T> {
     /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
     /// the watch of the key. The value no longer changes then.
     pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
-        let runtime = self.client.runtime();
-        let shared = self.shared.clone();
-        LazyRequest::new(self.client.runtime(), async move {
-            let (promise, pending) = runtime.promise();
-            let _waiting = CellWait::new(&shared, after, promise);
-            pending.await?;
-            Ok(shared.state())
+        let states = self.states.clone();
+        LazyRequest::new(states.client.runtime(), async move {
+            states.until(|state| state.revision > after).await.map(Arc::unwrap_or_clone)
         })
+    }
+}
+
+/// Returns a function that follows the key, and returns each new state.
+fn derive_states<T>(
+    default: Arc<T>,
+    parse: ValueParser<T>,
+) -> impl FnMut(KeyUpdate) -> Option<LiveState<T>> {
+    let absent = move |revision| LiveState { value: default.clone(), revision, problem: None };
+    let mut state = absent(0);
+    let mut is_unseen = true;
+    move |update| {
+        match update {
+            KeyUpdate::Reset(_) => is_unseen = true,
+            // The value was read again after a gap in which it did not change.
+            KeyUpdate::Put(kv) if kv.mod_revision == state.revision => is_unseen = false,
+            KeyUpdate::Put(kv) => {
+                is_unseen = false;
+                let revision = kv.mod_revision;
+                let problem = parse(&kv.value).map(|value| state.value = Arc::new(value)).err();
+                let key = String::from_utf8_lossy(&kv.key).into_owned();
+                state.problem =
+                    problem.map(|reason| RecipeError::BadValue { key, revision, reason });
+                state.revision = revision;
+            }
+            KeyUpdate::Delete(kv) => state = absent(kv.mod_revision),
+            KeyUpdate::Reached(revision) => {
+                if std::mem::take(&mut is_unseen) {
+                    state = absent(revision);
+                }
+                return Some(state.clone());
+            }
+        }
+        None
     }
 }
 
 impl<T> Clone for LiveConfig<T> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), shared: self.shared.clone() }
+        Self { states: self.states.clone() }
     }
 }
 
@@ -198,6 +216,6 @@ impl<T> Clone for LiveState<T> {
 
 impl<T: std::fmt::Debug> std::fmt::Debug for LiveConfig<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("LiveConfig").field(&self.shared.state()).finish()
+        f.debug_tuple("LiveConfig").field(&self.states.value()).finish()
     }
 }

@@ -9,10 +9,10 @@ use std::thread::ThreadId;
 use parking_lot::Mutex;
 
 use super::limit::TimeLimit;
-use super::local::{LineTicket, WaitLine};
 use super::{RecipeError, Session};
 use crate::client::error::Error;
 use crate::client::lazy_request::BlockedThread;
+use crate::client::wait_line::{LineTicket, WaitLine};
 
 #[derive(Default)]
 pub(super) struct MutexLine {

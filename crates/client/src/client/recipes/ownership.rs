@@ -68,13 +68,20 @@ impl Ownership {
 
     /// Returns whether the session may have ended, or the key is gone.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M261))]
-    pub(super) fn is_lost(&self, session: &Session) -> bool {
-        let is_gone = || self.read().wait().as_ref().is_ok_and(|found| self.is_gone(found));
-        // The read may take time, in which the session can end.
-        self.fate.is_gone() || session.is_lost() || is_gone() || session.is_lost()
+    pub(super) fn check_lost(self, session: &Session) -> Pending<bool> {
+        if self.fate.is_gone() || session.is_lost() {
+            return Pending::ready(Ok(true));
+        }
+        let read = self.read();
+        let mut session_lost = session.lost();
+        Pending::steps(self.client.runtime(), async move {
+            let is_gone = read.await.as_ref().is_ok_and(|found| self.is_gone(found));
+            // The read may take time, in which the session can end.
+            Ok(is_gone || poll_fn(|it| Poll::Ready(session_lost.poll_result(it))).await.is_ready())
+        })
     }
 
-    /// Returns a future that completes when [`Self::is_lost`] would return `true`.
+    /// Returns a future that completes when [`Self::check_lost`] would return `true`.
     pub(super) fn lost(self, session: &Session) -> Pending<()> {
         let mut session_lost = session.lost();
         Pending::steps(self.client.runtime(), async move {
@@ -114,7 +121,7 @@ impl Ownership {
 
     /// Reads the key from the member's own state, which has its creation.
     fn read(&self) -> Pending<RangeResponse> {
-        self.client.range(Range::key(self.key.clone()).local())
+        self.client.range(Range::key(self.key.clone()).local()).without_yielding()
     }
 
     fn is_gone(&self, found: &RangeResponse) -> bool {

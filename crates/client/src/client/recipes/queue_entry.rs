@@ -95,8 +95,8 @@ impl QueueEntry {
     }
 
     /// Returns whether the session may have ended, or the key is gone.
-    pub(super) fn is_lost(&self) -> bool {
-        self.ownership().is_lost(&self.session)
+    pub(super) fn check_lost(&self) -> Pending<bool> {
+        self.ownership().check_lost(&self.session)
     }
 
     pub(super) fn lost(&self) -> Pending<()> {

@@ -8,12 +8,11 @@ use prost::Message as _;
 use quorate_kv_api::{Compare, KvError, PutRequest, PutResponse, TxnResponse};
 
 use super::RecipeError;
-use super::follow::{KeyFollower, KeySelector};
 use super::making::{CreationWait, TakeBack};
 use super::ownership::{KeyFate, Ownership};
 use super::session::{HoldGuard, Session};
 use crate::client::Client;
-use crate::client::background::{POLL_INTERVAL, in_background, persist_removal};
+use crate::client::background::{in_background, persist_removal};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
@@ -104,9 +103,7 @@ impl ServiceRegistry {
             session.check()?;
             let held = session.hold(&key)?;
             // A late deletion of an earlier registration would also remove this one.
-            while session.is_doubtful(&key) {
-                session.client().after(POLL_INTERVAL).await?;
-            }
+            session.without_doubt(&key).await;
             let put = session.client().put_with(PutRequest {
                 lease: session.lease(),
                 prev_kv: true,
@@ -177,9 +174,7 @@ impl ServiceRegistry {
     ///
     /// [`RecipeError::InvalidName`] if the name is empty or contains a slash.
     pub fn watch(&self, client: &Client, service: &str) -> Result<Instances, Error> {
-        let prefix = self.service_prefix(service)?;
-        let follower = KeyFollower::new(client, KeySelector::Prefix(prefix.clone().into()));
-        Ok(Instances::new(client, prefix, follower))
+        Ok(Instances::new(client, self.service_prefix(service)?))
     }
 
     fn service_prefix(&self, service: &str) -> Result<String, Error> {
@@ -245,8 +240,20 @@ impl Registration {
     /// assert!(!registration.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    ///
+    /// At a worker or a replica without data, this blocks for a round trip. In a task, await
+    /// [`Self::check_lost`].
     pub fn is_lost(&self) -> bool {
-        self.ownership().is_lost(&self.session)
+        self.check_lost().wait().unwrap_or(true)
+    }
+
+    /// Returns what [`Self::is_lost`] does, as a request that can be awaited.
+    ///
+    /// # Errors
+    ///
+    /// None: without a response within a second, only the session counts.
+    pub fn check_lost(&self) -> Pending<bool> {
+        self.ownership().check_lost(&self.session)
     }
 
     /// Returns a future that completes when the registration [is lost](Self::is_lost).

@@ -7,7 +7,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_kv_api::KvError;
-use quorate_types::{Instant, Task};
 use tracing::warn;
 
 use crate::client::Client;
@@ -19,11 +18,16 @@ use crate::client::error::Error;
 pub(super) fn keep_renewing(
     client: &Client,
     timeout: Duration,
-    renew: impl FnMut() + Send + 'static,
+    mut renew: impl FnMut() + Send + 'static,
 ) -> TaskHandle {
     let interval = (timeout / 4).max(INTERVAL_MIN);
-    let task = RenewalTask { next: client.now() + interval, interval, renew };
-    client.runtime.spawn(TaskKind::Own, Box::new(task))
+    let own = client.clone();
+    let task = async move {
+        while own.after(interval).await.is_ok() {
+            renew();
+        }
+    };
+    client.runtime.spawn(TaskKind::Own, Box::pin(task))
 }
 
 /// Awaits the application's work, and returns its error or panic. Otherwise work that
@@ -76,22 +80,6 @@ impl WorkFailure {
 fn is_temporary_refusal(error: &Error) -> bool {
     use KvError::{Corrupt, LimitExceeded, NoSpace, NotKnownToAll};
     matches!(error, Error::Refused(NoSpace | LimitExceeded { .. } | Corrupt | NotKnownToAll))
-}
-
-struct RenewalTask<F> {
-    next: Instant,
-    interval: Duration,
-    renew: F,
-}
-
-impl<F: FnMut() + Send> Task for RenewalTask<F> {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        if now >= self.next {
-            (self.renew)();
-            self.next = now + self.interval;
-        }
-        Some(self.next)
-    }
 }
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);

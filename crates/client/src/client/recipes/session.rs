@@ -8,16 +8,18 @@ use quorate_kv_api::LeaseGrantResponse;
 use quorate_types::Instant;
 
 use super::RecipeError;
-use super::local::WeakTable;
 use super::making::{CreationWait, TakeBack};
 use super::mutex_line::MutexLine;
 use super::queue_key::QueueKey;
 use crate::client::Client;
+use crate::client::backend::Runtime;
 use crate::client::background::{in_background, persist};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::lease::LeaseKeeper;
+use crate::client::local::WeakTable;
 use crate::client::pending::Pending;
+use crate::client::wait_line::WaitLine;
 
 /// A lease that is renewed in the background. Everything that is held with it is released when the
 /// last clone of the session is dropped. If the process crashes, it is released when the time to
@@ -44,7 +46,7 @@ struct OpenSession {
     /// The keys of everything that the session holds or waits for.
     held: Mutex<BTreeSet<String>>,
     /// Keys with a deletion in flight, which may take effect at any time.
-    doubtful: Arc<Mutex<BTreeSet<String>>>,
+    doubtful: Arc<DoubtfulKeys>,
     /// The tasks that hold or want each mutex.
     mutexes: WeakTable<String, MutexLine>,
     /// Whether the lease is revoked at the end.
@@ -225,22 +227,23 @@ impl Session {
     /// deletion would also remove what the key stands for by then.
     pub(super) fn free_key_under(&self, prefix: &str) -> String {
         let first = self.key_under(prefix);
-        let doubtful = self.shared.doubtful.lock();
+        let doubtful = self.shared.doubtful.keys.lock();
         let others = (1..).map(|number: u64| format!("{first}-{number}"));
         let mut keys = std::iter::once(first.clone()).chain(others);
         keys.find(|key| !doubtful.contains(key)).expect("there are always more numbers")
     }
 
-    /// Returns whether the deletion of a key is in flight.
-    pub(super) fn is_doubtful(&self, key: &str) -> bool {
-        self.shared.doubtful.lock().contains(key)
+    /// Waits until no deletion of a key is in flight.
+    pub(super) async fn without_doubt(&self, key: &str) {
+        let DoubtfulKeys { keys, removed } = &*self.shared.doubtful;
+        removed.until(|| (!keys.lock().contains(key)).then_some(())).await;
     }
 
     /// Marks the deletion of a key as in flight until the returned note is dropped.
     pub(super) fn doubt(&self, key: &str) -> PendingDelete {
         let doubtful = self.shared.doubtful.clone();
-        doubtful.lock().insert(key.to_owned());
-        PendingDelete { doubtful, key: key.to_owned() }
+        doubtful.keys.lock().insert(key.to_owned());
+        PendingDelete { runtime: self.client().runtime(), doubtful, key: key.to_owned() }
     }
 
     /// Checks that the session is not lost.
@@ -337,14 +340,22 @@ impl Drop for HoldGuard {
     }
 }
 
+#[derive(Default)]
+struct DoubtfulKeys {
+    keys: Mutex<BTreeSet<String>>,
+    removed: WaitLine,
+}
+
 /// A note that the deletion of a key is in flight. It does not keep the session alive.
 pub(super) struct PendingDelete {
-    doubtful: Arc<Mutex<BTreeSet<String>>>,
+    runtime: Arc<dyn Runtime>,
+    doubtful: Arc<DoubtfulKeys>,
     key: String,
 }
 
 impl Drop for PendingDelete {
     fn drop(&mut self) {
-        self.doubtful.lock().remove(&self.key);
+        self.doubtful.keys.lock().remove(&self.key);
+        self.doubtful.removed.wake_all(&*self.runtime);
     }
 }

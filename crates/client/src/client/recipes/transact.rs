@@ -18,7 +18,6 @@ mod once;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
 pub use self::handle::AsyncTransaction;
-pub(super) use self::lane::LaneTable;
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;

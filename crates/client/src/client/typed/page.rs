@@ -88,13 +88,11 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     /// As [`Self::list`].
     pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
         let reader = self.reader();
-        self.client.range(query.range(&self.prefix)).then(move |found| {
-            let mut page = query.page(reader.prefix, &found);
-            for kv in found.kvs {
-                page.entries.push(reader.read(kv)?);
-            }
-            Ok(page)
-        })
+        super::decoding::decoded(
+            self.client.range(query.range(&self.prefix)),
+            move |found| query.clone().page(reader.prefix, found),
+            move |page, kv| reader.read(kv).map(|entry| page.entries.push(entry)),
+        )
     }
 
     /// Reads a value as it was at `revision`.

@@ -51,6 +51,9 @@ impl<W: BorrowMut<Watcher>> Events<W> {
     ///
     /// [`Stream::poll_next`]: futures_core::Stream::poll_next
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Event, Error>>> {
+        if self.0.borrow_mut().begun.is_some() {
+            ready!(self.0.borrow_mut().point.poll(context));
+        }
         loop {
             if let Some(event) = self.of_begun() {
                 return Poll::Ready(Some(Ok(event)));

@@ -10,6 +10,9 @@ use quorate_types::Instant;
 
 use super::Maintenance;
 use super::expiry::ExpiryTicker;
+use crate::client::Client;
+use crate::client::background::before;
+use crate::error::Error;
 use crate::member::{Member, PendingCommand};
 
 /// What measures the times to live of keys, leases and v2 nodes.
@@ -47,10 +50,11 @@ impl LastCommands {
         Self { pending, deadline: now + timeout }
     }
 
-    pub(crate) fn have_ended(&mut self, now: Instant) -> bool {
-        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        self.pending.retain_mut(|it| std::pin::Pin::new(it).poll(&mut context).is_pending());
-        self.pending.is_empty() || now >= self.deadline
+    pub(crate) async fn ended(self, client: &Client) -> Result<(), Error> {
+        for pending in self.pending {
+            before(client, self.deadline, pending).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn wait(self, member: &Member) {

@@ -1,12 +1,14 @@
 //! The runtime of a member's clients: its clock and its threads.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
-use quorate_types::{Instant, Task, threads};
+use quorate_types::executor::TaskFuture;
+use quorate_types::{Instant, threads};
 
 use super::MemberBackend;
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
@@ -22,13 +24,19 @@ impl Runtime for MemberBackend {
         threads::sleep(duration);
     }
 
-    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
+    fn spawn(&self, kind: TaskKind, task: TaskFuture) -> TaskHandle {
         let timers = match kind {
-            TaskKind::Own => self.member.timers.clone(),
-            TaskKind::Foreign => self.member.foreign_tasks.timers(&self.member.timers).clone(),
+            TaskKind::Own => &self.member.timers,
+            TaskKind::Foreign => self.member.foreign_tasks.timers(&self.member.timers),
         };
-        let number = timers.spawn(task);
-        TaskHandle::new(move || timers.withdraw(number))
+        TaskHandle::spawn(timers.executor(), task)
+    }
+
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
+        let sleep = self.member.timers.executor().sleep_until(at);
+        Pending::steps(self.clone(), async move {
+            sleep.await.then_some(()).ok_or_else(|| self.member.stopped())
+        })
     }
 
     fn wait(

@@ -115,3 +115,13 @@ fn a_tick_that_was_dropped_or_has_failed_runs_again() {
     run_until(task, || times.borrow().len() >= 3);
     assert_eq!(times.borrow()[..3], [first, first, first + BRIEF]);
 }
+
+#[test]
+fn a_replica_that_is_cut_off_is_woken_by_the_revocation() {
+    let (network, nodes) = super::open_three();
+    let assignment = Assignment::singleton(&nodes[0], "cut").ttl_seconds(2);
+    let shards = eventually(|| assignment.join("a").wait().ok());
+    let shard = shards.next().wait().unwrap().unwrap();
+    network.isolate(nodes[0].member_id());
+    assert!(shard.revoked().wait_timeout(Duration::from_secs(120)).is_some());
+}

@@ -51,10 +51,6 @@ fn compacting_the_changes_of_other_keys_loads_nothing_again() {
     let cached = node.cached("p/").wait().unwrap();
     let value = cached.get("k").unwrap();
     for _ in 0..3 {
-        // A compaction between two polls of a remote watch overtakes it. The task of the cache is
-        // due before this timer, and its next poll precedes this read.
-        node.after(Duration::from_millis(20)).wait().unwrap();
-        node.get("other").wait().unwrap();
         let revision = [(); 3].map(|()| node.put("other", "").wait().unwrap().header.revision)[2];
         node.compact(revision).wait().unwrap();
         eventually(|| cached.at_least(revision).wait().ok());

@@ -1,7 +1,6 @@
 //! Shutdown of members, and its effect on pending calls.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use quorate::error::StopCause;
 use quorate::recipes::{Instance, LiveConfig, ServiceRegistry, Session, transact};
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
 use quorate_kv_api::protocol::Response;
-use quorate_types::Task;
+use quorate_types::executor::TaskFuture;
 
 use crate::memory::{attempts, eventually, open, open_three};
 
@@ -122,24 +121,8 @@ fn leader_transfers_leadership_before_it_closes() {
 /// A runtime that counts the tasks of a member.
 struct TaskCounter {
     member: Arc<dyn Runtime>,
-    tasks: Arc<AtomicUsize>,
-}
-
-struct CountedTask {
-    task: Box<dyn Task>,
-    tasks: Arc<AtomicUsize>,
-}
-
-impl Task for CountedTask {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
-        self.task.step(now)
-    }
-}
-
-impl Drop for CountedTask {
-    fn drop(&mut self) {
-        self.tasks.fetch_sub(1, Ordering::Relaxed);
-    }
+    /// Each task and timer has a clone.
+    tasks: Arc<()>,
 }
 
 impl Runtime for TaskCounter {
@@ -151,9 +134,15 @@ impl Runtime for TaskCounter {
         self.member.sleep(duration);
     }
 
-    fn spawn(&self, kind: TaskKind, task: Box<dyn Task>) -> TaskHandle {
-        self.tasks.fetch_add(1, Ordering::Relaxed);
-        self.member.spawn(kind, Box::new(CountedTask { task, tasks: self.tasks.clone() }))
+    fn spawn(&self, kind: TaskKind, task: TaskFuture) -> TaskHandle {
+        let counted = self.tasks.clone();
+        self.member.spawn(kind, Box::pin(async { drop((counted, task.await)) }))
+    }
+
+    fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
+        let counted = self.tasks.clone();
+        let timer = self.member.clone().timer(at);
+        Pending::steps(self, async { (counted, timer.await).1 })
     }
 
     fn wait(
@@ -180,17 +169,19 @@ impl Runtime for TaskCounter {
 #[test]
 fn dropped_handles_leave_no_tasks() {
     let node = open();
-    let tasks = Arc::new(AtomicUsize::new(0));
+    let tasks = Arc::new(());
+    let count = || Arc::strong_count(&tasks) - 2;
     let runtime = TaskCounter { member: node.runtime(), tasks: tasks.clone() };
     let client = Client::over(node.backend().clone(), Arc::new(runtime), Duration::from_secs(5));
     let lease = client.lease_grant(1_000_000).wait().unwrap().id;
     let config = LiveConfig::from_text(&client, "k", 1).wait().unwrap();
     let keeper = client.lease_keeper(lease, 1_000_000);
     let kept: Vec<_> = (0..1_000).map(|_| client.after(Duration::from_secs(3_600))).collect();
-    assert_eq!(tasks.load(Ordering::Relaxed), 1_002);
-    drop((kept, keeper, config));
+    let cached = client.cached("p/").wait().unwrap();
+    assert!(count() >= 1_004);
+    drop((kept, keeper, config, cached));
     // A task that is running now is dropped right after its step.
-    while tasks.load(Ordering::Relaxed) > 0 {
+    while count() > 0 {
         std::thread::yield_now();
     }
 }

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::backend::TaskKind;
-use quorate::{Client, Config, Instant, MemoryData, Node, Watch};
-use quorate_types::Task;
+use quorate::{Client, Config, MemoryData, Node, Watch};
 
 use crate::memory::{RESPONDS, attempts, open, open_three};
 
@@ -44,15 +43,6 @@ enum At {
 }
 
 const EVERYWHERE: [At; 4] = [At::Consensus, At::Apply, At::Timers, At::Task];
-
-struct ActionTask(Option<Box<dyn FnOnce() + Send>>);
-
-impl Task for ActionTask {
-    fn step(&mut self, _now: Instant) -> Option<Instant> {
-        self.0.take().expect("it is stepped once")();
-        None
-    }
-}
 
 /// Runs `action` on a thread of the member, and waits until it has ended.
 fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
@@ -96,10 +86,7 @@ fn run_at(client: &Client, at: At, action: impl FnOnce() + Send + 'static) {
             panic!("no timer was pending");
         }
         At::Task => {
-            client
-                .runtime()
-                .spawn(TaskKind::Own, Box::new(ActionTask(Some(Box::new(action)))))
-                .detach();
+            client.runtime().spawn(TaskKind::Own, Box::pin(async { action() })).detach();
             runs.recv().expect(SIGNALS_DROP);
         }
     }
@@ -176,6 +163,15 @@ fn cluster_works_while_a_waker_blocks() {
         });
         assert_eq!(begins.recv().unwrap().as_deref(), Some("quorate-wake"), "{at:?}");
         assert!(nodes.iter().all(write), "{at:?}");
+        // Background tasks get their timers and responses.
+        let client = nodes[0].with_timeout(Duration::from_secs(120));
+        let (ended, ends) = mpsc::channel();
+        let task = async move {
+            client.after(Duration::from_millis(1)).await.unwrap();
+            ended.send(client.put("other", "v").await).unwrap();
+        };
+        let _task = nodes[0].runtime().spawn(TaskKind::Own, Box::pin(task));
+        ends.recv().unwrap().unwrap();
         release.send(()).unwrap();
         holding.join().unwrap();
     }

@@ -103,7 +103,9 @@ fn trial(me: &Actor) -> Outcome {
             let instance = Instance::new("last", "host:1");
             let registry = ServiceRegistry::new(giving_up::SERVICES);
             let registration = registry.register(&session, "any", &instance).wait()?;
-            notices(registration.key(), registration.lost(), &|| registration.is_lost())
+            notices(registration.key(), registration.lost(), &|| registration.is_lost())?;
+            ensure!(registration.check_lost().wait()?, "the loss of {registration:?} is forgotten");
+            Ok(())
         }
     }
 }

@@ -3,11 +3,10 @@
 //! What it owns follows from the keys with its lease, so requests with unknown outcomes do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::{pending, poll_fn};
+use std::future::pending;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{KvError, TxnResponse};
@@ -16,13 +15,13 @@ use quorate_types::errors::StopCause;
 
 use super::layout::ShardLayout;
 use super::{Assignment, OWNERS, REPLICAS, Shard};
-use crate::client::background::{RETRY_INTERVAL, in_background};
+use crate::client::background::{RETRY_INTERVAL, in_background, unless};
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::recipes::Session;
 use crate::client::recipes::changes::ChangeFeed;
-use crate::client::recipes::local::WaitLine;
 use crate::client::request::{delete, put, version};
+use crate::client::wait_line::WaitLine;
 use crate::client::watch::Watch;
 
 pub(super) struct Participant {
@@ -83,7 +82,7 @@ impl Participant {
             }
             state.is_leaving.then_some(None)
         };
-        self.waiters.join().until(take).await
+        self.waiters.until(take).await
     }
 
     /// Begins to leave. Without shards in use, the request is sent before this returns.
@@ -97,7 +96,7 @@ impl Participant {
     }
 
     pub(super) async fn left(&self) -> Result<(), Error> {
-        self.waiters.join().until(|| self.state.lock().left.clone()).await
+        self.waiters.until(|| self.state.lock().left.clone()).await
     }
 
     async fn enter(&self) -> Result<Session, Error> {
@@ -111,23 +110,37 @@ impl Participant {
     }
 
     async fn take_part(&self, mut session: Session) -> Result<(), Error> {
-        let is_leaving = || self.state.lock().is_leaving;
         loop {
-            unless(|| is_leaving() || session.is_lost(), self.keep_share(&session)).await;
+            let share = unless(session.lost(), self.keep_share(&session));
+            unless(self.leaving(), share).await;
             self.revoke_all();
-            unless(|| self.may_all_move(), pending::<()>()).await;
+            self.handover(|| self.may_all_move()).await;
             self.forget_all();
             let closed = match session.close().await {
                 Err(Error::Refused(KvError::LeaseNotFound { .. })) => Ok(()),
                 other => other,
             };
             session = loop {
-                match unless(is_leaving, self.enter()).await {
+                match unless(self.leaving(), self.enter()).await {
                     Some(Ok(session)) => break session,
                     Some(Err(error)) => self.pause_after(error).await,
                     None => return closed,
                 }
             };
+        }
+    }
+
+    async fn leaving(&self) {
+        self.waiters.until(|| self.state.lock().is_leaving.then_some(())).await;
+    }
+
+    /// Waits for a condition of the shards that are revoked by now.
+    async fn handover(&self, is_over: impl Fn() -> bool) {
+        while !is_over() {
+            let is_any = self.state.lock().owned.values().any(Shard::is_revoked);
+            if !is_any || self.assignment.client.after(HANDOVER_INTERVAL).await.is_err() {
+                return pending().await;
+            }
         }
     }
 
@@ -155,7 +168,9 @@ impl Participant {
             let watch =
                 Watch::prefix(self.assignment.key("", "")).from_revision(layout.revision + 1);
             let mut changes = ChangeFeed::of(&self.assignment.client, watch).await?;
-            unless(|| !self.movable().is_empty(), changes.next()).await.transpose()?;
+            unless(self.handover(|| !self.movable().is_empty()), changes.next())
+                .await
+                .transpose()?;
         }
         for request in requests {
             request.await?;
@@ -185,7 +200,7 @@ impl Participant {
         ended.extend(kept.skip(layout.share(session.lease())).cloned());
         drop(state);
         ended.iter().for_each(Shard::revoke);
-        self.waiters.wake_all(&self.assignment.client);
+        self.waiters.wake_all(&*self.assignment.client.runtime);
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M438))]
@@ -214,7 +229,7 @@ impl Participant {
     fn revoke_all(&self) {
         let owned: Vec<Shard> = self.state.lock().owned.values().cloned().collect();
         owned.iter().for_each(Shard::revoke);
-        self.waiters.wake_all(&self.assignment.client);
+        self.waiters.wake_all(&*self.assignment.client.runtime);
     }
 
     fn forget_all(&self) {
@@ -248,15 +263,8 @@ impl Drop for RunningParticipant {
     }
 }
 
-/// Waits for `work`, or returns `None` once `is_over`. Background work is polled without a waker.
-async fn unless<T>(is_over: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
-    let mut work = pin!(work);
-    poll_fn(|context| match is_over() {
-        true => Poll::Ready(None),
-        false => work.as_mut().poll(context).map(Some),
-    })
-    .await
-}
+/// How often a handover looks whether the clones of its shard are gone.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The requests of a replica that are in flight at once.
 const MOVES_MAX: usize = 256;

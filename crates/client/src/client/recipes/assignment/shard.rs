@@ -8,8 +8,8 @@ use quorate_types::Instant;
 
 use crate::client::pending::Pending;
 use crate::client::recipes::Session;
-use crate::client::recipes::local::WaitLine;
 use crate::client::request::create_revision;
+use crate::client::wait_line::WaitLine;
 
 /// A shard that this replica owns. Keep it while working on the shard: a
 /// [revoked](Self::revoked) one moves when all its clones are dropped, or after the
@@ -68,14 +68,14 @@ impl Shard {
     pub fn revoked(&self) -> Pending<()> {
         let revocation = self.0.revocation.clone();
         Pending::steps(self.0.session.client().runtime(), async move {
-            revocation.waiters.join().until(|| revocation.at.get().map(|_| Ok(()))).await
+            revocation.waiters.until(|| revocation.at.get().map(|_| Ok(()))).await
         })
     }
 
     pub(super) fn revoke(&self) {
         let client = self.0.session.client();
         if self.0.revocation.at.set(client.now()).is_ok() {
-            self.0.revocation.waiters.wake_all(client);
+            self.0.revocation.waiters.wake_all(&*client.runtime);
         }
     }
 

@@ -24,15 +24,15 @@ use crate::client::pending::Pending;
 use crate::client::recipes::RecipeError;
 use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::limit::TimeLimit;
-use crate::client::recipes::local::WaitLine;
 use crate::client::recipes::making::{CreationWait, TakeBack};
 use crate::client::recipes::renewal::keep_renewing;
 use crate::client::request::Range;
+use crate::client::wait_line::WaitLine;
 use crate::client::watch::Watch;
 
 /// The workers of one queue in this process.
 #[derive(Default)]
-pub(crate) struct WorkerPool {
+pub(super) struct WorkerPool {
     line: WaitLine,
     /// Keeps a claim that is no longer polled from holding the line up.
     supervision: OnceLock<TaskHandle>,
@@ -146,7 +146,7 @@ impl JobQueue {
             self.pool.supervision.get_or_init(|| {
                 let line = self.pool.line.clone();
                 let client = self.client.clone();
-                keep_renewing(&self.client, STALL_MAX, move || line.skip_stalled(&client))
+                keep_renewing(&self.client, STALL_MAX, move || line.skip_stalled(&*client.runtime))
             });
         }
         ticket.first().await;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_kv_api::{Event, EventType, KeyValue};
+use quorate_kv_api::KeyValue;
 
 use super::instance::Instance;
 use crate::client::Client;
 use crate::client::error::Error;
-use crate::client::recipes::follow::{KeyFollower, KeyUpdate};
 use crate::client::streamed::Streamed;
+use crate::client::watch::follower::{KeyFollower, KeyUpdate};
 
 /// A change among the instances of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +34,8 @@ pub struct Instances {
     client: Client,
     prefix: String,
     follower: KeyFollower,
+    /// The keys of a read that is not complete.
+    loaded: Option<BTreeMap<Bytes, KeyValue>>,
     /// The instances that were returned as live, by key, with the revision of their last put.
     known: BTreeMap<Bytes, (i64, Instance)>,
     /// Changes that were not returned yet.
@@ -61,11 +63,12 @@ impl Instances {
         Streamed::new(self, Self::poll_next)
     }
 
-    pub(super) fn new(client: &Client, prefix: String, follower: KeyFollower) -> Self {
+    pub(super) fn new(client: &Client, prefix: String) -> Self {
         Self {
             client: client.clone(),
+            follower: KeyFollower::of_prefix(client, prefix.clone().into()),
             prefix,
-            follower,
+            loaded: None,
             known: BTreeMap::new(),
             undelivered: VecDeque::new(),
             is_ended: false,
@@ -81,10 +84,7 @@ impl Instances {
                 return Poll::Ready(None);
             }
             match ready!(self.follower.poll(context)) {
-                Ok(KeyUpdate::All { kvs, .. }) => self.take_all(kvs),
-                Ok(KeyUpdate::Changes(events)) => {
-                    events.into_iter().for_each(|event| self.take(event));
-                }
+                Ok(update) => self.take(update),
                 Err(error) => {
                     self.is_ended = true;
                     return Poll::Ready(Some(Err(error)));
@@ -93,9 +93,20 @@ impl Instances {
         }
     }
 
+    fn take(&mut self, update: KeyUpdate) {
+        match (update, &mut self.loaded) {
+            (KeyUpdate::Reset(_), loaded) => *loaded = Some(BTreeMap::new()),
+            (KeyUpdate::Put(kv), Some(loaded)) => drop(loaded.insert(kv.key.clone(), kv)),
+            (KeyUpdate::Put(kv), None) => self.set(kv),
+            (KeyUpdate::Delete(kv), _) => self.remove(&kv.key),
+            (KeyUpdate::Reached(_), loaded) => {
+                loaded.take().into_iter().for_each(|it| self.take_all(it))
+            }
+        }
+    }
+
     /// Compares the current instances with the known ones.
-    fn take_all(&mut self, kvs: Vec<KeyValue>) {
-        let found: BTreeMap<_, _> = kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
+    fn take_all(&mut self, found: BTreeMap<Bytes, KeyValue>) {
         let gone: Vec<Bytes> =
             self.known.keys().filter(|key| !found.contains_key(*key)).cloned().collect();
         gone.iter().for_each(|key| self.remove(key));
@@ -104,13 +115,6 @@ impl Instances {
             if known.is_none_or(|(revision, _)| *revision != kv.mod_revision) {
                 self.set(kv);
             }
-        }
-    }
-
-    fn take(&mut self, event: Event) {
-        match event.kind() {
-            EventType::Put => self.set(event.kv),
-            EventType::Delete => self.remove(&event.kv.key),
         }
     }
 

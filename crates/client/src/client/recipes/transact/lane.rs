@@ -13,19 +13,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_types::{Instant, Task};
+use quorate_types::Instant;
 
 use self::state::LaneState;
-pub(crate) use self::table::LaneTable;
+use self::table::LaneTable;
 use super::commit::{CommitVerdict, leave_turn};
 use super::draft::{PreparedTxn, TxnDraft};
 use super::group::GroupView;
 use crate::client::Client;
-use crate::client::background::POLL_INTERVAL;
 use crate::client::error::Error;
 
 /// How long a closure may keep others waiting, unless it is known to be slower.
 pub(super) const TURN_MIN: Duration = Duration::from_millis(250);
+
+/// Nothing reports that a caller is no longer polled, so a lane looks for that this often.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What a turn begins with.
 pub(super) enum TurnStart {
@@ -160,10 +162,17 @@ struct LaneTask {
     lane: Arc<Lane>,
 }
 
-impl Task for LaneTask {
-    fn step(&mut self, now: Instant) -> Option<Instant> {
+impl LaneTask {
+    async fn run(self) {
+        while self.supervise(self.client.now())
+            && self.client.after(SUPERVISION_INTERVAL).await.is_ok()
+        {}
+    }
+
+    /// Returns whether the lane is still in use.
+    fn supervise(&self, now: Instant) -> bool {
         let mut wakers = self.lane.drive(&self.client, None);
-        let mut lanes = self.client.local.lanes.0.lock();
+        let mut lanes = self.client.local.part::<LaneTable>().0.lock();
         let mut state = self.lane.state.lock();
         state.end_overdue(now);
         wakers.extend(state.settle(now));
@@ -173,14 +182,14 @@ impl Task for LaneTask {
         drop((state, lanes));
         idle_waiter.into_iter().for_each(|waiter| leave_turn(&self.client, waiter));
         wakers.into_iter().for_each(|waker| self.client.runtime.wake(waker));
-        (!is_unused).then_some(now + POLL_INTERVAL)
+        !is_unused
     }
 }
 
 /// Without this task, a commit whose callers have left would hold the others up for ever.
 impl Drop for LaneTask {
     fn drop(&mut self) {
-        self.client.local.lanes.0.lock().forget(&self.lane, Instant::MAX);
+        self.client.local.part::<LaneTable>().0.lock().forget(&self.lane, Instant::MAX);
         let wakers = self.lane.state.lock().stop();
         wakers.into_iter().for_each(Waker::wake);
     }

@@ -13,11 +13,11 @@ use quorate_types::Instant;
 use super::{Lane, LaneSeat, LaneTask};
 use crate::client::Client;
 use crate::client::backend::TaskKind;
-use crate::client::recipes::local::ScopedKey;
+use crate::client::local::ScopedKey;
 
 /// The lanes of a process. Lock it before a lane.
 #[derive(Default)]
-pub(crate) struct LaneTable(pub(super) Mutex<ContendedKeys>);
+pub(super) struct LaneTable(pub(super) Mutex<ContendedKeys>);
 
 #[derive(Default)]
 pub(super) struct ContendedKeys {
@@ -57,7 +57,7 @@ impl LaneSeat {
     /// Enters the lane of a key that has conflicted.
     pub(in super::super) fn new(client: &Client, key: Bytes) -> Self {
         let key = ScopedKey::new(client, key);
-        let mut table = client.local.lanes.0.lock();
+        let mut table = client.local.part::<LaneTable>().0.lock();
         if let Some(entry) = table.keys.get(&key) {
             return Self::enter(client, &entry.lane);
         }
@@ -67,13 +67,14 @@ impl LaneSeat {
         let seat = Self::enter(client, &lane);
         drop(table);
         let task = LaneTask { client: client.clone(), lane };
-        client.runtime.spawn(TaskKind::Own, Box::new(task)).detach();
+        client.runtime.spawn(TaskKind::Own, Box::pin(task.run())).detach();
         seat
     }
 
     /// Enters the lane of a key if transactions are queueing to change that key.
     pub(in super::super) fn if_contended(client: &Client, key: &Bytes) -> Option<Self> {
-        let table = Some(client.local.lanes.0.lock()).filter(|table| !table.keys.is_empty())?;
+        let table = Some(client.local.part::<LaneTable>().0.lock())
+            .filter(|table| !table.keys.is_empty())?;
         let entry = table.keys.get(&ScopedKey::new(client, key.clone()))?;
         entry.is_written.then(|| Self::enter(client, &entry.lane))
     }
@@ -81,7 +82,7 @@ impl LaneSeat {
     /// Adds a key on which the lane has conflicted, unless it has another lane.
     pub(in super::super) fn adopt(&self, key: Bytes) {
         let key = ScopedKey::new(&self.client, key);
-        let mut table = self.client.local.lanes.0.lock();
+        let mut table = self.client.local.part::<LaneTable>().0.lock();
         if !table.keys.contains_key(&key) {
             table.assign(key, &self.lane, self.client.now(), false);
         }
@@ -90,7 +91,7 @@ impl LaneSeat {
     /// Brings the contended ones of the keys that a transaction changes into one lane. Returns a
     /// seat there if that is another lane.
     pub(in super::super) fn unite(&self, changed: &[Bytes]) -> Option<Self> {
-        let mut table = self.client.local.lanes.0.lock();
+        let mut table = self.client.local.part::<LaneTable>().0.lock();
         let keys = changed.iter().map(|key| ScopedKey::new(&self.client, key.clone()));
         let keys: Vec<ScopedKey> = keys.filter(|key| table.keys.contains_key(key)).collect();
         let lanes = keys.iter().map(|key| &table.keys[key].lane).chain([&self.lane]);
@@ -101,7 +102,7 @@ impl LaneSeat {
 
     /// Leaves the lane, and keeps further readers of these keys from queueing.
     pub(in super::super) fn leave_without_writing(self, read: &[Bytes]) {
-        let mut table = self.client.local.lanes.0.lock();
+        let mut table = self.client.local.part::<LaneTable>().0.lock();
         for key in read {
             let entry = table.keys.get_mut(&ScopedKey::new(&self.client, key.clone()));
             entry.into_iter().for_each(|entry| entry.is_written = false);

@@ -1,68 +1,13 @@
-//! What the tasks of one process share, so that they wait for each other instead of colliding.
+//! Tasks of one process that wait for each other, or for a change.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use prost::Message as _;
 
-use super::jobs::WorkerPool;
-use super::transact::LaneTable;
-use crate::client::Client;
-
-/// The state of all handles that are derived from one.
-#[derive(Default)]
-pub(crate) struct LocalQueues {
-    pub(crate) owner: quorate_types::threads::HandleOwner,
-    pub(super) lanes: LaneTable,
-    pub(super) workers: WeakTable<ScopedKey, WorkerPool>,
-}
-
-/// A key with the namespace and the caller of a handle. Only equal handles act for each other.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ScopedKey {
-    key: Bytes,
-    namespace: Option<Arc<[u8]>>,
-    caller: Vec<u8>,
-}
-
-impl ScopedKey {
-    pub(super) fn new(client: &Client, key: Bytes) -> Self {
-        let caller = client.backend.caller().encode_to_vec();
-        Self { key, namespace: client.namespace.clone(), caller }
-    }
-}
-
-/// Values by name, which exist while they are used.
-pub(super) struct WeakTable<K, V> {
-    /// The values, and their number after the unused ones were last removed.
-    entries: Mutex<(BTreeMap<K, Weak<V>>, usize)>,
-}
-
-impl<K, V> Default for WeakTable<K, V> {
-    fn default() -> Self {
-        Self { entries: Mutex::default() }
-    }
-}
-
-impl<K: Ord, V: Default> WeakTable<K, V> {
-    pub(super) fn get(&self, key: K) -> Arc<V> {
-        let (entries, used) = &mut *self.entries.lock();
-        if let Some(value) = entries.get(&key).and_then(Weak::upgrade) {
-            return value;
-        }
-        if entries.len() > 2 * *used {
-            entries.retain(|_, value| value.strong_count() > 0);
-            *used = entries.len();
-        }
-        let value = Arc::default();
-        entries.insert(key, Arc::downgrade(&value));
-        value
-    }
-}
+use crate::client::backend::Runtime;
 
 /// Waiting tasks in the order of their arrival. It reads no clock, so it runs in the simulator.
 #[derive(Clone, Default)]
@@ -79,33 +24,47 @@ struct LineState {
 pub(super) struct LineTicket {
     line: WaitLine,
     number: u64,
+    /// Whether the next waiter waits for its end.
+    holds_up: bool,
 }
 
 impl WaitLine {
+    /// Waits until `check` returns a value. It is called again after each [`Self::wake_all`].
+    pub(super) async fn until<T>(&self, check: impl FnMut() -> Option<T>) -> T {
+        self.listen().until(check).await
+    }
+
+    /// Joins a line in which all wait for [`Self::wake_all`], and none for its turn.
+    pub(super) fn listen(&self) -> LineTicket {
+        let mut ticket = self.join();
+        ticket.holds_up = false;
+        ticket
+    }
+
     pub(super) fn join(&self) -> LineTicket {
         let mut state = self.0.lock();
         state.number_last += 1;
         let number = state.number_last;
         state.waiters.insert(number, None);
-        LineTicket { line: self.clone(), number }
+        LineTicket { line: self.clone(), number, holds_up: true }
     }
 
     /// Passes over the first waiters if they were woken and not polled since, and wakes the next.
-    pub(super) fn skip_stalled(&self, client: &Client) {
+    pub(super) fn skip_stalled(&self, runtime: &dyn Runtime) {
         let mut state = self.0.lock();
         while let Some(first) = state.waiters.first_entry().filter(|first| first.get().is_none()) {
             first.remove();
         }
         let first = state.waiters.values_mut().next().and_then(Option::take);
         drop(state);
-        first.into_iter().for_each(|waker| client.runtime.wake(waker));
+        first.into_iter().for_each(|waker| runtime.wake(waker));
     }
 
     /// Lets all waiters check their conditions again.
-    pub(super) fn wake_all(&self, client: &Client) {
+    pub(super) fn wake_all(&self, runtime: &dyn Runtime) {
         let wakers: Vec<Waker> =
             self.0.lock().waiters.values_mut().filter_map(Option::take).collect();
-        wakers.into_iter().for_each(|waker| client.runtime.wake(waker));
+        wakers.into_iter().for_each(|waker| runtime.wake(waker));
     }
 }
 
@@ -138,7 +97,8 @@ impl Drop for LineTicket {
     fn drop(&mut self) {
         let mut state = self.line.0.lock();
         let _own = state.waiters.remove(&self.number);
-        let next = state.waiters.first_entry().filter(|next| *next.key() > self.number);
+        let next =
+            state.waiters.first_entry().filter(|next| self.holds_up && *next.key() > self.number);
         let next = next.and_then(|next| next.into_mut().take());
         drop(state);
         next.into_iter().for_each(Waker::wake);
