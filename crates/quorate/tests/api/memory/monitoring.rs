@@ -91,12 +91,13 @@ fn lost_leader_is_logged_with_the_cause() {
 fn stop_of_a_member_completes_its_notifications() {
     let node = Node::open(Config::in_memory(&MemoryData::new())).expect("it opens");
     let ended = node.on_stop();
-    let changes = node.leader_changes();
+    let mut changes = node.leader_changes();
+    assert!(changes.next().is_some());
     let waits = std::thread::spawn(move || changes.count());
     assert!(node.on_stop().wait_timeout(Duration::from_millis(20)).is_none());
     node.close().wait().expect("it closes");
     assert!(matches!(ended.wait(), Ok(StopCause::Closed)));
-    assert!(waits.join().expect("no panic") >= 1);
+    assert!(waits.join().is_ok(), "the changes end");
 }
 
 #[test]
