@@ -174,6 +174,13 @@ impl Dispatcher {
         self.notify.wake_by_ref();
     }
 
+    /// Notes that it gets no further addresses. Its queries then end while no member serves, so
+    /// that a switch repeats them on its next route. A watch would else wait forever.
+    pub fn retire(&self) {
+        self.session.lock().is_retired = true;
+        self.notify.wake_by_ref();
+    }
+
     /// Reports that a connection is open and secured.
     pub fn opened(&self, link: LinkId) {
         self.with_session(|session, now| session.opened(link, now));

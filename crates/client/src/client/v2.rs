@@ -490,6 +490,8 @@ impl V2Watcher {
             }
             Ok(_) => unreachable!("a request is answered in kind"),
             Err(error) if error.is_repairing() => None,
+            // A replica without a route keeps its position.
+            Err(Error::TimedOut) => None,
             Err(error) => {
                 self.has_ended = true;
                 Some(Err(error))

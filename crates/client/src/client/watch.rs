@@ -344,6 +344,8 @@ impl Watcher {
             Ok(Response::Watch(reply)) => reply,
             Ok(_) => unreachable!("a request is answered in kind"),
             Err(error) if error.is_repairing() => return None,
+            // A replica without a route keeps its position.
+            Err(Error::TimedOut) => return None,
             Err(error) => {
                 self.ended = true;
                 return Some(Err(error));

@@ -10,6 +10,7 @@ use quorate_kv_api::receipts::ReceiptFault;
 use quorate_kv_api::{AuthError, KvError};
 use quorate_types::Instant;
 use quorate_types::codec::{ErrorFlags, ErrorRecord};
+use quorate_types::errors::StopCause;
 use tracing::warn;
 
 use super::LinkId;
@@ -80,6 +81,14 @@ impl RequestTable {
         let text = "cannot read the member's response: update this client".to_owned();
         let record = ErrorRecord { flags, text, ..ErrorRecord::default() };
         self.end(id, Err(Error::Unrecognized(Box::new(record))));
+    }
+
+    /// Ends all queries as a member does that closes.
+    pub(super) fn end_queries(&mut self) {
+        let queries = self.open.iter().filter(|it| matches!(it.1.body, Body::Query(_)));
+        for id in Vec::from_iter(queries.map(|it| it.0)) {
+            self.end(id, Err(Error::Stopped(StopCause::Closed)));
+        }
     }
 
     /// Ends the client, because its revisions, locks and watches have lost their meaning.

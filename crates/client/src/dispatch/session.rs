@@ -34,6 +34,8 @@ pub(super) struct Session {
     pub(super) limits: Option<Limits>,
     pub(super) user: Option<String>,
     pub(super) cluster_version: u32,
+    /// Whether a replica has left this route.
+    pub(super) is_retired: bool,
     /// Whether a member has said that the password is no longer that of the user.
     is_login_stale: bool,
     /// Whether the last welcome had no revision that a quorum has confirmed.
@@ -62,6 +64,7 @@ impl Session {
             user: None,
             cluster_version: RECEIPTS_VERSION,
             hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
+            is_retired: false,
             is_login_stale: false,
             is_unconfirmed: false,
             cluster: None,
@@ -87,6 +90,9 @@ impl Session {
         }
         // Sent first, so that a member decides about a request with a very short timeout.
         self.requests.send(&mut self.router, now);
+        if self.is_retired && self.router.route(false).is_none() {
+            self.requests.end_queries();
+        }
         let router = &self.router;
         let refusal = || router.addresses.refusal().filter(|_| router.primary.is_none());
         if let Some(refusal) = refusal().filter(|_| self.is_login_stale) {
@@ -213,7 +219,7 @@ impl Session {
         let is_other = *self.cluster.get_or_insert(welcome.cluster) != welcome.cluster;
         let is_given = self.router.addresses.is_given(&self.router.links[&id].address);
         if is_other && (!is_given || self.router.primary.is_some()) {
-            return Err(LinkFailure::Refused("the member belongs to another cluster".to_owned()));
+            return Err(LinkFailure::Broken("the member belongs to another cluster".to_owned()));
         }
         let has_other_folders = welcome.heartbeat.members.iter().flatten().any(|member| {
             member.data_id != 0

@@ -49,11 +49,11 @@ impl Routes {
                 let failed = |error: &_| warn!(%error, "cannot start a remote client");
                 let Ok(remote) = started.inspect_err(failed) else { return };
                 remote.set_addresses(addresses.clone());
-                self.remote = Some(remote.clone());
+                self.remote.replace(remote.clone()).into_iter().for_each(|former| former.retire());
                 Some(Route::new(*cluster, remote.client(), move || remote.has_writes()))
             }
             _ => {
-                self.remote = None;
+                self.remote.take().into_iter().for_each(|former| former.retire());
                 let node = node.filter(|_| choice == RouteChoice::Local);
                 node.map(Node::route)
             }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_kv_api::KvError;
 use quorate_kv_api::protocol::{Query, Response};
 
 use crate::client::Client;
@@ -34,6 +35,8 @@ pub(in crate::client) struct ProgressTracker {
     is_quiet: bool,
     /// A request beside the wait, which does not wait. A compaction can overtake it.
     probe: Option<Pending<Response>>,
+    /// Whether a reader waits for the probe.
+    is_demanded: bool,
 }
 
 impl ProgressDemand {
@@ -50,7 +53,15 @@ impl ProgressTracker {
     ) -> Self {
         let on_change = confirmations.changed.listen();
         let on_demand = demand.tracker.listen();
-        Self { confirmations, demand, on_change, on_demand, is_quiet: false, probe: None }
+        Self {
+            confirmations,
+            demand,
+            on_change,
+            on_demand,
+            is_quiet: false,
+            probe: None,
+            is_demanded: false,
+        }
     }
 
     /// Begins the next wait at once, because a compaction could overtake a watch without one.
@@ -76,11 +87,9 @@ impl ProgressTracker {
             let from = watcher.query.from;
             let reply = match watcher.pending.as_mut().expect("it has begun").poll_result(context) {
                 Poll::Ready(reply) => reply,
-                Poll::Pending => Ok(ready!(self.poll_probe(watcher, context))),
+                Poll::Pending => ready!(self.poll_probe(watcher, context)),
             };
-            // A client without a member keeps its position.
-            let reply = Some(reply).filter(|reply| !matches!(reply, Err(Error::TimedOut)));
-            let response = reply.and_then(|reply| watcher.accept(reply)).transpose()?;
+            let response = watcher.accept(reply).transpose()?;
             let has_moved = watcher.query.from > from;
             self.is_quiet = !has_moved && !self.is_behind(watcher);
             self.begin(watcher, context);
@@ -91,7 +100,11 @@ impl ProgressTracker {
     }
 
     /// Returns the response to a probe if that gets further than the watch has.
-    fn poll_probe(&mut self, watcher: &Watcher, context: &mut Context<'_>) -> Poll<Response> {
+    fn poll_probe(
+        &mut self,
+        watcher: &Watcher,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Response, Error>> {
         self.on_demand.note_poll(context.waker());
         if self.is_quiet {
             self.on_change.note_poll(context.waker());
@@ -103,20 +116,28 @@ impl ProgressTracker {
                 self.probe = None;
                 match result {
                     Ok(Response::Watch(update)) if update.batch.next > watcher.query.from => {
-                        return Poll::Ready(Response::Watch(update));
+                        return Poll::Ready(Ok(Response::Watch(update)));
                     }
-                    // Only the end of the wait gets further.
+                    // A new load is faster than the end of the wait.
+                    Err(error @ Error::Refused(KvError::Compacted { .. }))
+                        if self.is_quiet
+                            && (self.is_demanded
+                                || self.demand.is_raised.load(Ordering::SeqCst)) =>
+                    {
+                        return Poll::Ready(Err(error));
+                    }
                     Err(Error::Stopped(_) | Error::Refused(_)) => return Poll::Pending,
                     _ => pause = Some(watcher.client.after(ROUND_TRIP)),
                 }
             }
-            let is_demanded = self.demand.is_raised.swap(false, Ordering::SeqCst);
-            if !(is_demanded || self.is_quiet && self.is_behind(watcher)) {
+            self.is_demanded = self.demand.is_raised.swap(false, Ordering::SeqCst);
+            if !(self.is_demanded || self.is_quiet && self.is_behind(watcher)) {
                 return Poll::Pending;
             }
             let client = watcher.client.clone();
             let query = Query::WatchNow(watcher.query.clone());
-            let pause = pause.take().filter(|_| !is_demanded).unwrap_or(Pending::ready(Ok(())));
+            let pause =
+                pause.take().filter(|_| !self.is_demanded).unwrap_or(Pending::ready(Ok(())));
             self.probe = Some(Pending::steps(client.runtime(), async move {
                 pause.await?;
                 client.query(query, Some).await
