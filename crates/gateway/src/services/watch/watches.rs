@@ -142,6 +142,10 @@ impl WatchSet {
                 }
                 return Poll::Ready(WatchUpdate::By(id, received));
             }
+            // A watcher that wakes itself has used up its time.
+            if running.bell.is_rung.load(Ordering::SeqCst) {
+                break;
+            }
         }
         // Lets other tasks run.
         context.waker().wake_by_ref();
