@@ -147,10 +147,10 @@ impl MemberBackend {
         loop {
             let mut pause = client.after(LEADER_POLL_INTERVAL);
             let result = poll_fn(|context| match Pin::new(&mut asked).poll(context) {
-                Poll::Ready(response) => Poll::Ready(Some(response)),
-                Poll::Pending => pause.poll_result(context).map(|_| None),
+                Poll::Ready(response) => Poll::Ready(Ok(Some(response))),
+                Poll::Pending => pause.poll_result(context).map_ok(|()| None),
             });
-            match result.await {
+            match result.await? {
                 Some(Ok(Ok(()))) => return Ok(true),
                 Some(Ok(Err(ProposeError::TimedOut))) => return Ok(false),
                 Some(Ok(Err(cause))) => return Err(cause.into()),
