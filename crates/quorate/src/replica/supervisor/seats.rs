@@ -52,7 +52,9 @@ impl Supervisor {
                 |it: &Heard| it.asked.is_some_and(|at| at >= state.since) && now < it.at + FRESH;
             let has_reported =
                 id == self.own.member || self.heard_of(id, now).is_some_and(is_recent);
-            let record = view.members.get(id).filter(|_| is_alive);
+            // What was heard at its former address says nothing about a member that has moved.
+            let is_reached = is_alive && report.is_none_or(|it| it.address == known.address);
+            let record = view.members.get(id).filter(|_| is_reached);
             let is_caught_up = record.is_some_and(|record| health.check_caught_up(record).is_ok());
             let behind = lasting(&mut state.behind_since, id, !is_caught_up && is_coming, now);
             seats.push(Seat {
