@@ -34,6 +34,10 @@ pub(crate) fn are_same_addresses(one: &str, other: &str) -> bool {
     if joined([one.as_str()]) == joined([other.as_str()]) {
         return true;
     }
+    // A simulated machine has one name.
+    if quorate_types::threads::is_simulated() {
+        return false;
+    }
     let resolve = |addresses: &str| -> Vec<BTreeSet<SocketAddr>> {
         let resolved = each(addresses)
             .map(|address| address.to_socket_addrs().map(Iterator::collect).unwrap_or_default());

@@ -24,18 +24,6 @@ pub use crate::member::renewals::RENEWAL_CODEC;
 pub use crate::member::room::{DiskSpace, RoomReports};
 pub use crate::member::space_quota::SpaceQuota;
 
-/// The decisions of a replica. Applications must not use them.
-#[doc(hidden)]
-pub mod replica {
-    pub use crate::member::roles::Wish;
-    pub use crate::replica::exchange::Exchange;
-    pub use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
-    pub use crate::replica::report::{MemberStart, ReplicaNote};
-    pub use crate::replica::supervisor::{
-        RouteChoice, STEP_INTERVAL, StepOutput, Supervisor, SupervisorSettings,
-    };
-}
-
 /// The machines on which a simulation runs whole replicas. Applications must not use them.
 #[doc(hidden)]
 pub mod machine {
@@ -43,5 +31,6 @@ pub mod machine {
 
     pub use crate::member::client_server::{Phase, ServerControl};
     pub use crate::member::simulated::MemberDevices;
-    pub use crate::replica::simulated::{ReplicaControl, ReplicaMachine, set_machine};
+    pub use crate::replica::report::ReplicaNote;
+    pub use crate::replica::simulated::{ReplicaControl, ReplicaMachine, open_member, set_machine};
 }

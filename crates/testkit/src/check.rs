@@ -35,6 +35,12 @@ pub trait Checker: Send + Sync {
     ///
     /// Returns a description of what is wrong, for a human reader.
     fn check(&self, history: &RunHistory) -> Result<(), String>;
+
+    /// Returns whether a history has anything to check. A simulation of several seeds fails if none
+    /// of them has.
+    fn applies_to(&self, _history: &RunHistory) -> bool {
+        true
+    }
 }
 
 /// Returns all checks of this module: [`revisions`], [`values`] and [`linearizable`].
@@ -47,6 +53,10 @@ struct AllChecks(Vec<Box<dyn Checker>>);
 impl Checker for AllChecks {
     fn name(&self) -> &'static str {
         "all"
+    }
+
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        self.0.iter().any(|checker| checker.applies_to(history))
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {
@@ -68,6 +78,10 @@ struct RevisionCheck;
 impl Checker for RevisionCheck {
     fn name(&self) -> &'static str {
         "revisions"
+    }
+
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        history.calls.iter().any(|call| reported(call).is_some())
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {
@@ -144,6 +158,10 @@ struct ValueCheck;
 impl Checker for ValueCheck {
     fn name(&self) -> &'static str {
         "values"
+    }
+
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        history.calls.iter().any(|it| matches!(it.ended, Some((_, Ok(Response::Range(_))))))
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {

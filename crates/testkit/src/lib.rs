@@ -29,7 +29,8 @@ mod cluster_size;
 mod compat;
 mod counts;
 pub mod coverage;
-mod early_loss;
+#[doc(hidden)]
+pub mod exemptions;
 pub mod export;
 mod live;
 mod member;
@@ -39,8 +40,6 @@ mod network;
 mod oracle;
 mod panics;
 pub mod plan;
-#[doc(hidden)]
-pub mod platform;
 pub mod recipes;
 mod report;
 mod response;
@@ -71,6 +70,9 @@ pub use quorate_linear::{self as linear, record};
 pub use report::{Failure, Report};
 pub use runner::{Options, run_plan, run_seed};
 pub use sabotage::Sabotage;
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub use service::deployment as platform;
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;
 pub use violation::Violation;

@@ -246,12 +246,6 @@ impl Plan {
         self.members + self.newcomers
     }
 
-    /// Returns the seed of the noise if members lose their disks, `None` otherwise.
-    pub(crate) fn loses_disks(&self) -> Option<u64> {
-        let loses = |timed: &TimedFault| matches!(timed.fault, Fault::LoseDisk { .. });
-        self.faults.iter().any(loses).then_some(self.seed)
-    }
-
     /// Returns the same plan with the noise of another seed.
     pub(crate) fn with_noise_of(&self, seed: u64) -> Self {
         let origin = Some(self.origin()).filter(|origin| *origin != seed);

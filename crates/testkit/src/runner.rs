@@ -10,7 +10,6 @@ use crate::actors::cast::ActorSet;
 use crate::actors::record::RunHistory;
 use crate::actors::script::Script;
 use crate::check::Checker;
-use crate::early_loss;
 use crate::plan::{Faults, Plan};
 use crate::report::{Failure, Report};
 use crate::sabotage::Sabotage;
@@ -126,8 +125,7 @@ fn run_world(
         world = world.with_cast(cast);
     }
     world.recorder = TimelineWriter::new(options.timeline, plan.origin(), plan.slots());
-    let run = || world.run().and_then(|()| plan.loses_disks().map_or(Ok(()), early_loss::run));
-    let violation = match catch_unwind(AssertUnwindSafe(run)) {
+    let violation = match catch_unwind(AssertUnwindSafe(|| world.run())) {
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(violation),
         Err(panic) => Some(Violation::new("panic", crate::panics::text_of(&*panic))),

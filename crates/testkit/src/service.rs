@@ -51,12 +51,17 @@
 //! | `PartialPartitions` | One is cut off from the replicas and workers, but not from clients |
 //! | `Delay`, `Loss`, `BrokenStreams` | Packets are late or lost, and connections are reset |
 //! | `SlowDisks` | An fsync takes up to 2 s |
+//! | `DiskFailures`, only if you set it | A write or an fsync fails, and the member opens again |
 //! | `ClockOffsets` | The time of day of a process jumps by up to a minute, and back |
 //! | `Compactions` | All history is compacted, as if a watcher had been away for long |
 
 mod builder;
+mod bulk;
 mod connection;
+#[doc(hidden)]
+pub mod deployment;
 mod devices;
+mod disk;
 mod env;
 mod executor;
 mod finding;

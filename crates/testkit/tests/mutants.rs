@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_testkit::mutants::{BugSearch, Class, Mutant, Row, Selection, TABLE, measure, row};
-use quorate_testkit::{Options, run_seed};
+use quorate_testkit::mutants::{
+    BugSearch, Class, Mutant, Row, Scenario, Selection, TABLE, measure, row,
+};
+use quorate_testkit::{Options, platform, run_seed};
 use quorate_types::mutant;
 use quorate_types::mutants::select;
 
@@ -30,6 +32,22 @@ fn every_bug_of_the_first_class_is_found_within_its_budget() {
 
 fn find(mutant: Mutant, options: &Options) -> BugSearch {
     measure(row(mutant), 1, 0, options)
+}
+
+#[test]
+fn bugs_of_replicas_are_found_and_shrunk() {
+    for row in TABLE.iter().filter(|it| it.scenario == Scenario::Platform && it.class == Class::M) {
+        let _selected = select(Selection::of(row.mutant));
+        let sim =
+            platform::simulation(platform::episode_for(row.mutant)).seeds(1..row.class.seeds());
+        let Err(finding) = sim.try_run() else { panic!("{:?} is not found", row.mutant) };
+        let text = finding.to_string();
+        assert!(
+            text.contains("Quorate promises") && finding.timeline.faults.len() <= 4,
+            "{:?}: {text}",
+            row.mutant
+        );
+    }
 }
 
 #[test]

@@ -9,9 +9,11 @@ mod determinism;
 mod network;
 mod planted_bugs;
 mod processes;
+mod promises;
 mod roles;
 #[path = "../../common/sampling.rs"]
 mod sampling;
+mod watches;
 
 use quorate::Replica;
 use quorate_testkit::service::{Env, Finding, ServiceResult, ServiceSim};

@@ -119,12 +119,13 @@ impl Node {
         Ok(node)
     }
 
-    fn start(config: Config) -> Result<Self, OpenError> {
+    pub(crate) fn start(config: Config) -> Result<Self, OpenError> {
         let acceptor = Acceptor::new(&config)?;
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
-        let log = DEVICES.get().into_iter().fold(log, |log, devices| devices.on_disk(log));
+        let ids = (identity.cluster_id, identity.member_id);
+        let (log, disk) = DEVICES.get().iter().fold((log, disk), |own, it| it.on_disk(ids, own.0));
         let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &folder));
         let reader = store.reader();
         given.warn_of_unknown(&reader.members(), &identity);
@@ -135,6 +136,7 @@ impl Node {
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, space_quota);
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
+        let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);

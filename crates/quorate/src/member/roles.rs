@@ -14,17 +14,17 @@ use crate::client::liveness::Liveness;
 
 /// The roles that a cluster should have.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wish {
+pub(crate) struct Wish {
     /// The number of voters.
-    pub voters: usize,
+    pub(crate) voters: usize,
     /// The number of learners that stand by.
-    pub standbys: usize,
+    pub(crate) standbys: usize,
     /// The zone in which the leader should be.
-    pub leader_zone: Option<String>,
+    pub(crate) leader_zone: Option<String>,
     /// How long a member may be absent until another replica gets its role.
-    pub replace_after: Duration,
+    pub(crate) replace_after: Duration,
     /// How long a learner may be absent until it is removed.
-    pub forget_after: Duration,
+    pub(crate) forget_after: Duration,
 }
 
 /// A member as its leader sees it.
@@ -174,6 +174,9 @@ impl Situation<'_> {
         let can_swap = self.best_learner().is_some_and(|learner| {
             self.keeps_quorum(RoleChange::Swap { learner: learner.id, voter: seat.id })
         });
+        // A new leader does not know yet whether a stand-by is ready.
+        let can_swap =
+            can_swap || self.is_new && self.learners().any(|it| it.is_good() || it.is_unconfirmed);
         !seat.is_voter || !can_transfer && !can_swap && (keeps_quorum || !has_help)
     }
 

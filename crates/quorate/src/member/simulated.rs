@@ -5,14 +5,24 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use quorate_storage::LogStore;
+use quorate_storage::space::Disk;
+use quorate_types::{ClusterId, MemberId};
 
 use crate::member::client_server::ServerControl;
+use crate::member::machine::StoreMachine;
 use crate::member::remote::ClientHost;
 
 /// The devices of the simulated process that runs at present.
 pub trait MemberDevices {
-    /// Returns `log` with the speed of the disk.
-    fn on_disk(&self, log: Box<dyn LogStore>) -> Box<dyn LogStore>;
+    /// Returns the log of a member with the speed of the disk, and that disk.
+    fn on_disk(
+        &self,
+        ids: (ClusterId, MemberId),
+        log: Box<dyn LogStore>,
+    ) -> (Box<dyn LogStore>, Option<Arc<dyn Disk>>);
+
+    /// Returns the state machine as the version of the process has it.
+    fn of_version(&self, machine: StoreMachine) -> StoreMachine;
 
     /// Serves remote clients, and drops `running` at the end.
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl>;

@@ -9,7 +9,7 @@ use crate::replica::report::{Report, Verdict};
 
 /// Responds to other replicas without waiting for the supervisor, which may be opening a member.
 #[derive(Default)]
-pub struct Exchange(Mutex<ExchangeState>);
+pub(crate) struct Exchange(Mutex<ExchangeState>);
 
 #[derive(Default)]
 struct ExchangeState {
@@ -28,15 +28,9 @@ pub(crate) struct Arrivals {
     pub(crate) results: Vec<(String, Result<Report, String>)>,
 }
 
-impl std::fmt::Debug for Exchange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Exchange").finish_non_exhaustive()
-    }
-}
-
 impl Exchange {
     /// Returns the response to a contact request; `None` unless it comes from a replica.
-    pub fn respond(&self, request: &[u8]) -> Option<Result<Bytes, String>> {
+    pub(crate) fn respond(&self, request: &[u8]) -> Option<Result<Bytes, String>> {
         Report::is_one(request).then(|| {
             let request = Report::from_bytes(request)?;
             let mut state = self.0.lock();
@@ -52,7 +46,7 @@ impl Exchange {
     }
 
     /// Takes the result of a request to `address`.
-    pub fn complete(&self, address: String, result: Result<Bytes, String>) {
+    pub(crate) fn complete(&self, address: String, result: Result<Bytes, String>) {
         let result = result.and_then(|response| Report::from_bytes(&response));
         self.0.lock().arrivals.results.push((address, result));
     }

@@ -1,4 +1,4 @@
-//! What a supervisor needs of its process: a real one, or a simulated one.
+//! What a supervisor needs of its process.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use quorate_raft_node::RecoveryError;
 use quorate_raft_node::core::CoreError;
 use quorate_raft_node::driver::{StartError, StopCause};
 use quorate_storage::StorageError;
-use quorate_transport::PeerAddress;
 use quorate_types::{ClusterId, Instant, MemberId};
 
 use crate::client::status::Consensus;
@@ -18,21 +17,13 @@ use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::error::OpenError;
 use crate::replica::report::{MemberStart, ReplicaNote};
 
-/// The folder, the member and the network of a replica.
-pub trait ReplicaHost {
+/// The folder, the member and the network of a replica. Errors in text are for people.
+pub(crate) trait ReplicaHost {
     /// Returns the member whose data the folder holds.
-    ///
-    /// # Errors
-    ///
-    /// If the folder cannot be read.
     fn stored(&mut self) -> Result<Option<StoredMember>, DataFault>;
 
     /// Opens `member`, and creates its data if the folder has none. `others` has the present
     /// addresses of members, and `note` the earlier starts.
-    ///
-    /// # Errors
-    ///
-    /// If no member runs afterwards.
     fn open(
         &mut self,
         member: &StoredMember,
@@ -40,38 +31,22 @@ pub trait ReplicaHost {
         note: &ReplicaNote,
     ) -> Result<(), DataFault>;
 
-    /// Returns the state of the open member.
-    ///
-    /// # Errors
-    ///
-    /// If it has stopped.
+    /// Returns the state of the open member, or why it has stopped.
     fn view(&mut self) -> Result<MemberView, DataFault>;
 
     /// Closes the open member.
     fn close(&mut self);
 
     /// Leaves the folder without data. Those that are `kept` must never be deleted.
-    ///
-    /// # Errors
-    ///
-    /// The cause, for people.
     fn put_aside(&mut self, is_kept: bool) -> Result<(), String>;
 
     /// Records the note durably.
-    ///
-    /// # Errors
-    ///
-    /// The cause, for people.
     fn store_note(&mut self, note: &ReplicaNote) -> Result<(), String>;
 
     /// Returns once that the operator has asked to continue from this replica.
     fn take_order(&mut self) -> bool;
 
     /// Makes the data of the closed member a cluster of their own.
-    ///
-    /// # Errors
-    ///
-    /// The cause, for people.
     fn force_new_cluster(&mut self) -> Result<(), String>;
 
     /// Sends a contact request. Its result must reach `Exchange::complete`.
@@ -92,38 +67,23 @@ pub trait ReplicaHost {
 
 /// The identity of a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StoredMember(pub(crate) Identity);
+pub(crate) struct StoredMember(pub(crate) Identity);
 
 impl StoredMember {
     /// Returns the only member of a new cluster.
-    pub fn alone(name: &str, address: &str, token: u64) -> Self {
+    pub(crate) fn alone(name: &str, address: &str, token: u64) -> Self {
         let cluster = Cluster::new(format!("{token:016x}")).member(name, address);
         Self(Identity::bootstrap(name, cluster).expect("it is a member"))
     }
 
     /// Returns its name.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.0.name
     }
 
     /// Returns the ids of its cluster and of itself.
-    pub fn ids(&self) -> (ClusterId, MemberId) {
+    pub(crate) fn ids(&self) -> (ClusterId, MemberId) {
         (self.0.cluster_id, self.0.member_id)
-    }
-
-    /// Returns the voters before the first entry of the log.
-    pub fn membership(&self) -> quorate_raft_node::Membership {
-        self.0.membership()
-    }
-
-    /// Returns the bootstrap members; none if it has joined.
-    pub fn bootstrap_members(&self) -> Vec<quorate_kv_api::Member> {
-        self.0.bootstrap_members()
-    }
-
-    /// Returns the other members at the time when it entered the cluster.
-    pub fn peers(&self) -> Vec<PeerAddress> {
-        self.0.peers()
     }
 
     /// Returns the cluster from whose data or backup its own was made.
@@ -140,26 +100,26 @@ impl StoredMember {
 
 /// The state of a running member.
 #[derive(Clone, Debug)]
-pub struct MemberView {
+pub(crate) struct MemberView {
     /// The members in its state.
-    pub members: Arc<Members>,
+    pub(crate) members: Arc<Members>,
     /// Its present start.
-    pub start: MemberStart,
+    pub(crate) start: MemberStart,
     /// Its consensus.
-    pub consensus: Consensus,
+    pub(crate) consensus: Consensus,
     /// The time by its clock.
-    pub now: Instant,
+    pub(crate) now: Instant,
     /// The number of voters that was set at run time.
-    pub voters: Option<usize>,
+    pub(crate) voters: Option<usize>,
     /// Whether none of the replica's requests goes through it.
-    pub is_detached: bool,
+    pub(crate) is_detached: bool,
     /// Whether its own disk has no room for further writes.
-    pub lacks_room: bool,
+    pub(crate) lacks_room: bool,
 }
 
 /// Why a member does not run, with the cause for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum DataFault {
+pub(crate) enum DataFault {
     /// The cluster has removed it.
     Removed,
     /// Its data are damaged, or the cluster refuses them.

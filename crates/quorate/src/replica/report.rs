@@ -109,13 +109,13 @@ pub(crate) struct NewerReplica {
 
 /// One start of a member.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct MemberStart {
+pub(crate) struct MemberStart {
     /// Its incarnation, which a copy of the folder repeats.
     #[prost(uint64, tag = "1")]
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// Its random boot id.
     #[prost(fixed64, tag = "2")]
-    pub boot_id: u64,
+    pub(crate) boot_id: u64,
 }
 
 /// The state of a replica's data.
@@ -224,7 +224,7 @@ impl NewerReplica {
 
 impl ReplicaNote {
     /// Returns the incarnation and the boot id of each recorded start.
-    pub fn starts(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn starts(&self) -> Vec<(u64, u64)> {
         self.starts.iter().map(|start| (start.incarnation, start.boot_id)).collect()
     }
 }

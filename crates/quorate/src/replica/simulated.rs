@@ -4,6 +4,9 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use quorate_client::ClientCredentials;
+use quorate_kv_api::protocol::Command;
+use quorate_mvcc::Members;
+use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_transport::Transport;
 use quorate_types::{ClusterId, MemberId};
 
@@ -15,7 +18,10 @@ use super::source::{Listing, Source};
 use crate::client::status::Status;
 use crate::config::memory::MemoryData;
 use crate::config::remote_clients::RemoteClients;
+use crate::config::seal::Seal;
 use crate::config::{Config, Data};
+use crate::error::OpenError;
+use crate::member::node::Node;
 use crate::member::operator::Operator;
 use crate::member::simulated::{DEVICES, MemberDevices};
 
@@ -24,8 +30,14 @@ pub trait ReplicaMachine: MemberDevices + Sync {
     /// Returns its name, its address, and the content of its volume.
     fn mount(&self) -> (String, String, MemoryData, ReplicaNote);
 
-    /// Replaces the data on its volume.
-    fn store_data(&self, data: &MemoryData);
+    /// Puts the data on its volume aside, and replaces them.
+    fn put_aside(&self, is_kept: bool, empty: &MemoryData);
+
+    /// Returns once that the operator has asked to continue from its volume.
+    fn take_order(&self) -> bool;
+
+    /// Notes a command that its replica proposes.
+    fn note_proposal(&self, command: &Command);
 
     /// Replaces the note on its volume.
     fn store_note(&self, note: &ReplicaNote);
@@ -73,6 +85,35 @@ pub(super) fn move_onto(
     note
 }
 
+/// Opens a fixed member. It blocks, so a simulation calls it on a coroutine.
+///
+/// # Errors
+///
+/// As [`Node::open`].
+pub fn open_member(config: Config) -> Result<Node, OpenError> {
+    Node::start(config)
+}
+
+/// What a simulation does to a volume. Applications must not use it.
+#[doc(hidden)]
+impl MemoryData {
+    pub fn stores(&self) -> (&MemoryLog, &MemoryEngine) {
+        (&self.log, &self.engine)
+    }
+
+    pub fn owner(&self) -> Option<(ClusterId, MemberId, String)> {
+        self.identity.lock().as_ref().map(|it| (it.cluster_id, it.member_id, it.name.clone()))
+    }
+
+    pub fn is_refused(&self) -> bool {
+        self.seal.lock().is_some()
+    }
+
+    pub fn refuse(&self) {
+        *self.seal.lock() = Some(Seal::Refused);
+    }
+}
+
 impl ReplicaControl {
     /// Returns its readiness.
     pub fn readiness(&self) -> Readiness {
@@ -87,6 +128,11 @@ impl ReplicaControl {
     /// Returns the status of its member, if it has one.
     pub fn status(&self) -> Option<Status> {
         self.operator().map(|operator| operator.member.status())
+    }
+
+    /// Returns the members in the state of its member, if it has one.
+    pub fn members(&self) -> Option<Arc<Members>> {
+        Some(self.operator()?.member.reader().ok()?.members())
     }
 
     /// Lets its threads end.

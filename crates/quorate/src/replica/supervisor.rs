@@ -1,5 +1,5 @@
 //! The decisions of a replica, without I/O: what becomes of its folder and its member, and where
-//! its requests go. A thread or the simulator calls [`Supervisor::step`].
+//! its requests go. Its thread calls [`Supervisor::step`].
 
 mod bootstrap;
 mod directory;
@@ -32,28 +32,28 @@ use crate::replica::source::Listing;
 
 /// The settings of a [`Supervisor`].
 #[derive(Clone, Debug)]
-pub struct SupervisorSettings {
+pub(crate) struct SupervisorSettings {
     /// The name of the replica while its folder names no member.
-    pub name: String,
+    pub(crate) name: String,
     /// Its address.
-    pub address: String,
+    pub(crate) address: String,
     /// Its zone; empty for none.
-    pub zone: String,
+    pub(crate) zone: String,
     /// The roles that it aims at as the leader.
-    pub wish: Wish,
+    pub(crate) wish: Wish,
     /// Whether it may create a cluster.
-    pub may_create: bool,
+    pub(crate) may_create: bool,
     /// Whether it can be a remote client.
-    pub has_remote_access: bool,
+    pub(crate) has_remote_access: bool,
     /// The election timeout of its member.
-    pub election_timeout: Duration,
+    pub(crate) election_timeout: Duration,
     /// The file by which the operator asks to continue from a replica.
-    pub order: Option<PathBuf>,
+    pub(crate) order: Option<PathBuf>,
 }
 
 /// Where the requests of a replica go.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RouteChoice {
+pub(crate) enum RouteChoice {
     /// They wait.
     Nowhere,
     /// To its own member.
@@ -64,17 +64,17 @@ pub enum RouteChoice {
 
 /// The result of a step.
 #[derive(Clone, Debug)]
-pub struct StepOutput {
+pub(crate) struct StepOutput {
     /// [`Readiness::Stopped`] once the process may close the member and end.
-    pub readiness: Readiness,
+    pub(crate) readiness: Readiness,
     /// Where requests go.
-    pub route: RouteChoice,
+    pub(crate) route: RouteChoice,
     /// Whether one of two sets of data has just been given up. Callers may have seen that one.
-    pub is_history_lost: bool,
+    pub(crate) is_history_lost: bool,
 }
 
 /// The state of one replica.
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     settings: SupervisorSettings,
     exchange: Arc<Exchange>,
     listing: Listing,
@@ -134,15 +134,9 @@ struct Step<'a> {
     host: &'a mut dyn ReplicaHost,
 }
 
-impl std::fmt::Debug for Supervisor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Supervisor").field("own", &self.own).finish_non_exhaustive()
-    }
-}
-
 impl Supervisor {
     /// Creates the supervisor of a replica that has just started, with the note of its folder.
-    pub fn new(
+    pub(crate) fn new(
         settings: SupervisorSettings,
         mut note: ReplicaNote,
         exchange: Arc<Exchange>,
@@ -200,18 +194,18 @@ impl Supervisor {
     }
 
     /// Takes what the source has listed.
-    pub fn set_listing(&mut self, listing: Listing) {
+    pub(crate) fn set_listing(&mut self, listing: Listing) {
         self.listing = listing;
     }
 
     /// Begins the shutdown.
-    pub fn leave(&mut self, now: Instant) {
+    pub(crate) fn leave(&mut self, now: Instant) {
         self.leaving_since.get_or_insert(now);
         self.own.is_leaving = true;
     }
 
     /// Does what is due. Call it every [`STEP_INTERVAL`].
-    pub fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
+    pub(crate) fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
         let step = &mut Step { now, host };
         if now >= std::mem::replace(&mut self.last_step, now) + FRESH {
             self.started = now;
@@ -386,7 +380,7 @@ impl Supervisor {
 }
 
 /// The time between two steps.
-pub const STEP_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a shutdown waits for another replica to take over. Kubernetes kills after 30 s.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);

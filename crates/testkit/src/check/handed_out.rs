@@ -20,6 +20,10 @@ impl Checker for QueueCheck {
         "queue"
     }
 
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        history.notes("added").count() + history.notes("taken").count() > 0
+    }
+
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let mut added: BTreeMap<&str, bool> = BTreeMap::new();
         for (name, surely) in [("added", true), ("maybe added", false)] {

@@ -72,6 +72,10 @@ impl Checker for HolderCheck {
         self.name
     }
 
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        history.notes(self.words[0]).count() > 0
+    }
+
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let mut lines: BTreeMap<&str, HolderHistory> = BTreeMap::new();
         for note in &history.notes {
@@ -154,6 +158,10 @@ struct ObserverLog {
 impl Checker for ElectionCheck {
     fn name(&self) -> &'static str {
         self.0.name
+    }
+
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        self.0.applies_to(history)
     }
 
     fn check(&self, history: &RunHistory) -> Result<(), String> {

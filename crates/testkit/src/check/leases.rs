@@ -32,6 +32,10 @@ impl Checker for LeaseCheck {
         "leases"
     }
 
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        history.notes("alive").count() > 0
+    }
+
     fn check(&self, history: &RunHistory) -> Result<(), String> {
         let expired: BTreeMap<i64, Instant> =
             history.expired.iter().map(|(at, lease)| (*lease, *at)).collect();

@@ -2,7 +2,7 @@
 
 #![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate::api::{
@@ -11,6 +11,7 @@ use quorate::api::{
 };
 use quorate::seam::{Request, Response};
 use quorate_kv_api::{Command, CommandKind, CommandResponse, KeySpan, OpRequest};
+use quorate_types::Instant;
 
 use super::Checker;
 use crate::actors::record::{CallRecord, RunHistory};
@@ -20,8 +21,8 @@ use crate::linear::{self, Limits, Model, Operation, Step, Verdict};
 /// which each call observes the result of the previous one. Calls on several keys count for each of
 /// them.
 ///
-/// Checks only keys that no other clients write, and none that are added to, or have a lease or a
-/// time to live.
+/// Other clients must not write these keys. A key that has a lease, a time to live or a computed
+/// value may also change without a call, but never goes back to an earlier revision.
 pub fn linearizable() -> impl Checker {
     PerKeyCheck
 }
@@ -33,8 +34,14 @@ impl Checker for PerKeyCheck {
         "linearizable"
     }
 
+    fn applies_to(&self, history: &RunHistory) -> bool {
+        let calls = KeyCalls::of(history);
+        !(calls.operations.is_empty() && calls.sightings.is_empty())
+    }
+
     fn check(&self, history: &RunHistory) -> Result<(), String> {
-        let operations = operations(history);
+        let KeyCalls { operations, sightings, .. } = KeyCalls::of(history);
+        sightings.iter().try_for_each(|(key, sightings)| check_order(key, sightings))?;
         let limits = Limits::default().with_steps(STEPS_MAX);
         match linear::check(&KeyModel, &operations, &limits) {
             Verdict::Linearizable(_) => Ok(()),
@@ -115,12 +122,38 @@ impl Model for KeyModel {
     }
 }
 
-/// Returns the effect of each call on each of its keys.
-fn operations(history: &RunHistory) -> Vec<Operation<Input, Output>> {
-    let keys = written_keys(history);
-    let mut calls = KeyCalls { keys: &keys, operations: Vec::new() };
-    history.calls.iter().for_each(|call| calls.add(call));
-    calls.operations
+/// The start and the end of a call, and what it has learned about a key.
+type Sighting = (Instant, Instant, Output);
+
+/// Checks that no call finds a revision that an earlier call has seen replaced or deleted.
+fn check_order(key: &Bytes, sightings: &[Sighting]) -> Result<(), String> {
+    let moments = sightings
+        .iter()
+        .zip(0..)
+        .flat_map(|(it, number)| [(it.0, false, number), (it.1, true, number)]);
+    // The newest revision, and whether it is gone: now, and at the start of each call.
+    let mut newest = (0, false);
+    let mut known = vec![newest; sightings.len()];
+    for (at, is_end, number) in BTreeSet::<(Instant, bool, usize)>::from_iter(moments) {
+        if !is_end {
+            known[number] = newest;
+            continue;
+        }
+        let output = &sightings[number].2;
+        let seen = match output {
+            Output::Written(revision) | Output::Found(_, revision) => (*revision, false),
+            Output::Absent => (known[number].0, true),
+        };
+        if seen < known[number] {
+            let (revision, is_gone) = known[number];
+            let end = if is_gone { "the end of " } else { "" };
+            return Err(format!(
+                "{key:?}: {output:?} at {at:?} cannot follow {end}revision {revision}"
+            ));
+        }
+        newest = newest.max(seen);
+    }
+    Ok(())
 }
 
 /// Returns all keys to which actors only wrote values.
@@ -152,12 +185,22 @@ fn collect_puts<'a>(txn: &'a TxnRequest, puts: &mut Vec<&'a PutRequest>) {
     }
 }
 
-struct KeyCalls<'a> {
-    keys: &'a BTreeSet<Bytes>,
+/// The effect of each call on each of its keys.
+struct KeyCalls {
+    keys: BTreeSet<Bytes>,
     operations: Vec<Operation<Input, Output>>,
+    /// Those on all other keys.
+    sightings: BTreeMap<Bytes, Vec<Sighting>>,
 }
 
-impl KeyCalls<'_> {
+impl KeyCalls {
+    fn of(history: &RunHistory) -> Self {
+        let keys = written_keys(history);
+        let mut calls = Self { keys, operations: Vec::new(), sightings: BTreeMap::new() };
+        history.calls.iter().for_each(|call| calls.add(call));
+        calls
+    }
+
     fn add(&mut self, call: &CallRecord) {
         let reply = match &call.ended {
             Some((_, Ok(response))) => Some(response),
@@ -266,6 +309,17 @@ impl KeyCalls<'_> {
         let branch = if found.succeeded { &txn.success } else { &txn.failure };
         for (op, response) in branch.iter().zip(&found.responses) {
             match (&op.request, &response.response) {
+                // A computed put returns its key.
+                (Some(OpRequest::Put(_)), Some(OpResponse::Range(written))) => {
+                    for kv in &written.kvs {
+                        self.push(
+                            call,
+                            &kv.key,
+                            Input::Write(Some(kv.value.clone())),
+                            revision.map(Output::Written),
+                        );
+                    }
+                }
                 (Some(OpRequest::Put(put)), _) => {
                     let end = revision.map(Output::Written);
                     self.push(call, &put.key, Input::Write(Some(put.value.clone())), end);
@@ -296,11 +350,16 @@ impl KeyCalls<'_> {
     }
 
     fn keys_in(&self, span: &KeySpan) -> Vec<Bytes> {
-        self.keys.iter().filter(|key| span.contains(key)).cloned().collect()
+        let may_exist = |seen: &[Sighting]| seen.last().is_some_and(|it| it.2 != Output::Absent);
+        let others = self.sightings.iter().filter(|it| may_exist(it.1)).map(|it| it.0);
+        self.keys.iter().chain(others).filter(|key| span.contains(key)).cloned().collect()
     }
 
     fn push(&mut self, call: &CallRecord, key: &Bytes, input: Input, output: Option<Output>) {
         if !self.keys.contains(key) {
+            if let Some((output, (at, _))) = output.zip(call.ended.as_ref()) {
+                self.sightings.entry(key.clone()).or_default().push((call.called, *at, output));
+            }
             return;
         }
         let name = String::from_utf8_lossy(key).into_owned();

@@ -155,3 +155,16 @@ fn only_the_taken_branch_of_a_transaction_counts() {
     check(&linearizable(), &[unknown.clone(), right], None);
     check(&linearizable(), &[unknown, get(2, 3, vec![], 1)], None);
 }
+
+#[test]
+fn a_key_with_a_lease_may_vanish_but_not_return() {
+    let leased = |from, value, revision| CallRecord {
+        request: Request::Write(PutRequest { lease: 7, ..PutRequest::new("k", value) }.into()),
+        ..put(from, from + 1, value, revision)
+    };
+    let old = get(6, 7, vec![found("a", 2)], 3);
+    check(&linearizable(), &[leased(0, "a", 2), get(2, 3, vec![], 3)], None);
+    for later in [get(2, 3, vec![], 3), leased(2, "b", 3)] {
+        check(&linearizable(), &[leased(0, "a", 2), later, old.clone()], Some("cannot follow"));
+    }
+}

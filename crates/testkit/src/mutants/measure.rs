@@ -63,7 +63,7 @@ fn search(measured: &mut BugSearch, first_seed: u64, options: &Options) -> Optio
         let seed = first_seed + measured.runs;
         let prepared = scenario.prepare(seed, &options);
         let selected = select(selection);
-        let result = prepared.run(&options);
+        let result = prepared.run(mutant, &options);
         seeds += 1;
         measured.runs += 1;
         measured.runs_reached += u64::from(selected.hits() > 0);

@@ -1,5 +1,6 @@
 //! Scenarios that are run to find a bug.
 
+use crate::mutants::Mutant;
 use crate::plan::{FaultClass, Level, Plan};
 use crate::report::{Failure, Report};
 use crate::runner::{Options, run_plan};
@@ -109,9 +110,11 @@ impl PreparedRun {
         self.plan.members
     }
 
-    pub(super) fn run(&self, options: &Options) -> Result<Report, Box<Failure>> {
+    pub(super) fn run(&self, mutant: Mutant, options: &Options) -> Result<Report, Box<Failure>> {
         match &self.sim {
-            None if self.is_platform => platform::run(self.plan.seed, options.lines_max),
+            None if self.is_platform => {
+                platform::run(self.plan.seed, platform::episode_for(mutant), options.lines_max)
+            }
             None if recipes::steady::is_steady(&self.plan) => {
                 recipes::steady::run(&self.plan, options)
             }

@@ -175,17 +175,32 @@ pub(super) fn load(me: &Actor) -> Result<(), ActorError> {
         Error::Refused(KvError::LimitExceeded { kind, .. }) => *kind == expected,
         _ => false,
     };
-    let watches = [(); 3].map(|()| db.watch(Watch::prefix(BUSY).from_revision(1)).wait());
-    let refused = watches.map(|it| it.is_err_and(|it| is_limited(&it, LimitKind::Watches)));
-    // Each member counts for itself, and as requests arrive. A remote client may change its member
-    // between two of them.
-    let is_remote = me.is_remote();
-    ensure!(is_remote || refused == [false, false, true], "two watches are allowed: {refused:?}");
+    // Each member counts for itself, and a remote client may use all of them.
+    let allowed = 2 * if me.is_remote() { me.nodes() } else { 1 };
+    let open = |_| db.watch(Watch::prefix(BUSY).from_revision(1)).wait();
+    let watches: Vec<_> = (0..=allowed).map(open).collect();
+    let opened = watches.iter().flatten().count();
+    let refused = watches
+        .iter()
+        .position(|it| it.as_ref().is_err_and(|it| is_limited(it, LimitKind::Watches)));
+    ensure!(
+        opened <= allowed && (me.is_remote() || refused == Some(2)),
+        "{opened} watches are open, and {refused:?} is refused"
+    );
+    let begun = me.now();
     let puts = [BUSY; 8].map(|key| db.put(key, ""));
     let other = db.put("calm", "");
     let is_too_fast = |it: &Error| is_limited(it, LimitKind::WritesPerSecond);
-    let refused = puts.map(|put| put.wait().is_err_and(|it| is_too_fast(&it)));
-    ensure!(is_remote || refused[5..] == [true; 3], "five writes are allowed at once: {refused:?}");
+    let members = puts.map(|put| put.wait().map(|it| it.header.member_id));
+    // The writes of a remote client arrive one after the other.
+    let spread = if me.is_remote() { (me.now() - begun).as_millis() as usize } else { 0 };
+    let count = |member| members.iter().flatten().filter(|it| *it == member).count();
+    let most = members.iter().flatten().map(count).max();
+    let are_refused = members[5..].iter().all(|it| it.as_ref().is_err_and(is_too_fast));
+    ensure!(
+        most <= Some(5 + spread / 100) && (me.is_remote() || are_refused),
+        "five writes are allowed at once: {members:?}"
+    );
     ensure!(!other.wait().is_err_and(|it| is_too_fast(&it)), "another key is limited");
     Ok(())
 }

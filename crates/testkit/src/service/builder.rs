@@ -8,8 +8,10 @@ use std::time::{Duration, SystemTime};
 use tracing::Level;
 
 use super::env::{Env, ServiceResult};
+use super::executor::LocalFuture;
 use super::history::Check;
 use super::machines::{MachineKind, Program};
+use super::plan::ServicePlan;
 use super::platform::ReadinessProbe;
 use crate::plan::Faults;
 use crate::sim::{Nodes, Sim, secs};
@@ -39,9 +41,18 @@ pub(super) struct Scenario {
     /// Since 1970.
     pub(super) start_time: Duration,
     pub(super) log_level: Level,
+    /// Replaces the usual plans and phases.
+    pub(super) script: Option<Arc<dyn Script>>,
     /// The seeded bug of the thread that has created the simulation.
     #[cfg(feature = "mutants")]
     pub(super) bug: Option<quorate_types::mutants::SelectionCopy>,
+}
+
+/// One of Quorate's own tests. It makes no choice that tokio would have to seed.
+pub(super) trait Script: Send + Sync {
+    fn draw(&self, seed: u64, scenario: &Scenario) -> ServicePlan;
+
+    fn play<'a>(&self, scenario: &'a Scenario, plan: &'a ServicePlan) -> LocalFuture<'a, ()>;
 }
 
 impl Sim {
@@ -82,6 +93,7 @@ impl Sim {
             probe: None,
             start_time: START_TIME,
             log_level: Level::INFO,
+            script: None,
             #[cfg(feature = "mutants")]
             bug: quorate_types::mutants::inherit(),
         };

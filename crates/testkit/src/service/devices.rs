@@ -1,25 +1,56 @@
 //! What a replica finds on its machine.
 
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::time::Duration;
 
 use quorate::MemoryData;
 use quorate::replicas::Listing;
-use quorate::simulation::machine::{MemberDevices, ReplicaControl, ReplicaMachine, ServerControl};
+use quorate::simulation::StoreMachine;
+use quorate::simulation::machine::{
+    MemberDevices, ReplicaControl, ReplicaMachine, ReplicaNote, ServerControl,
+};
 use quorate::simulation::remote::ClientHost;
-use quorate::simulation::replica::ReplicaNote;
 use quorate::transport::Transport;
-use quorate_storage::{LogBatch, LogReader, LogState, LogStore, StorageError};
-use quorate_types::{ClusterId, LogPosition, MemberId, threads};
+use quorate_kv_api::MemberChangeKind;
+use quorate_kv_api::protocol::Command;
+use quorate_storage::LogStore;
+use quorate_storage::space::Disk;
+use quorate_types::{ClusterId, MemberId};
 
-use super::executor::{self, current};
-use super::machines::{self, MachineKind};
+use super::disk::{MachineDisk, TimedLog};
+use super::executor::current;
+use super::machines::{self, MachineKind, Volume};
 use super::transport::LinkTransport;
 use super::{journal, remote_server};
 
 /// The machine of the present process.
 pub(super) struct CurrentMachine;
+
+/// What a replica has decided.
+#[derive(Clone)]
+pub(super) enum Decision {
+    PutAside {
+        data: MemoryData,
+        is_kept: bool,
+    },
+    /// The voters after a change of them, and the one that it promotes.
+    Voters(Vec<u64>, Option<u64>),
+}
+
+thread_local! {
+    /// By machine; `None` unless a checker takes them.
+    pub(super) static DECISIONS: RefCell<Option<Vec<(usize, Decision)>>> = RefCell::default();
+    pub(super) static SOURCE: Cell<fn() -> Listing> = const { Cell::new(wanted_replicas) };
+    /// Whether the first leader registers the members, which that of the earliest versions does
+    /// not.
+    pub(super) static REGISTERS: Cell<bool> = const { Cell::new(true) };
+}
+
+fn wanted_replicas() -> Listing {
+    let replicas = machines::wanted(MachineKind::Replica);
+    Listing::ordered(replicas.iter().copied().map(address)).wanted(replicas.len())
+}
 
 impl ReplicaMachine for CurrentMachine {
     fn mount(&self) -> (String, String, MemoryData, ReplicaNote) {
@@ -27,21 +58,46 @@ impl ReplicaMachine for CurrentMachine {
         if machines::with(index, |machine| machine.kind != MachineKind::Replica) {
             journal::escape("starts a `Replica`, but has no volume. Use `env.connect()`");
         }
-        let (data, note) = machines::with(index, |it| it.volume.get_or_insert_default().clone());
+        let Volume { data, note, .. } = machines::volume(index);
         (machines::name(index), address(index), data, note)
     }
 
-    fn store_data(&self, data: &MemoryData) {
-        change_volume(|volume| volume.0 = data.clone());
+    fn put_aside(&self, is_kept: bool, empty: &MemoryData) {
+        if let Some(data) = with_volume(|it| std::mem::replace(&mut it.data, empty.clone())) {
+            note_decision(Decision::PutAside { data, is_kept });
+        }
+    }
+
+    fn take_order(&self) -> bool {
+        with_volume(|volume| std::mem::take(&mut volume.has_order)) == Some(true)
+    }
+
+    fn note_proposal(&self, command: &Command) {
+        let members = machines::replica(current().machine).and_then(|it| it.members());
+        let (Command::MembersChange(request), Some(members)) = (command, members) else { return };
+        let before = Vec::from_iter(members.list().filter(|it| !it.is_learner).map(|it| it.id));
+        let mut voters = before.clone();
+        let mut promoted = None;
+        for change in request.changes.iter().filter_map(|change| change.kind.as_ref()) {
+            match change {
+                MemberChangeKind::Promote(id) => voters.push(*promoted.insert(*id)),
+                MemberChangeKind::Demote(id) | MemberChangeKind::Remove(id) => {
+                    voters.retain(|it| it != id)
+                }
+                _ => {}
+            }
+        }
+        if voters != before {
+            note_decision(Decision::Voters(voters, promoted));
+        }
     }
 
     fn store_note(&self, note: &ReplicaNote) {
-        change_volume(|volume| volume.1 = note.clone());
+        with_volume(|volume| volume.note = note.clone());
     }
 
     fn listing(&self) -> Listing {
-        let replicas = machines::wanted(MachineKind::Replica);
-        Listing::ordered(replicas.iter().copied().map(address)).wanted(replicas.len())
+        SOURCE.get()()
     }
 
     fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport> {
@@ -60,8 +116,16 @@ impl ReplicaMachine for CurrentMachine {
 }
 
 impl MemberDevices for CurrentMachine {
-    fn on_disk(&self, log: Box<dyn LogStore>) -> Box<dyn LogStore> {
-        Box::new(TimedLog(log))
+    fn on_disk(
+        &self,
+        ids: (ClusterId, MemberId),
+        log: Box<dyn LogStore>,
+    ) -> (Box<dyn LogStore>, Option<Arc<dyn Disk>>) {
+        (Box::new(TimedLog { ids, log }), Some(Arc::new(MachineDisk(current().machine))))
+    }
+
+    fn of_version(&self, machine: StoreMachine) -> StoreMachine {
+        if REGISTERS.get() { machine } else { machine.bootstrapping(Vec::new()) }
     }
 
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl> {
@@ -69,51 +133,24 @@ impl MemberDevices for CurrentMachine {
     }
 }
 
-fn change_volume(change: impl FnOnce(&mut (MemoryData, ReplicaNote))) {
+/// Returns `None` if the present process has ended.
+fn with_volume<T>(work: impl FnOnce(&mut Volume) -> T) -> Option<T> {
+    machines::is_running(current())
+        .then(|| machines::with(current().machine, |it| work(&mut it.volume)))
+}
+
+fn note_decision(decision: Decision) {
     if machines::is_running(current()) {
-        machines::with(current().machine, |machine| machine.volume.as_mut().map(change));
+        DECISIONS.with_borrow_mut(|all| {
+            all.iter_mut().for_each(|all| all.push((current().machine, decision.clone())))
+        });
     }
 }
 
-fn address(machine: usize) -> String {
-    format!("{}:{MEMBER_PORT}", machines::name(machine))
-}
-
-/// A log whose fsyncs take time. A write becomes durable in the middle of that.
-struct TimedLog(Box<dyn LogStore>);
-
-impl LogStore for TimedLog {
-    fn state(&self) -> LogState {
-        self.0.state()
-    }
-
-    fn begin(&mut self) -> Result<u64, StorageError> {
-        self.0.begin()
-    }
-
-    fn begin_at(&mut self, least: u64) -> Result<u64, StorageError> {
-        self.0.begin_at(least)
-    }
-
-    fn append(&mut self, batch: &LogBatch, sync: bool) -> Result<(), StorageError> {
-        if !sync {
-            return self.0.append(batch, sync);
-        }
-        let longest = SYNC_TIME_MAX + machines::with(current().machine, |it| it.disk_delay);
-        let time = executor::with_process(current(), |it| it.random.duration(longest / 4, longest));
-        threads::sleep(time / 2);
-        self.0.append(batch, sync).inspect(|()| threads::sleep(time / 2))
-    }
-
-    fn purge(&mut self, through: LogPosition) -> Result<(), StorageError> {
-        self.0.purge(through)
-    }
-
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.0.reader()
-    }
+pub(super) fn address(machine: usize) -> String {
+    machines::with(machine, |it| {
+        format!("{}:{MEMBER_PORT}", it.pool_address.as_ref().unwrap_or(&it.name))
+    })
 }
 
 pub(super) const MEMBER_PORT: u16 = 2380;
-
-const SYNC_TIME_MAX: Duration = Duration::from_millis(2);

@@ -38,12 +38,12 @@ struct Executor {
     epoch: Duration,
 }
 
-type TaskFuture = Pin<Box<dyn Future<Output = ()>>>;
+pub(super) type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 struct Task {
     process: ProcessId,
     /// `None` while it is polled.
-    work: Option<(TaskFuture, Waker)>,
+    work: Option<(LocalFuture<'static, ()>, Waker)>,
     is_ready: bool,
     due: Duration,
 }

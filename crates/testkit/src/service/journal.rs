@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io;
 use std::sync::LazyLock;
 
@@ -21,6 +22,8 @@ pub(super) struct Journal {
     pub(super) operations: Vec<RecordedOperation>,
     /// What a test is pointless without, and whether it has happened.
     pub(super) attempts: BTreeMap<String, bool>,
+    /// How often each promise of Quorate was checked.
+    pub(super) checked: BTreeMap<&'static str, u64>,
     /// The errors that processes have returned.
     pub(super) errors: Vec<String>,
     pub(super) last_stamp: u64,
@@ -37,6 +40,17 @@ thread_local! {
 
 pub(super) fn fail(violation: Violation) {
     JOURNAL.with_borrow_mut(|journal| _ = journal.violation.get_or_insert(violation));
+}
+
+/// Checks a promise of Quorate, unless the present process has ended.
+pub(super) fn ensure(holds: bool, promise: &'static str, found: impl Debug) {
+    JOURNAL.with_borrow_mut(|journal| *journal.checked.entry(promise).or_default() += 1);
+    if !holds && let Some(name) = machines::current_name() {
+        fail(Violation::new(
+            promise,
+            format!("Quorate promises that {promise}.\nBut {name} has found {found:?}"),
+        ));
+    }
 }
 
 /// Fails the test unless some attempt at `goal` succeeds in some seed.

@@ -14,8 +14,15 @@ pub(super) struct Links {
     /// The longest time of a packet, without faults and with them.
     pub(super) delay_max: Duration,
     pub(super) lost_ppm: u64,
+    pub(super) last_loss: Duration,
     /// The chance that a connection breaks instead of delivering its next bytes.
     pub(super) reset_ppm: u64,
+    /// The time of each KiB of a snapshot. It stands for a state that is far larger.
+    pub(super) bulk_time: Duration,
+    /// When a part of one was last sent.
+    pub(super) last_bulk: Duration,
+    /// Until then replicas exchange no reports, and only their members reach each other.
+    pub(super) contacts_cut_until: Duration,
     links: BTreeMap<(usize, usize), Link>,
 }
 
@@ -44,7 +51,15 @@ impl Links {
 pub(super) fn cut(from: usize, to: usize, lasting: Duration) {
     LINKS.with_borrow_mut(|links| {
         let link = links.link(from, to);
-        link.cut_until = link.cut_until.max(now() + lasting);
+        link.cut_until = link.cut_until.max(now().saturating_add(lasting));
+    });
+}
+
+/// Ends all cuts and losses.
+pub(super) fn heal() {
+    LINKS.with_borrow_mut(|links| {
+        links.lost_ppm = 0;
+        links.links.values_mut().for_each(|link| link.cut_until = Duration::ZERO);
     });
 }
 
@@ -57,6 +72,7 @@ pub(super) fn delay(from: usize, to: usize) -> Option<Duration> {
         let Links { delay_max, lost_ppm, .. } = *links;
         let link = links.link(from, to);
         if now() < link.cut_until || link.noise.chance(lost_ppm) {
+            links.last_loss = now();
             return None;
         }
         let arrival = now() + link.noise.duration(delay_max / 4, delay_max);

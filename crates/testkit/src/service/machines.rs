@@ -7,8 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate::MemoryData;
-use quorate::simulation::machine::ReplicaControl;
-use quorate::simulation::replica::ReplicaNote;
+use quorate::simulation::machine::{ReplicaControl, ReplicaNote};
 use tokio::sync::watch;
 
 use super::env::{Env, ServiceResult};
@@ -43,9 +42,12 @@ pub(super) struct Machine {
     /// Whether the platform restarts its process.
     pub(super) is_wanted: bool,
     pub(super) process: Option<Process>,
-    pub(super) volume: Option<(MemoryData, ReplicaNote)>,
-    /// The time of an fsync beyond the usual one.
-    pub(super) disk_delay: Duration,
+    /// Whether its process stays down until [`start`] is called.
+    pub(super) is_held: bool,
+    /// The host of its replica's address, if that is not its name.
+    pub(super) pool_address: Option<String>,
+    pub(super) volume: Volume,
+    pub(super) disk: DiskState,
     /// How its last process has ended.
     pub(super) last_end: String,
     /// The last of its processes that has returned an error.
@@ -55,6 +57,22 @@ pub(super) struct Machine {
     /// The last result of its readiness probe.
     pub(super) probe_result: String,
     starts: u64,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Volume {
+    pub(super) data: MemoryData,
+    pub(super) note: ReplicaNote,
+    /// Whether the operator has asked to continue from it.
+    pub(super) has_order: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct DiskState {
+    /// The time of an fsync beyond the usual one.
+    pub(super) delay: Duration,
+    pub(super) is_full: bool,
+    pub(super) is_stuck: bool,
 }
 
 pub(super) struct Process {
@@ -98,8 +116,10 @@ pub(super) fn add(name: String, kind: MachineKind, program: Program) {
         is_updated: false,
         is_wanted: false,
         process: None,
-        volume: None,
-        disk_delay: Duration::ZERO,
+        is_held: false,
+        pool_address: None,
+        volume: Volume::default(),
+        disk: DiskState::default(),
         last_end: String::new(),
         failed_start: None,
         failure_count: 0,
@@ -137,7 +157,15 @@ pub(super) fn wanted(kind: MachineKind) -> Vec<usize> {
 /// Returns the machine of `name` or `name:port`.
 pub(super) fn find(address: &str) -> Option<usize> {
     let host = address.split(':').next()?;
-    MACHINES.with_borrow(|all| all.iter().position(|it| it.name.eq_ignore_ascii_case(host)))
+    let is_at = |it: &Machine| match &it.pool_address {
+        Some(own) => own == host && it.process.is_some(),
+        None => it.name.eq_ignore_ascii_case(host),
+    };
+    MACHINES.with_borrow(|all| all.iter().position(is_at))
+}
+
+pub(super) fn volume(machine: usize) -> Volume {
+    with(machine, |machine| machine.volume.clone())
 }
 
 pub(super) fn name(machine: usize) -> String {
@@ -184,6 +212,7 @@ impl Machine {
 pub(super) fn start(index: usize) {
     let started = with(index, |machine| {
         machine.is_wanted = true;
+        machine.is_held = false;
         machine.process.is_none().then_some(())?;
         machine.starts += 1;
         let id = ProcessId { machine: index, start: machine.starts };
@@ -277,7 +306,7 @@ pub(super) async fn stop(machine: usize) {
 pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let Some(process) = with(index, |machine| machine.process.take()) else { return };
     let is_wanted = with(index, |machine| {
-        machine.volume.iter_mut().for_each(|(data, _)| *data = data.after_crash());
+        machine.volume.data = machine.volume.data.after_crash();
         machine.last_end.clone_from(&text);
         machine.is_wanted
     });
@@ -292,11 +321,14 @@ pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let starts = process.id.start;
     executor::spawn(SIMULATION, async move {
         executor::sleep(down).await;
-        if with(index, |machine| machine.is_wanted && machine.starts == starts) {
+        if with(index, |it| it.is_wanted && !it.is_held && it.starts == starts) {
             start(index);
         }
     });
 }
+
+/// How the addresses begin that the platform gives to one machine after the other.
+pub(super) const POOL: &str = "10.0.0.";
 
 const PROBATION_TIME: Duration = secs(15);
 const RESTART_DELAY: Duration = millis(500);

@@ -1,6 +1,7 @@
 //! Carries out the faults of a plan.
 
 use std::cell::RefCell;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -78,7 +79,7 @@ pub(super) async fn during(text: String, work: impl Future<Output = ()>) {
     JOURNAL.with_borrow_mut(|journal| journal.timeline.faults[position].to = Some(nanos(now())));
 }
 
-async fn carry_out(action: FaultAction, lasting: Duration) {
+pub(super) async fn carry_out(action: FaultAction, lasting: Duration) {
     let last = |text: String| during(format!("{text} for {lasting:?}"), sleep(lasting));
     match action {
         FaultAction::Kill(victim) => {
@@ -125,9 +126,9 @@ async fn carry_out(action: FaultAction, lasting: Duration) {
         }
         FaultAction::SlowDisk { victim, ms } => {
             let machine = choose_replica(victim);
-            machines::with(machine, |machine| machine.disk_delay += millis(ms.into()));
+            machines::with(machine, |machine| machine.disk.delay += millis(ms.into()));
             last(format!("the fsyncs of {} take up to {ms} ms", name(machine))).await;
-            machines::with(machine, |machine| machine.disk_delay -= millis(ms.into()));
+            machines::with(machine, |machine| machine.disk.delay -= millis(ms.into()));
         }
         FaultAction::ClockOffset { victim, ms } => {
             let Some(process) = machines::process(choose(victim).await) else { return };
@@ -139,7 +140,26 @@ async fn carry_out(action: FaultAction, lasting: Duration) {
         FaultAction::Scale { replicas } => platform::scale(replicas).await,
         FaultAction::Rollout => platform::roll_out().await,
         FaultAction::Compact => compact(lasting).await,
+        FaultAction::DiskFailure { victim, operation } => {
+            fail_disk(choose_replica(victim), operation, lasting).await;
+        }
+        FaultAction::Episode { .. } => journal::escape("has a plan with an episode"),
     }
+}
+
+async fn fail_disk(machine: usize, operation: u8, lasting: Duration) {
+    let data = machines::volume(machine).data;
+    let (log, engine) = data.stores();
+    match operation {
+        0 => log.fail_next_write(ErrorKind::Other),
+        1 => log.fail_next_sync(ErrorKind::Other),
+        2 => engine.fail_next_write(ErrorKind::Other),
+        _ => engine.fail_next_flush(ErrorKind::Other),
+    }
+    during(format!("the disk of {} fails once", name(machine)), sleep(lasting)).await;
+    let data = machines::volume(machine).data;
+    data.stores().0.forget_failures();
+    data.stores().1.forget_failures();
 }
 
 /// Returns the replicas and workers that should run.
@@ -189,7 +209,7 @@ fn partition(sides: u32, is_one_way: bool, lasting: Duration) -> String {
     format!("links are cut: [{from}] {} [{to}]", if is_one_way { "->" } else { "<->" })
 }
 
-fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {
+pub(super) fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {
     for (&from, &to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
         links::cut(from, to, lasting);
         if !is_one_way {

@@ -75,6 +75,45 @@ pub(super) enum FaultAction {
     Rollout,
     /// Compacts all history every second.
     Compact,
+    /// The next write or fsync of the log or of the state fails.
+    DiskFailure {
+        victim: Victim,
+        operation: u8,
+    },
+    /// Only for Quorate's own tests. The time of the plan stands still meanwhile.
+    Episode {
+        name: Episode,
+        noise: u32,
+    },
+}
+
+/// A sequence of faults with checks of its own; see `deployment/episodes.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Episode {
+    Scale,
+    Roll,
+    RollOntoNewVolumes,
+    ChangeTheVoters,
+    GiveAWrongOrder,
+    RunForHours,
+    FailRequests,
+    PauseAReplica,
+    CutALink,
+    ImpairADisk,
+    SlowAllDown,
+    LoseAZone,
+    StayAway,
+    RestartAll,
+    DisturbTheStart,
+    InterruptAPromotion,
+    CloneAVolume,
+    LoseAQuorum,
+    LoseAllVolumes,
+    SetAQuorumBack,
+    DamageAVolume,
+    MixFaults,
+    LoseDisksEarly,
 }
 
 /// A replica or a worker.
@@ -96,6 +135,9 @@ impl ServicePlan {
         faults: &Faults,
         duration: Duration,
     ) -> Self {
+        if let Some(script) = &scenario.script {
+            return script.draw(seed, scenario);
+        }
         let mut shape = Stream::new(seed, Purpose::Shape, 0, 0);
         let mut plan = Self {
             name: scenario.name.clone(),
@@ -112,8 +154,12 @@ impl ServicePlan {
         for class in FaultClass::all() {
             let mut random = Stream::new(seed, Purpose::Faults, class as u64, 0);
             let level = [Level::Low, Level::High][random.index(2)];
-            // Only few stalls hit the short time between a check and its write.
-            let ppm = if class == FaultClass::ActorStalls { 600_000 } else { class_ppm };
+            let ppm = match class {
+                // Only few stalls hit the short time between a check and its write.
+                FaultClass::ActorStalls => 600_000,
+                FaultClass::DiskFailures => 0,
+                _ => class_ppm,
+            };
             let drawn = if random.chance(ppm) { level } else { Level::Off };
             let count = match faults.fixed_level(class).unwrap_or(drawn) {
                 Level::Off => 0,
@@ -190,13 +236,14 @@ pub(super) fn draw_action(
         FaultClass::Memberships => {
             FaultAction::Scale { replicas: draw_count(random, &scenario.replica_counts) }
         }
+        FaultClass::DiskFailures => FaultAction::DiskFailure { victim, operation: sides as u8 % 4 },
         FaultClass::Rollouts => FaultAction::Rollout,
         FaultClass::Compactions => FaultAction::Compact,
         _ => return None,
     })
 }
 
-fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
+pub(super) fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
     use FaultAction::{Compact, Isolate, Kill, Pause, PowerLoss, Restart, Rollout, Scale};
     let (first, last) = match (action, random.below(20)) {
         (Restart(_) | Rollout | Scale { .. }, _) => (0, 0),

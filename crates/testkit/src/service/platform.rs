@@ -11,6 +11,7 @@ use super::machines::{self, EndCause, Machine, MachineKind, name};
 use super::nemesis::{self, during};
 use super::plan::FaultAction;
 use super::{journal, listener};
+use crate::exemptions::Exemption;
 use crate::sim::{millis, secs};
 use crate::timeline::StateKind;
 
@@ -164,7 +165,7 @@ pub(super) async fn wipe(choose: impl FnOnce() -> usize, down: Duration) {
     if machines::wanted(MachineKind::Replica).len() >= 3 && await_redundancy().await {
         let machine = choose();
         machines::end(machine, EndCause::Kill, "loses its volume".to_owned(), down);
-        machines::with(machine, |machine| machine.volume = None);
+        machines::with(machine, |machine| machine.volume = Default::default());
         let text = format!("{} loses its volume, and is down for {down:?}", name(machine));
         during(text, sleep(down)).await;
     }
@@ -179,7 +180,7 @@ async fn await_redundancy() -> bool {
         }
         now() >= since + STABLE_TIME
     };
-    timeout(REDUNDANCY_TIMEOUT, until(has_lasted)).await.is_some()
+    !Exemption::NoRedundancy.applies(timeout(REDUNDANCY_TIMEOUT, until(has_lasted)).await.is_none())
 }
 
 fn is_redundant() -> bool {

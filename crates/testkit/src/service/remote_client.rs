@@ -25,7 +25,7 @@ struct RemoteClient {
 }
 
 enum ClientLink {
-    Dialing(Pin<Box<dyn Future<Output = io::Result<Connection>>>>),
+    Dialing(executor::LocalFuture<'static, io::Result<Connection>>),
     Open(BufferedConnection),
 }
 
@@ -78,11 +78,7 @@ impl RemoteClient {
     fn carry_out(&mut self, action: LinkAction, context: &mut Context<'_>) {
         match action {
             LinkAction::Open { link, address } => {
-                // Any other name stands for all replicas, as that of a headless service does.
-                let any = || listener::draw(current(), &machines::wanted(MachineKind::Replica));
-                let machine = machines::find(&address).or_else(any);
-                let dialing = Box::pin(listener::dial(current(), machine, MEMBER_PORT));
-                self.links.insert(link, ClientLink::Dialing(dialing));
+                self.links.insert(link, ClientLink::Dialing(Box::pin(dial(address))));
             }
             LinkAction::Send { link, bytes } => {
                 if let Some(ClientLink::Open(open)) = self.links.get_mut(&link) {
@@ -104,6 +100,22 @@ impl RemoteClient {
             failure.map(|it| dispatcher.closed(*id, LinkFailure::Broken(it.to_string()))).is_none()
         });
     }
+}
+
+/// An unknown name stands for all replicas, as that of a headless service does.
+async fn dial(address: String) -> io::Result<Connection> {
+    let machine = machines::find(&address);
+    if machine.is_none() && !address.starts_with(machines::POOL) {
+        let mut records = machines::wanted(MachineKind::Replica);
+        while let Some(record) = listener::draw(current(), &records) {
+            let dialing = listener::dial(current(), Some(record), MEMBER_PORT);
+            match executor::timeout(DIAL_TIMEOUT, dialing).await {
+                Some(Ok(connection)) => return Ok(connection),
+                _ => records.retain(|it| *it != record),
+            }
+        }
+    }
+    listener::dial(current(), machine, MEMBER_PORT).await
 }
 
 impl ClientLink {
@@ -162,3 +174,6 @@ impl BufferedConnection {
         Ok(before - self.output.len())
     }
 }
+
+/// As that of a real client.
+const DIAL_TIMEOUT: std::time::Duration = crate::sim::secs(3);

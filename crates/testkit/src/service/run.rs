@@ -93,7 +93,10 @@ fn run_here(
     listener::SERVICE_NAME.set(scenario.name.clone());
     let (sender, ended) = oneshot::channel();
     executor::spawn(SIMULATION, async move {
-        phases::play(&scenario, &plan).await.unwrap_or_else(journal::fail);
+        match &scenario.script {
+            Some(script) => script.play(&scenario, &plan).await,
+            None => phases::play(&scenario, &plan).await.unwrap_or_else(journal::fail),
+        }
         let _awaited = sender.send(());
     });
     drive(progress, || !ended.is_empty() || journal::has_failed());

@@ -5,7 +5,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -13,11 +12,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::runtime::{Builder, Runtime, RuntimeMetrics};
 
 use super::env::ServiceResult;
-use super::executor::{self, ProcessId};
+use super::executor::{self, LocalFuture, ProcessId};
 use super::journal;
 use crate::violation::Violation;
 
-pub(super) type MainFuture = Pin<Box<dyn Future<Output = ServiceResult>>>;
+pub(super) type MainFuture = LocalFuture<'static, ServiceResult>;
 
 pub(super) struct ProcessRuntime {
     main: Option<MainFuture>,

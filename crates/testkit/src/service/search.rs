@@ -71,8 +71,8 @@ impl ServiceSim {
         }
     }
 
-    fn validate(&self) {
-        system::assert_supported();
+    pub(super) fn validate(&self) {
+        system::assert_supported(self.scenario.script.is_none());
         let mut names = BTreeSet::from([self.scenario.name.to_lowercase()]);
         for (name, ..) in self.scenario.machines() {
             assert!(names.insert(name.to_lowercase()), "the host name {name:?} is used twice");

@@ -43,10 +43,10 @@ fn call(_: &mut [u8]) -> Option<usize> {
 }
 
 /// Panics unless this build can repeat a run.
-pub(super) fn assert_supported() {
+pub(super) fn assert_supported(needs_tokio_seeds: bool) {
     let problem = if exchange(&SystemInput::default()).is_none() {
         "simulations of services need Linux with a dynamically linked glibc"
-    } else if cfg!(tokio_unstable) {
+    } else if cfg!(tokio_unstable) || !needs_tokio_seeds {
         return;
     } else {
         "a simulation can seed `tokio::select!` only with `--cfg tokio_unstable`. Add that to \

@@ -1,20 +1,20 @@
 //! The transport of members over the links.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::transport::{
-    BulkSink, BulkSource, CONTACT_TIMEOUT, Inbox, PeerAddress, Transport, TransportError,
+    BulkSink, CONTACT_TIMEOUT, Inbox, PeerAddress, Transport, TransportError,
 };
 use quorate_types::{ClusterId, MemberId};
 use tokio::sync::oneshot;
 
 use super::executor::{self, ProcessId};
-use super::{links, machines, threads};
+use super::{bulk, links, machines, threads};
 
 #[derive(Clone)]
 pub(super) struct LinkTransport(Arc<MemberPort>);
@@ -25,8 +25,8 @@ pub(super) struct MemberPort {
     member: MemberId,
     /// `None` unless the transport runs.
     inbox: Mutex<Option<Arc<dyn Inbox>>>,
-    /// The machines of the peers.
-    peers: Mutex<BTreeMap<MemberId, usize>>,
+    /// The addresses of each peer, separated by commas.
+    peers: Mutex<BTreeMap<MemberId, String>>,
 }
 
 impl LinkTransport {
@@ -39,7 +39,9 @@ impl LinkTransport {
     /// Returns the machine of a peer, if this transport can send.
     fn machine_of(&self, peer: MemberId) -> Option<usize> {
         self.0.inbox()?;
-        self.0.peers.lock().get(&peer).copied()
+        let peers = self.0.peers.lock();
+        let found = peers.get(&peer)?.split(',').filter_map(machines::find);
+        found.min_by_key(|machine| port_at(*machine).is_none_or(|port| port.member != peer))
     }
 
     /// Returns the port of `machine` if a handshake with `peer` would succeed there.
@@ -69,7 +71,7 @@ impl LinkTransport {
     }
 
     async fn ask(&self, address: &str, request: Bytes) -> Option<Result<Bytes, String>> {
-        let to = machines::find(address)?;
+        let to = address.split(',').find_map(machines::find)?;
         self.call(to, || port_at(to), |inbox| inbox.introduced(request)).await
     }
 }
@@ -117,12 +119,22 @@ impl Transport for LinkTransport {
         header: Bytes,
         _size_max: u64,
     ) -> Result<Box<dyn BulkSink>, TransportError> {
-        Ok(Box::new(BufferedSink { transport: self.clone(), to, header, bytes: Vec::new() }))
+        let machine = self.machine_of(to).ok_or_else(|| bulk::broken(to))?;
+        let ends = [self.0.clone(), self.port_of(to, machine).ok_or_else(|| bulk::broken(to))?];
+        let is_open = Arc::new(move || ends.iter().all(|port| port.inbox().is_some()));
+        let (sink, mut source, verdict) = bulk::stream(to, machine, is_open);
+        let own = self.clone();
+        executor::spawn(self.0.process, async move {
+            let from = own.0.member;
+            let receive = move |inbox: Arc<dyn Inbox>| inbox.bulk(from, header, &mut source);
+            let result = own.call(machine, || own.port_of(to, machine), receive).await;
+            let _awaited = result.map(|result| verdict.send(result));
+        });
+        Ok(Box::new(sink))
     }
 
     fn set_peers(&self, peers: &[PeerAddress]) {
-        let known = peers.iter().filter_map(|it| Some((it.member, machines::find(&it.address)?)));
-        *self.0.peers.lock() = known.collect();
+        *self.0.peers.lock() = peers.iter().map(|it| (it.member, it.address.clone())).collect();
     }
 
     fn introduce(&self, to: Option<MemberId>, address: &str, request: Bytes) {
@@ -142,7 +154,11 @@ impl Transport for LinkTransport {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, TransportError> {
-        let result = threads::block_on(executor::timeout(timeout, self.ask(address, request)));
+        let cut_until = links::LINKS.with_borrow(|links| links.contacts_cut_until);
+        let result = threads::block_on(executor::timeout(timeout, async {
+            executor::sleep(cut_until.saturating_sub(executor::now())).await;
+            self.ask(address, request).await
+        }));
         let address = address.to_owned();
         match result {
             None => Err(TransportError::TimedOut { address }),
@@ -161,47 +177,3 @@ impl Transport for LinkTransport {
         drop(inbox);
     }
 }
-
-/// A snapshot, which travels in one piece.
-struct BufferedSink {
-    transport: LinkTransport,
-    to: MemberId,
-    header: Bytes,
-    bytes: Vec<u8>,
-}
-
-impl Write for BufferedSink {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.bytes.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl BulkSink for BufferedSink {
-    fn finish(self: Box<Self>) -> Result<(), TransportError> {
-        let Self { transport, to, header, bytes } = *self;
-        let broken = || TransportError::Bulk { peer: to, detail: "the stream broke".to_owned() };
-        let machine = transport.machine_of(to).ok_or_else(broken)?;
-        let from = transport.0.member;
-        let mut source = BufferedSource(io::Cursor::new(bytes));
-        let port = || transport.port_of(to, machine);
-        let sent = transport.call(machine, port, move |it| it.bulk(from, header, &mut source));
-        threads::block_on(executor::timeout(BULK_TIMEOUT, sent)).flatten().ok_or_else(broken)?
-    }
-}
-
-struct BufferedSource(io::Cursor<Vec<u8>>);
-
-impl Read for BufferedSource {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer)
-    }
-}
-
-impl BulkSource for BufferedSource {}
-
-/// A shutdown waits for the stream, so this is short.
-const BULK_TIMEOUT: Duration = Duration::from_secs(3);

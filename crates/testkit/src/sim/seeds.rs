@@ -60,7 +60,9 @@ impl Sim {
         match failed {
             None => Ok(summary),
             Some((plan, failure)) => {
-                let keep = wishes.leave_as_found || self.live.is_some();
+                let keep = wishes.leave_as_found
+                    || self.live.is_some()
+                    || failure.violation.checker == NOT_REACHED;
                 Err(Box::new(self.found(plan, failure, keep)))
             }
         }
@@ -113,12 +115,14 @@ impl Sim {
         plan: impl Fn(u64) -> Plan + Sync,
     ) -> (Summary, Option<(Plan, Box<Failure>)>) {
         let summary = Mutex::new(self.summary());
-        let failed = first_found(self.threads, numbers, |number| {
+        let unused = Mutex::new(self.checkers.clone());
+        let failed = first_found(self.threads, numbers.clone(), |number| {
             let plan = plan(number);
-            let report = match self.play(&plan, false).0 {
-                Ok(report) => report,
-                Err(failure) => return Some((plan, failure)),
+            let (report, history) = match self.play(&plan, false) {
+                (Ok(report), history) => (report, history),
+                (Err(failure), _) => return Some((plan, failure)),
             };
+            unused.lock().ok()?.retain(|checker| !checker.applies_to(&history));
             let mut summary = summary.lock().ok()?;
             summary.seeds += 1;
             summary.time += report.virtual_time;
@@ -127,6 +131,15 @@ impl Sim {
         });
         let mut summary = summary.into_inner().expect("panics of runs are caught in them");
         summary.faults = summary.counts.faults();
+        let failed = failed.or_else(|| {
+            let name = unused.into_inner().ok().filter(|_| summary.seeds > 1)?.first()?.name();
+            let violation =
+                Violation::new(NOT_REACHED, format!("No seed has anything for `{name}` to check."));
+            let seed = numbers.start;
+            let failure =
+                Failure { seed, violation, at: Instant::ZERO, lines: Vec::new(), timeline: None };
+            Some((plan(seed), Box::new(failure)))
+        });
         (summary, failed)
     }
 
@@ -241,3 +254,5 @@ fn write_files(
     write("history.edn", calls.to_edn())?;
     write("history.log", calls.to_log())
 }
+
+const NOT_REACHED: &str = "not-reached";

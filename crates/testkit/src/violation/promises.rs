@@ -26,11 +26,6 @@ const BROKEN: &[(&str, &str)] = &[
     ("answered-late", "A call timed out although its member knew the outcome."),
     ("answer-lost", "A write was acknowledged but not applied."),
     ("acknowledged-durable", "A write was acknowledged although a crash can still undo it."),
-    (
-        "acknowledged-exists",
-        "A write was acknowledged by a member that had lost its data, and is missing.",
-    ),
-    ("read-of-cluster", "A member returned data that its cluster does not have."),
     ("own-data", "A member runs although its cluster has recorded another data folder for it."),
     (
         "registered-first",
@@ -145,17 +140,6 @@ const BROKEN: &[(&str, &str)] = &[
     ("convergence", "Members ended with different data."),
     ("actors-finish", "The code of the test did not end after the faults had ended."),
     ("actor-stuck", "The code of the test waits for something outside the simulation."),
-    ("one-cluster", "Replicas created a second cluster."),
-    ("platform-write", "An acknowledged write is missing although a quorum of the data exists."),
-    (
-        "platform-roles",
-        "The replicas did not reach their roles in time after the faults had ended.",
-    ),
-    ("platform-orderly", "A write failed or was late during an orderly change."),
-    ("platform-moved", "A restart or a cut link changed which replicas hold the data, or vote."),
-    ("platform-quorum", "The roles changed so that no quorum of the voters was alive."),
-    ("platform-aside", "Data were put aside although no quorum worked without them."),
-    ("platform-advice", "Replicas without a quorum did not name the one with the newest data."),
     ("open", "The members could not be opened."),
     ("threads", "The operating system could not create a thread."),
     ("plan", "The plan is invalid."),
@@ -188,9 +172,7 @@ mod tests {
     fn every_checker_of_the_simulator_has_a_description() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut names = BTreeSet::new();
-        ["oracle", "platform", "world"]
-            .iter()
-            .for_each(|part| collect_names(&source.join(part), &mut names));
+        ["oracle", "world"].iter().for_each(|part| collect_names(&source.join(part), &mut names));
         assert!(names.len() > 60, "{names:?}");
         let of_tests = ["actor-panicked", "user-check"];
         let without: Vec<&String> = names

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::World;
 use super::memberships::slot_of;
+use crate::exemptions::Exemption;
 use crate::oracle::facts::Facts;
 use crate::violation::Violation;
 
@@ -23,7 +24,7 @@ impl World<'_> {
         }
         for id in self.applied.model().cluster().removed.clone() {
             let slot = slot_of(id);
-            if self.members[slot].running.is_some() {
+            if Exemption::RemovedUnnoticed.applies(self.members[slot].running.is_some()) {
                 self.recorder.stopped(self.now, slot, "it was removed");
                 self.end_incarnation(slot);
                 self.members[slot].enrollment.is_retired = true;

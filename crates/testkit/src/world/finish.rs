@@ -13,6 +13,7 @@ use quorate_types::Instant;
 use super::World;
 use super::memberships::slot_of;
 use crate::counts::FaultKind;
+use crate::exemptions::Exemption;
 use crate::member::Ticket;
 use crate::network::SLOW_MAX;
 use crate::oracle::history::{self, Call, CallEnd, Record};
@@ -70,7 +71,7 @@ impl World<'_> {
         }
         // A member without its state may need any of the others.
         order.sort_by_key(|slot| self.members[*slot].lacks_state);
-        let decide = |count: &usize| self.can_decide(|slot| order[..*count].contains(&slot));
+        let decide = |count: &usize| self.is_quorum(&order[..*count]);
         order.truncate((1..order.len()).find(decide).unwrap_or(order.len()));
         let others = (0..self.members.len()).filter(|slot| !order.contains(slot));
         let others: Vec<usize> = others.collect();
@@ -149,7 +150,7 @@ impl World<'_> {
             return Ok(());
         }
         let Some(mut recovery) = self.recovery.take() else { return Ok(()) };
-        if !self.follow_members(&mut recovery) {
+        if Exemption::QuorumChanged.applies(!self.follow_members(&mut recovery)) {
             return self.next_phase(recovery);
         }
         for proof in &mut recovery.proofs {
@@ -169,10 +170,6 @@ impl World<'_> {
                 self.recovery = Some(recovery);
                 return Ok(());
             }
-            return self.next_phase(recovery);
-        }
-        let is_stuck = result.is_err() && !recovery.complete && self.plan.newcomers > 0;
-        if is_stuck && !self.can_elect(&recovery.who) {
             return self.next_phase(recovery);
         }
         self.recovery = Some(recovery);

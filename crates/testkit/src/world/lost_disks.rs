@@ -11,6 +11,7 @@ use super::World;
 use super::faults::FaultEffect;
 use super::memberships::slot_of;
 use crate::counts::FaultKind;
+use crate::exemptions::Exemption;
 use crate::member::enrollment::DiskCopy;
 use crate::member::machine::new_engine;
 use crate::plan::Fault;
@@ -66,7 +67,7 @@ impl World<'_> {
     ///   elect a leader with outdated votes.
     /// - No member may lack its state: this one may have the only state that can repair it.
     fn may_lose_disk(&self, slot: usize, copy: bool) -> bool {
-        if self.members.iter().any(|member| member.lacks_state) {
+        if Exemption::UnrecordedDisk.applies(self.members.iter().any(|it| it.lacks_state)) {
             return false;
         }
         let cluster = self.applied.model().cluster();
@@ -91,12 +92,8 @@ impl World<'_> {
         let is_settled = self.administration.is_idle() && self.members_left().is_none();
         let keeps = |other: usize| other != slot && self.members[other].enrollment.is_sound();
         let is_survived = self.can_decide(keeps) && !self.would_found_again(slot);
-        enrollment.is_sound()
-            && is_notified
-            && is_known
-            && is_known_to_all
-            && is_settled
-            && is_survived
+        let is_safe = is_notified && is_known && is_known_to_all && is_settled && is_survived;
+        enrollment.is_sound() && !Exemption::UnrecordedDisk.applies(!is_safe)
     }
 
     /// Returns whether a majority of the bootstrap members would have no data or old data if this

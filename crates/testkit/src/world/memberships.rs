@@ -16,6 +16,7 @@ use quorate_storage::EntryKind;
 use quorate_types::{CommittedEntry, LogIndex, MemberId, Term};
 
 use super::World;
+use crate::exemptions::Exemption;
 use crate::member::SimMember;
 use crate::member::enrollment::{Addresses, address_of, next_address};
 use crate::oracle::history::Call;
@@ -304,22 +305,21 @@ impl World<'_> {
             && (asked.is_empty() || asked.has_majority(present))
     }
 
-    /// Returns whether one of these members has the newest log among them and can be elected by
-    /// them alone. Votes are counted by the membership that a candidate has applied. If all members
-    /// that know the commit of the last change are away, that is the previous membership, and its
-    /// quorum may need one of them.
-    pub(super) fn can_elect(&self, who: &[usize]) -> bool {
-        let end_of_log = |slot: usize| {
-            let log = &self.holdings[slot].issued;
-            (log.term_at(log.last()), log.last())
-        };
-        let newest = who.iter().map(|slot| end_of_log(*slot)).max();
-        let is_there = |member: MemberId| who.contains(&slot_of(member.get()));
-        who.iter().filter(|slot| Some(end_of_log(**slot)) == newest).any(|slot| {
-            let member = &self.members[*slot];
-            let counts = member.running.as_ref().map(|running| running.core.probe().membership);
-            counts.is_some_and(|it| it.has_voter(member.id) && it.has_majority(is_there))
-        })
+    /// Returns whether these members must recover alone. Until a change is reported as complete,
+    /// that also takes a quorum of the former voters.
+    pub(super) fn is_quorum(&self, who: &[usize]) -> bool {
+        let running = self.members.iter().filter_map(|member| member.running.as_ref());
+        let known = running.filter_map(|it| it.core.probe().survey?.known_change).max();
+        let is_complete =
+            known.is_some_and(|it| it.get() >= self.applied.model().cluster().changed);
+        let memberships = &self.consensus.memberships;
+        let last = memberships.last_index();
+        let mut recent = memberships.between(last.saturating_sub(1), last);
+        self.can_decide(|slot| who.contains(&slot))
+            && !Exemption::FormerVoters.applies(
+                !is_complete
+                    && !recent.all(|it| it.has_majority(|id| who.contains(&slot_of(id.get())))),
+            )
     }
 
     /// Returns a membership change that is incomplete after everything is healed; `None` if all are

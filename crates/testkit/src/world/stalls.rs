@@ -8,6 +8,7 @@ use super::World;
 use super::holders::{ResponseKind, contends};
 use crate::actors::stage::{ActorOp, CallKind};
 use crate::counts::FaultKind;
+use crate::exemptions::Exemption;
 use crate::plan::{Fault, Target};
 use crate::rng::{MILLION, Purpose, Stream};
 use crate::violation::Violation;
@@ -84,7 +85,7 @@ impl World<'_> {
     /// Returns whether a fault would end the process of a stalled actor. It is left out then: few
     /// members survive a whole lease, and an actor whose member has crashed can do no more harm.
     pub(super) fn would_end_stall(&self, fault: &Fault) -> bool {
-        match fault {
+        Exemption::StalledActor.applies(match fault {
             Fault::CrashAll { .. } => self.stalls.is_any(),
             Fault::Crash { target, .. }
             | Fault::CrashAt { target, .. }
@@ -95,7 +96,7 @@ impl World<'_> {
                 self.target(*target).is_some_and(|member| self.has_stalled_actor(member))
             }
             _ => false,
-        }
+        })
     }
 
     /// Follows an actor's turn, which has made `asks`, and stalls the actor if a fault waits for

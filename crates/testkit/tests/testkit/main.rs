@@ -9,6 +9,7 @@ mod coverage;
 #[cfg(all(feature = "tokio", target_os = "linux", target_env = "gnu"))]
 mod deployments;
 mod plans;
+#[cfg(all(feature = "tokio", target_os = "linux", target_env = "gnu"))]
 mod platform;
 mod recipes;
 mod remote;

@@ -1,70 +1,67 @@
 //! Tests of identical replicas on the simulated platform.
 
-use quorate_testkit::platform;
+use std::collections::BTreeSet;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+use quorate_testkit::{Report, platform};
 
 use crate::sampling;
 
-fn check(seed: u64) -> u64 {
-    platform::run(seed, 0).unwrap_or_else(|failure| panic!("{}", failure.report())).trace_hash
+fn check(seed: u64, episode: Option<&str>) -> Report {
+    let only = episode.map(|name| platform::episode(name).expect("the episode exists"));
+    platform::run(seed, only, 0).unwrap_or_else(|failure| panic!("{}", failure.report()))
 }
 
-fn check_episode(name: &str, seeds: impl IntoIterator<Item = u64>) {
-    let episode = platform::episode(name).expect("the episode exists");
-    for seed in seeds {
-        let result = platform::run_episode(seed, Some(episode), 0);
-        result.unwrap_or_else(|failure| panic!("{}", failure.report()));
-    }
+/// Uses odd seeds, which have no workloads.
+fn check_episode(name: &str, seeds: Range<u64>) {
+    sampling::seeds(seeds).for_each(|seed| drop(check(2 * seed + 1, Some(name))));
+}
+
+/// Returns the texts of the checks in the sources below a folder.
+fn promises_in(path: &Path) -> BTreeSet<String> {
+    let Ok(source) = fs::read_to_string(path) else {
+        return fs::read_dir(path)
+            .expect("it is a folder")
+            .flat_map(|it| promises_in(&it.expect("it is a folder").path()))
+            .collect();
+    };
+    let calls = ["ensure(", "me.expect(", ".within(", ".until("].into_iter();
+    let arguments =
+        calls.flat_map(|call| source.split(call).skip(1)).map(|it| it.split(";\n").next());
+    let is_sentence = |text: &&str| text.matches(' ').count() > 1 && !text.contains('{');
+    let texts = arguments.filter_map(|it| it?.split('"').skip(1).step_by(2).find(is_sentence));
+    texts.map(str::to_owned).collect()
 }
 
 #[test]
 fn replicas_keep_their_promises() {
-    sampling::seeds(0..20).for_each(|seed| _ = check(seed));
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/service/deployment");
+    let mut unchecked = promises_in(&sources);
+    assert!(unchecked.len() > 100, "{unchecked:?}");
+    for report in sampling::seeds(0..120).map(|seed| check(seed, None)) {
+        unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
+    }
+    assert!(unchecked.is_empty() || !sampling::is_whole(), "no seed checks {unchecked:#?}");
 }
 
 #[test]
 fn a_run_repeats_exactly() {
-    assert_eq!(check(20), check(20));
+    assert_eq!(check(20, None), check(20, None));
 }
 
 #[test]
-fn old_copies_are_recognized_after_further_starts() {
-    check_episode("set a quorum back", sampling::seeds(0..6));
-}
-
-#[test]
-fn a_crowd_agrees_on_old_copies_with_new_addresses() {
-    check_episode("set a quorum back", [115, 868]);
-}
-
-#[test]
-fn diverged_replicas_name_the_same_survivor() {
-    check_episode("set a quorum back", [269, 286]);
+fn old_copies_are_recognized() {
+    check_episode("set a quorum back", 0..30);
 }
 
 #[test]
 fn slow_disks_and_links_move_no_role() {
-    check_episode("slow all down", sampling::seeds(0..6));
+    check_episode("slow all down", 0..10);
 }
 
 #[test]
-fn a_heartbeat_of_old_copies_does_not_reject_the_newer_data() {
-    check_episode("set a quorum back", [1, 120]);
-}
-
-#[test]
-fn an_earlier_stall_does_not_make_a_slow_disk_the_worst() {
-    check(1_996);
-}
-
-#[test]
-fn a_suspended_replica_gives_no_advice_before_it_has_asked() {
-    let lines = platform::run(1_629, usize::MAX).expect("it passes").lines;
-    let is_of_pod = |line: &&String| line.contains("pod 5 is waiting");
-    let last = lines.iter().rfind(is_of_pod).expect("it has waited");
-    assert!(last.contains("joining"), "{last}");
-}
-
-#[test]
-fn a_stuck_disk_is_relieved_after_all_were_slow() {
-    check(10_628);
+fn acknowledgements_after_lost_disks_hold() {
+    check_episode("lose disks early", 0..200);
 }

@@ -203,3 +203,28 @@ fn a_deposed_leader_serves_no_reads() {
     })
     .expect("no promise is broken");
 }
+
+#[test]
+fn a_checker_that_has_checked_nothing_fails() {
+    let sim = || jobs(false).faults(Faults::none()).seeds(0..2);
+    sim().check(check::linearizable()).run();
+    let found = sim().check(check::locks()).try_run().expect_err("no actor takes a lock");
+    assert!(found.to_string().contains("No seed has anything for `locks`"), "{found}");
+}
+
+#[test]
+fn counters_and_numbered_keys_are_checked_without_false_alarms() {
+    let sim = Sim::new("counters").run_for(secs(5)).seeds(0..3).actors(4, |me| {
+        let db = me.db();
+        for _ in 0..20 {
+            let before = db.range(Range::prefix("n")).wait()?.header.revision;
+            for sum in [(); 8].map(|()| db.add("n", 1)) {
+                sum.wait()?;
+            }
+            db.put_next("n/", "").wait()?;
+            db.restore("n", before).wait()?;
+        }
+        Ok(())
+    });
+    sim.faults(Faults::none()).check(check::linearizable()).run();
+}

@@ -180,7 +180,7 @@ impl ReplicaHost for ProcessHost {
             Some(folder) => folder.put_aside(is_kept)?,
             None => {
                 let data = MemoryData::new();
-                MACHINE.get().into_iter().for_each(|machine| machine.store_data(&data));
+                MACHINE.get().into_iter().for_each(|machine| machine.put_aside(is_kept, &data));
                 self.config.data = Data::Memory(data);
             }
         }
@@ -194,6 +194,7 @@ impl ReplicaHost for ProcessHost {
 
     fn take_order(&mut self) -> bool {
         self.folder.as_ref().is_some_and(ReplicaFolder::take_order)
+            || MACHINE.get().is_some_and(|machine| machine.take_order())
     }
 
     fn force_new_cluster(&mut self) -> Result<(), String> {
@@ -216,6 +217,7 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn propose(&mut self, command: Command) {
+        MACHINE.get().into_iter().for_each(|machine| machine.note_proposal(&command));
         // A lost change is proposed again.
         let _abandoned = self.node().member().propose(&command, self.config.request_timeout);
     }

@@ -40,7 +40,7 @@ impl Supervisor {
         };
         own.members = match view.members.are_kept() {
             true => view.members.list().map(known).collect(),
-            false => stored.bootstrap_members().iter().map(known).collect(),
+            false => stored.0.bootstrap_members().iter().map(known).collect(),
         };
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
         own.starts.clone_from(&self.note.starts);

@@ -151,6 +151,7 @@ fn summarize(sums: &RunTotals, begun: Instant) -> io::Result<()> {
     for (name, count) in sums.counts.fields() {
         say(&format!("{count:>12} {name}"))?;
     }
+    say(&quorate_testkit::exemptions::summary())?;
     say(&format!(
         "{} seeds in {seconds:.1} s: {:.0} seeds/min, {:.0} virtual seconds a second, \
          {:.2} million events a second, {} faults",

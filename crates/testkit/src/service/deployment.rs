@@ -1,0 +1,93 @@
+//! Quorate's own test of services: identical replicas that use every recipe, on a platform that
+//! scales, rolls, kills, wipes, clones and moves them. Applications must not use this module.
+
+mod caller;
+mod conditions;
+mod early_loss;
+mod episodes;
+mod ledger;
+mod pods;
+mod processes;
+mod roles;
+mod script;
+mod shape;
+mod unreliable;
+mod workloads;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_types::Instant;
+
+use self::episodes::EPISODES;
+use super::ServiceSim;
+use super::plan::ServicePlan;
+use crate::report::{Failure, Report};
+use crate::rng::split_mix;
+use crate::sim::Sim;
+use crate::trace::Trace;
+
+/// Returns the number of the episode with this name, as a trace shows it.
+pub fn episode(name: &str) -> Option<usize> {
+    EPISODES.iter().position(|known| known.0.name() == name)
+}
+
+/// Returns the episode that finds a seeded bug soonest.
+#[cfg(feature = "mutants")]
+pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
+    use crate::mutants::Mutant::{M161, M163, M411, M415, M416, M417, M418, M419, M420, M421};
+    episode(match bug {
+        M161 | M163 => "lose disks early",
+        M411 | M416 => "scale",
+        M415 => "interrupt a promotion",
+        M417 | M418 | M420 | M421 => "set a quorum back",
+        M419 => "slow all down",
+        _ => return None,
+    })
+}
+
+/// Returns the simulation, with `only` one [`episode`] if that is given.
+pub fn simulation(only: Option<usize>) -> ServiceSim {
+    let sim = Sim::new("platform").replicas(1..=shape::PODS_MAX, processes::replica);
+    let mut sim = sim.workers(1, processes::worker).check_end(processes::audit);
+    sim.scenario.script = Some(Arc::new(script::Deployments(only.map(|it| EPISODES[it].0))));
+    sim
+}
+
+/// Runs one seed of the [`simulation`], and keeps the last `lines_max` lines of its timeline. The
+/// features of the report are the promises that were checked.
+///
+/// # Errors
+///
+/// The first promise that is broken.
+pub fn run(seed: u64, only: Option<usize>, lines_max: usize) -> Result<Report, Box<Failure>> {
+    let sim = simulation(only);
+    sim.validate();
+    let plan = ServicePlan::draw(seed, &sim.scenario, &sim.common.faults, sim.common.run_for);
+    let journal = super::run::run(&sim.scenario, &plan, false);
+    let timeline = &journal.timeline;
+    let text = if lines_max > 0 { timeline.to_full_text() } else { String::new() };
+    let skipped = text.lines().count().saturating_sub(lines_max);
+    let lines = text.lines().skip(skipped).map(str::to_owned).collect();
+    if let Some(violation) = journal.violation {
+        let at = Instant::from_nanos(timeline.end);
+        return Err(Box::new(Failure { seed, violation, at, lines, timeline: None }));
+    }
+    let mut trace = Trace::new(0);
+    for line in &timeline.logs {
+        let text =
+            line.text.bytes().fold(line.member, |hash, byte| split_mix(hash ^ u64::from(byte)));
+        trace.event(Instant::from_nanos(line.at), 0, text);
+    }
+    Ok(Report {
+        seed,
+        trace_hash: trace.hash(),
+        checkpoints: trace.take_checkpoints(),
+        events: trace.events(),
+        virtual_time: Duration::from_nanos(timeline.end),
+        counts: Default::default(),
+        features: journal.checked,
+        lines,
+        timeline: None,
+    })
+}

@@ -1,0 +1,170 @@
+//! What a round of a workload works with, and what it may expect of its calls.
+
+use std::fmt::Debug;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate::recipes::RecipeError;
+use quorate::{Client, Error};
+use quorate_kv_api::KvError;
+use tokio::time::{sleep, timeout};
+
+use super::conditions::{CALM_SINCE, IDLE_UNTIL, IS_COMPACTED, is_calm_since};
+use super::pods::{chance, pick, random, up_to};
+use super::unreliable::WITH_GAPS;
+use crate::exemptions::Exemption;
+use crate::service::Env;
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::{millis, secs};
+
+pub(super) type Tried<T = ()> = Result<T, Error>;
+
+pub(super) struct Caller {
+    pub(super) env: Env,
+    /// In the namespace of all callers of the workload.
+    pub(super) db: Client,
+    /// In a namespace of this round alone.
+    pub(super) own: Client,
+    begun: Duration,
+}
+
+impl Caller {
+    pub(super) fn new(env: Env, db: &Client, workload: &str, round: &str) -> Self {
+        let needs_events =
+            ["deliveries", "indexes", "::elect", "::register"].iter().any(|it| round.contains(it));
+        let prefix = if !needs_events && chance(50) { WITH_GAPS } else { "own/" };
+        let own = db.namespaced(prefix).namespaced(format!("{}/", unique()));
+        Self { env, db: db.namespaced(format!("{workload}/")), own, begun: now() }
+    }
+
+    /// Returns whether no fault has happened during this round.
+    pub(super) fn is_calm(&self) -> bool {
+        is_calm_since(self.begun)
+    }
+
+    /// Checks a promise that holds only without faults.
+    pub(super) fn expect(&self, holds: bool, promise: &'static str, found: impl Debug) {
+        if holds || !Exemption::Disturbed.applies(!self.is_calm()) {
+            ensure(holds, promise, found);
+        }
+    }
+
+    /// Awaits what must happen within `limit`, or else some time after the faults.
+    pub(super) async fn within<T>(
+        &self,
+        limit: Duration,
+        promise: &'static str,
+        future: impl Future<Output = T>,
+    ) -> T {
+        let begun = now();
+        let mut future = pin!(future);
+        loop {
+            let result = timeout(limit + SLACK, &mut future).await;
+            let is_overdue = self.is_calm()
+                || now() > CALM_SINCE.get().max(begun).saturating_add(limit + RECOVERY_TIME);
+            ensure(
+                result.is_ok() || !is_overdue,
+                promise,
+                format_args!("nothing for {:?}", now() - begun),
+            );
+            if let Ok(result) = result {
+                return result;
+            }
+        }
+    }
+
+    /// Does the same for a condition, which it checks at intervals.
+    pub(super) async fn until(
+        &self,
+        limit: Duration,
+        promise: &'static str,
+        holds: impl AsyncFn() -> Tried<bool>,
+    ) -> Tried {
+        let interval = millis(250).max(limit / 20);
+        let looking = async {
+            while !holds().await? {
+                sleep(interval).await;
+            }
+            Ok(())
+        };
+        self.within(limit + interval, promise, looking).await
+    }
+}
+
+/// Returns `None` after an error, which must have a cause.
+pub(super) async fn tolerate<T>(calls: impl Future<Output = Tried<T>>) -> Option<T> {
+    use RecipeError::{
+        ClaimLost, NotLeader, RequirementFailed, SessionLost, TakenOver, TooManyConflicts,
+    };
+    let begun = now();
+    let result = calls.await;
+    let is_disturbed = || Exemption::Disturbed.applies(!is_calm_since(begun));
+    let has_cause = result.as_ref().err().is_none_or(|error| match error {
+        Error::Refused(KvError::Compacted { .. }) => {
+            Exemption::Compacted.applies(IS_COMPACTED.get())
+        }
+        Error::Refused(KvError::LeaseNotFound { .. } | KvError::NoSpace)
+        | Error::Recipe(
+            SessionLost { .. }
+            | ClaimLost { .. }
+            | NotLeader { .. }
+            | TakenOver { .. }
+            | RequirementFailed { .. }
+            | TooManyConflicts { .. },
+        ) => is_disturbed(),
+        other => (other.is_retryable() || other.is_outcome_unknown()) && is_disturbed(),
+    });
+    ensure(has_cause, "calls fail only for a cause", (now() - begun, result.as_ref().err()));
+    result.ok()
+}
+
+/// In `percent` of the cases, drops a future instead of one of its first polls.
+pub(super) async fn perhaps_dropped<T>(
+    percent: u64,
+    polls_max: u64,
+    future: impl Future<Output = T>,
+) -> Option<T> {
+    let mut polls =
+        0..if chance(percent) { random(|it| it.between(1, polls_max)) } else { u64::MAX };
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        polls.next().map_or(Poll::Ready(None), |_| future.as_mut().poll(context).map(Some))
+    })
+    .await
+}
+
+/// Drops a call while its first requests are in flight.
+pub(super) async fn abandon<T>(call: impl Future<Output = T>) -> Option<T> {
+    timeout(up_to(millis(150)), perhaps_dropped(70, 4, call)).await.ok().flatten()
+}
+
+/// Returns whether a call was refused in the expected way.
+pub(super) fn is_refused<T>(result: Tried<T>, is_expected: fn(&Error) -> bool) -> Tried<bool> {
+    result.map(|_| false).or_else(|error| if is_expected(&error) { Ok(true) } else { Err(error) })
+}
+
+/// Returns a time to live, or a time for which a handle is kept. It is long in a run of hours.
+pub(super) fn some_time() -> Duration {
+    secs(pick(&[3, 3, 5, 10]) + up_to(IDLE_UNTIL.get().saturating_sub(now()) / 12).as_secs())
+}
+
+/// Waits mostly for a moment, and sometimes for long.
+pub(super) async fn linger() {
+    sleep(up_to(if chance(10) { some_time() } else { millis(500) })).await;
+}
+
+pub(super) fn unique() -> i64 {
+    random(|it| it.below(1 << 50)) as i64
+}
+
+/// No time beyond that of a few requests.
+pub(super) const AT_ONCE: Duration = Duration::ZERO;
+
+/// The time of those requests, with a transfer of the leadership among them.
+pub(super) const SLACK: Duration = millis(1_500);
+
+/// Twice the default time of a claim.
+const RECOVERY_TIME: Duration = secs(60);

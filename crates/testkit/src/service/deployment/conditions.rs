@@ -1,0 +1,44 @@
+//! What the platform does at present, and so what callers may expect.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::service::executor::now;
+use crate::sim::secs;
+
+/// How much an episode may harm callers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Harm {
+    /// No request fails or is late.
+    None,
+    /// Requests may fail.
+    Outage,
+    /// A quorum may lose its data.
+    Loss,
+}
+
+thread_local! {
+    /// Since when only orderly changes have happened.
+    pub(super) static CALM_SINCE: Cell<Duration> = const { Cell::new(Duration::MAX) };
+    /// Until when nothing will happen at all. Callers take their time then.
+    pub(super) static IDLE_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// Whether callers begin further rounds.
+    pub(super) static IS_WORKING: Cell<bool> = const { Cell::new(false) };
+    pub(super) static IS_COMPACTED: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn is_calm_since(time: Duration) -> bool {
+    CALM_SINCE.get() <= time
+}
+
+pub(super) fn disturb() {
+    CALM_SINCE.set(Duration::MAX);
+}
+
+/// Notes that the faults are over, and the roles have settled.
+pub(super) fn calm_down() {
+    CALM_SINCE.set(CALM_SINCE.get().min(now() + REQUEST_TIME_MAX));
+}
+
+/// The default timeout, and the second in which a remote client awaits the last reply.
+pub(super) const REQUEST_TIME_MAX: Duration = secs(8);

@@ -1,0 +1,106 @@
+//! What a platform does to its replicas. After each episode they must reach their roles.
+
+mod losses;
+mod orderly;
+mod outages;
+mod set_back;
+
+use std::time::Duration;
+
+use super::conditions::{self, CALM_SINCE, Harm};
+use super::{pods, roles};
+use crate::rng::{Purpose, Stream};
+use crate::service::disk::WRITTEN;
+use crate::service::executor::{LocalFuture, now, sleep};
+use crate::service::nemesis;
+use crate::service::plan::Episode;
+
+/// Defines the harm and the function of each episode, and how often it is drawn.
+macro_rules! episodes {
+    ($($name:ident * $weight:literal: $harm:ident, $body:expr;)*) => {
+        pub(super) const EPISODES: &[(Episode, usize)] = &[$((Episode::$name, $weight),)*];
+
+        impl Episode {
+            pub(super) fn harm(self) -> Harm {
+                match self { $(Self::$name => Harm::$harm,)* }
+            }
+
+            fn body(self) -> LocalFuture<'static, ()> {
+                match self { $(Self::$name => Box::pin($body),)* }
+            }
+        }
+    };
+}
+
+episodes! {
+    Scale * 3: None, orderly::scale();
+    Roll * 2: None, orderly::roll();
+    RollOntoNewVolumes * 1: None, orderly::renew_volumes();
+    ChangeTheVoters * 2: None, orderly::change_voters();
+    GiveAWrongOrder * 1: None, orderly::give_wrong_order();
+    RunForHours * 0: None, orderly::run_for_hours();
+    FailRequests * 0: Outage, outages::fail_requests();
+    PauseAReplica * 1: Outage, outages::pause_replica();
+    CutALink * 1: Outage, outages::cut_link();
+    ImpairADisk * 1: Outage, outages::impair_disk();
+    SlowAllDown * 1: Outage, outages::slow_all_down();
+    LoseAZone * 1: Outage, outages::lose_zone();
+    StayAway * 2: Outage, outages::stay_away();
+    RestartAll * 1: Outage, outages::restart_all();
+    DisturbTheStart * 0: Loss, losses::disturb_start();
+    InterruptAPromotion * 2: Loss, losses::interrupt_promotion();
+    CloneAVolume * 2: Loss, losses::clone_volume();
+    LoseAQuorum * 2: Loss, losses::lose_quorum();
+    LoseAllVolumes * 1: Loss, losses::lose_all_volumes();
+    SetAQuorumBack * 3: Loss, set_back::set_quorum_back();
+    DamageAVolume * 1: Loss, losses::damage_volume();
+    MixFaults * 3: Loss, losses::mix_faults();
+    // It has fixed members, and so replaces the whole run.
+    LoseDisksEarly * 0: Loss, async {};
+}
+
+impl Episode {
+    pub(super) fn name(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().replace('_', " ")
+    }
+
+    pub(super) async fn play(self, noise: u32) {
+        match self.harm() {
+            Harm::None => sleep(CALM_SINCE.get().saturating_sub(now())).await,
+            _ => conditions::disturb(),
+        }
+        // So it makes the same choices without the episodes before it.
+        pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
+        nemesis::during(self.name(), self.body()).await;
+        if self.harm() == Harm::Loss {
+            roles::recover().await;
+        }
+        roles::settle().await;
+        // One history is left.
+        WRITTEN.with_borrow_mut(|it| {
+            if !it.set_back.is_empty() {
+                *it = Default::default()
+            }
+        });
+        conditions::calm_down();
+    }
+}
+
+async fn pause(longest: Duration) {
+    sleep(pods::up_to(longest)).await;
+}
+
+/// Returns the pods that episodes act on. Those beyond are clients, which add little to a fault.
+fn first_pods() -> Vec<usize> {
+    pods::wanted().take(9).collect()
+}
+
+/// Returns the pods of the voters. First it adds some, unless one of them may fail.
+async fn redundant_voters() -> Vec<usize> {
+    if roles::voter_pods().len() < 3 {
+        (0..pods::pick(&[3, 4, 5])).for_each(pods::start);
+        roles::store_voters(3).await;
+        roles::settle().await;
+    }
+    roles::voter_pods()
+}

@@ -1,0 +1,179 @@
+//! Faults that may fail requests, but destroy no quorum of the data.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
+
+use super::{first_pods, pause, redundant_voters};
+use crate::service::deployment::conditions::{IS_COMPACTED, calm_down, disturb};
+use crate::service::deployment::ledger::ledger;
+use crate::service::deployment::pods::{self, chance, pick, wanted};
+use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches, shortfall, voter_pods};
+use crate::service::deployment::shape::SHAPE;
+use crate::service::deployment::unreliable::{CUT_TIME_MAX, FAULTY_PERCENT};
+use crate::service::executor::{now, sleep};
+use crate::service::journal::{self, ensure};
+use crate::service::links::LINKS;
+use crate::service::machines::{self, DiskState};
+use crate::service::nemesis;
+use crate::service::plan::{FaultAction, Victim};
+use crate::service::platform::leader;
+use crate::sim::{millis, secs};
+
+thread_local! {
+    /// Until when the replicas remember that all disks were slow.
+    static SLOW_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Lets single requests of the workloads go wrong, and then also compactions overtake the late
+/// ones.
+pub(super) async fn fail_requests() {
+    let lasting = secs(12);
+    FAULTY_PERCENT.set(pick(&[3, 10, 20]));
+    sleep(lasting).await;
+    IS_COMPACTED.set(true);
+    nemesis::carry_out(FaultAction::Compact, lasting).await;
+    FAULTY_PERCENT.set(0);
+    sleep(CUT_TIME_MAX).await;
+}
+
+pub(super) async fn pause_replica() {
+    redundant_voters().await;
+    let pod = pick(&first_pods());
+    let lasting = secs(pick(&[2, 6, 15]));
+    nemesis::carry_out(FaultAction::Pause(Victim::Nth(pod as u8)), lasting).await;
+    for _ in 0..100 {
+        sleep(millis(20)).await;
+        let said = pods::readiness(pod);
+        let advises = matches!(
+            said,
+            Readiness::Waiting(WaitCause::NoQuorum { .. } | WaitCause::Diverged { .. })
+        );
+        ensure(!advises, "a replica that was paused gives no advice before it has asked", said);
+    }
+}
+
+pub(super) async fn cut_link() {
+    let voters = redundant_voters().await;
+    let leader = leader().unwrap_or_default();
+    let other = voters[usize::from(voters[0] == leader)];
+    nemesis::cut(&[leader], &[other], false, Duration::MAX);
+    sleep(SHAPE.get().replace_after() + secs(10)).await;
+    ensure(voter_pods() == voters, "one cut link removes no voter", (voters, voter_pods()));
+}
+
+/// Fills or stalls the disk of a voter. Its requests, and its vote if possible, go elsewhere.
+pub(super) async fn impair_disk() {
+    let voters = redundant_voters().await;
+    let pod = pick(&voters);
+    let is_full = chance(50);
+    journal::log(pod, format!("has a {} disk", if is_full { "full" } else { "stuck" }));
+    machines::with(pod, |it| it.disk = DiskState { is_full, is_stuck: !is_full, ..it.disk });
+    let is_relieved = || {
+        let has_vote = voter_pods().contains(&pod);
+        leader().is_some_and(|it| it != pod)
+            && has_vote == (pods::readiness(pod) == Readiness::Ready(ReplicaRole::Voter))
+            && (!has_vote || wanted().len() == voters.len())
+    };
+    sleep(SLOW_UNTIL.get().saturating_sub(now()) + secs(5)).await;
+    let limit = SHAPE.get().replace_after() + secs(15);
+    ensure(reaches(limit, is_relieved).await, "a voter with a bad disk gives its vote away", pod);
+    calm_down();
+    pause(secs(25)).await;
+    disturb();
+    machines::with(pod, |machine| machine.disk = DiskState::default());
+}
+
+/// Makes all disks and links slow. No role may change for that, and a wiped voter is replaced.
+pub(super) async fn slow_all_down() {
+    let impairs = [chance(25), chance(25)];
+    if impairs[0] {
+        impair_disk().await;
+        roles::settle().await;
+    }
+    let write = millis(pick(&[0, 300, 1_200, 3_000]));
+    let link = millis(pick(&[10, 100, 300]));
+    journal::log(0, format!("all writes take up to {write:?}, and all links {link:?}"));
+    let set_times = |write, link| {
+        wanted().for_each(|pod| machines::with(pod, |machine| machine.disk.delay = write));
+        LINKS.with_borrow_mut(|links| std::mem::replace(&mut links.delay_max, link))
+    };
+    let usual = set_times(write, link);
+    let state = || (voter_pods(), ledger(|it| it.members.len()), shortfall());
+    let before = state();
+    let is_upset = reaches(SHAPE.get().replace_after() + secs(5), || state() != before).await;
+    ensure(!is_upset, "slow disks and links move no role", (before, state()));
+    if voter_pods().len() >= 3 {
+        let pod = pick(&voter_pods());
+        pods::wipe(pod);
+        pods::start(pod);
+        roles::await_roles(SETTLED_WITHIN + (write + link * 2) * REPLACEMENT_ROUNDS).await;
+    }
+    set_times(Duration::ZERO, usual);
+    SLOW_UNTIL.set(now() + write + SLOW_FOR);
+    sleep(write + link * 2).await;
+    if impairs[1] {
+        roles::settle().await;
+        impair_disk().await;
+    }
+}
+
+pub(super) async fn lose_zone() {
+    let zones = SHAPE.get().zones;
+    wanted().skip(pods::random(|it| it.index(zones))).step_by(zones).for_each(pods::kill);
+    pause(secs(40)).await;
+}
+
+/// Keeps a voter away. It loses its vote, and later its membership, but neither too early.
+pub(super) async fn stay_away() {
+    let shape = SHAPE.get();
+    let pod = pick(&redundant_voters().await);
+    // An earlier absence does not count.
+    if chance(50) {
+        pods::isolate(pod);
+        sleep(secs(5)).await;
+        roles::settle().await;
+    }
+    let voters = voter_pods();
+    let begun = now();
+    pick(&[pods::kill as fn(usize), pods::isolate])(pod);
+    sleep(shape.replace_after() - secs(2)).await;
+    ensure(
+        voter_pods() == voters,
+        "an absent voter keeps its vote for a while",
+        (pod, voter_pods()),
+    );
+    sleep(secs(4)).await;
+    ensure(!pods::readiness(pod).is_ready(), "a replica without a leader is not ready", pod);
+    if wanted().len() > voters.len() {
+        let is_replaced = || voter_pods().len() == voters.len() && !voter_pods().contains(&pod);
+        ensure(
+            reaches(secs(15), is_replaced).await,
+            "an absent voter is replaced",
+            (pod, voter_pods()),
+        );
+        pause(secs(30)).await;
+        let is_member = roles::recorded().iter().any(|it| pods::pod_of(it.id) == Some(pod));
+        let is_due = now() + secs(2) > begun + shape.forget_after();
+        ensure(
+            is_member || is_due || leader().is_none(),
+            "an absent member is kept for a while",
+            pod,
+        );
+    }
+}
+
+pub(super) async fn restart_all() {
+    wanted().for_each(pick(&[pods::kill as fn(usize), pods::signal]));
+    for pod in wanted() {
+        roles::await_end(pod).await;
+    }
+    pause(secs(3)).await;
+}
+
+/// The writes and round trips of an election and of the changes that replace a voter.
+const REPLACEMENT_ROUNDS: u32 = 60;
+
+/// For so long after a slow write, a disk does not count as better than a stuck one.
+const SLOW_FOR: Duration = secs(30);

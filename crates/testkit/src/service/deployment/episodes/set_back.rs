@@ -1,0 +1,152 @@
+//! The episode in which a quorum gets old copies of its volumes.
+
+use std::collections::BTreeSet;
+
+use super::{pause, redundant_voters};
+use crate::exemptions::Exemption;
+use crate::service::deployment::ledger::{self, ledger, writes_at};
+use crate::service::deployment::pods::{self, chance, pick, wanted};
+use crate::service::deployment::roles::{self, advised_pod, diverged_pod, expect_advice, reaches};
+use crate::service::deployment::shape::{PODS_MAX, SHAPE};
+use crate::service::disk::WRITTEN;
+use crate::service::executor::{now, sleep};
+use crate::service::journal::ensure;
+use crate::service::links;
+use crate::service::platform::leader;
+use crate::sim::{millis, secs};
+
+/// Gives a quorum the volumes that it had earlier, while it ran or before its last start.
+pub(super) async fn set_quorum_back() {
+    // In a crowd, reports spread slowly.
+    if chance(5) {
+        (0..25).for_each(pods::start);
+        roles::settle().await;
+    }
+    let voters = redundant_voters().await;
+    let old = &voters[..=voters.len() / 2];
+    let members = Vec::from_iter(old.iter().copied().map(pods::owner));
+    let is_restarted = chance(60);
+    old.iter().filter(|_| is_restarted).copied().for_each(pods::kill);
+    let copied = ledger(|it| it.acknowledged.clone());
+    let copies = Vec::from_iter(old.iter().copied().map(pods::copy));
+    if !is_restarted && chance(50) {
+        leader().into_iter().for_each(pods::isolate);
+        sleep(secs(3)).await;
+    }
+    roles::settle().await;
+    reaches(secs(10), || ledger(|it| it.acknowledged.len()) > copied.len() + 5).await;
+    sleep(secs(2)).await;
+    let has_changed =
+        roles::voter_pods() != voters || old.iter().copied().map(pods::owner).ne(members);
+    if Exemption::RolesMoved.applies(has_changed) {
+        return;
+    }
+    old.iter().copied().for_each(pods::kill);
+    sleep(secs(3)).await;
+    let acknowledged = ledger(|it| {
+        it.removed.clear();
+        it.was_set_back = true;
+        WRITTEN.with_borrow_mut(|written| written.set_back.extend(it.cluster.map(|it| it.0)));
+        it.acknowledged.clone()
+    });
+    let is_unobserved = chance(40);
+    wanted().filter(|_| is_unobserved).for_each(pods::kill);
+    for (pod, copy) in old.iter().zip(copies) {
+        pods::mount(*pod, copy, "an old copy of its volume");
+        start_repeatedly(*pod).await;
+    }
+    let mut is_purged = false;
+    if is_unobserved {
+        pause(secs(pick(&[6, 9, 60]))).await;
+        links::LINKS.with_borrow_mut(|it| it.contacts_cut_until = now() + secs(pick(&[0, 1])));
+        wanted().for_each(pods::start);
+        let begun = now();
+        is_purged = reaches(secs(10), || links::LINKS.with_borrow(|it| it.last_bulk > begun)).await;
+    }
+    sleep(secs(12)).await;
+    reaches(secs(10), || diverged_pod().is_some()).await;
+    let is_unnoticed =
+        is_unobserved && (has_removed_newer_data(old, is_restarted) || is_purged && !is_restarted);
+    if let Some(pod) = diverged_pod().or(leader()).filter(|_| is_unnoticed) {
+        ledger::excuse(pod, Exemption::UnnoticedSetBack, |it| {
+            acknowledged.contains(it) && !copied.contains(it)
+        });
+    }
+    choose(old, &copied, &acknowledged, is_unobserved).await;
+}
+
+/// Makes the operator's choice. The `old` pods have the `copied` ones of the `acknowledged` writes.
+async fn choose(
+    old: &[usize],
+    copied: &BTreeSet<u64>,
+    acknowledged: &BTreeSet<u64>,
+    is_unobserved: bool,
+) {
+    let pod = match diverged_pod() {
+        Some(pod) => {
+            let served = ledger(|it| it.acknowledged.difference(&writes_at(pod)).count());
+            ensure(is_unobserved || served == 0, NOT_SERVED, served);
+            if chance(30) {
+                return keep_old_data(old, |write| !copied.contains(write)).await;
+            }
+            restart_diverged(pod).await
+        }
+        // The members have rejected the copies.
+        None if leader().is_none() => expect_advice(advised_pod()),
+        // A newer voter has won the election.
+        None => return,
+    };
+    roles::continue_from(pod, |write| !acknowledged.contains(write)).await;
+}
+
+/// Returns whether the `old` pods have removed a member before they heard it. Checks that it keeps
+/// its data if they have missed a start.
+fn has_removed_newer_data(old: &[usize], is_restarted: bool) -> bool {
+    let mut newer = ledger(|it| it.removed.clone());
+    newer.retain(|(pod, _)| !old.contains(pod));
+    let is_kept = !is_restarted || newer.iter().all(|(_, is_kept)| *is_kept)
+// It has not applied that start again yet, and another replica has the same data.
+|| Exemption::UnnoticedSetBack.applies(diverged_pod().is_some());
+    ensure(is_kept, "a member that old copies remove keeps its data", &newer);
+    !newer.is_empty()
+}
+
+/// Starts a pod, at times after further starts during which it reaches no other one.
+async fn start_repeatedly(pod: usize) {
+    for _ in 0..pick(&[0, 0, 1, 3]) {
+        pods::isolate(pod);
+        pods::start(pod);
+        sleep(millis(50)).await;
+        pods::kill(pod);
+    }
+    links::heal();
+    pods::start(pod);
+}
+
+/// Checks that the others do not serve while that pod is away. Returns the pod that they name.
+async fn restart_diverged(pod: usize) -> usize {
+    pods::kill(pod);
+    let serving = || wanted().find(|pod| pods::readiness(*pod).is_ready());
+    ensure(!reaches(secs(16), || serving().is_some()).await, NOT_SERVED, serving());
+    pods::start(pod);
+    sleep(secs(5)).await;
+    expect_advice(diverged_pod())
+}
+
+/// Wipes all newer data. The `old` pods go on, even if the others stay away.
+async fn keep_old_data(old: &[usize], is_given_up: impl Fn(&u64) -> bool) {
+    (0..PODS_MAX)
+        .filter(|pod| !old.contains(pod) && pods::owner(*pod).is_some())
+        .for_each(pods::wipe);
+    let before = ledger(|it| it.acknowledged.clone());
+    if SHAPE.get().has_defaults || chance(50) {
+        wanted().for_each(pods::start);
+    }
+    let goes_on = reaches(SHAPE.get().forget_after() * 2, || leader().is_some()).await;
+    ensure(goes_on, "old copies go on once the newer data are gone", roles::shortfall());
+    ledger::excuse(leader().unwrap_or_default(), Exemption::GivenUp, |it| {
+        before.contains(it) && is_given_up(it)
+    });
+}
+
+const NOT_SERVED: &str = "old copies do not serve while they know of newer data";

@@ -1,0 +1,141 @@
+//! The programs of the replicas, the worker and the auditor.
+
+use std::cell::RefCell;
+use std::future::pending;
+use std::rc::{Rc, Weak};
+
+use quorate::error::RemoteError;
+use quorate::replicas::Readiness;
+use quorate::{Client, ClientCredentials, Connector, Error, Replica};
+use tokio::task::LocalSet;
+use tokio::time::sleep;
+
+use super::caller::{Caller, perhaps_dropped, tolerate};
+use super::conditions::{IDLE_UNTIL, IS_WORKING};
+use super::ledger::{self, ledger};
+use super::pods::{pick, up_to, wanted};
+use super::roles::{ARE_VOTERS_DUE, VOTERS};
+use super::shape::SHAPE;
+use super::unreliable::UnreliableBackend;
+use super::workloads::{self, Workload};
+
+use crate::service::executor::{self, now};
+use crate::service::journal::ensure;
+use crate::service::{Env, ServiceResult, machines};
+use crate::sim::{millis, secs};
+
+thread_local! {
+    static CALLERS: RefCell<Vec<Weak<String>>> = RefCell::default();
+}
+
+/// Returns the names of the callers that have not ended.
+pub(super) fn busy() -> Vec<Rc<String>> {
+    CALLERS.with_borrow(|callers| callers.iter().filter_map(Weak::upgrade).collect())
+}
+
+pub(super) async fn replica(env: Env) -> ServiceResult {
+    let (config, replicas) = SHAPE.get().settings(env);
+    let replica = Replica::start(config, replicas)?;
+    let signal = env.shutdown();
+    let serving = async {
+        tokio::select! {
+            biased;
+            stopped = replica.on_stop() => return stopped,
+            () = signal => {}
+            () = administer(&replica) => {}
+            () = work(env, replica.client(), || replica.readiness().is_ready()) => {}
+        }
+        replica.shutdown().await
+    };
+    let is_serving = || matches!(replica.readiness(), Readiness::Ready(_) | Readiness::Stopping);
+    tokio::select! {
+        biased;
+        stopped = serving => stopped.unwrap_or_else(check_end),
+        () = ledger::keep_writing(replica.client(), is_serving) => {}
+    }
+    Ok(())
+}
+
+pub(super) async fn worker(env: Env) -> ServiceResult {
+    let connector = Connector::new(["replicas:2380"], ClientCredentials::insecure());
+    let Some(db) = tolerate(connector.zone(pick(&["zone0", "zone1"])).connect()).await else {
+        return Ok(());
+    };
+    let failure = async {
+        loop {
+            match db.get("any").await {
+                Err(error) if !error.is_retryable() => return error,
+                _ => sleep(secs(1)).await,
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        error = failure => check_end(error),
+        () = ledger::keep_writing(db.clone(), || true) => {}
+        () = work(env, db.clone(), || true) => {}
+    }
+    Ok(())
+}
+
+pub(super) async fn audit(env: Env) -> ServiceResult {
+    let db = env.connect().await?;
+    for workload in workloads::of(SHAPE.get().seed) {
+        tolerate((workload.audit)(&Caller::new(env, &db, workload.name, "audit"))).await;
+    }
+    Ok(())
+}
+
+fn check_end(error: Error) {
+    let is_replaced = ledger(|it| !it.former.is_empty() || it.was_set_back);
+    let is_due = is_replaced && matches!(error, Error::Remote(RemoteError::HistoryLost));
+    ensure(is_due, "a client ends only when its history is lost", error);
+}
+
+/// Reports the readiness, and stores the number of voters when the operator wants that.
+async fn administer(replica: &Replica) {
+    loop {
+        let is_ready = replica.readiness().is_ready();
+        machines::with_process(executor::current(), |process| process.is_ready = is_ready);
+        if is_ready && executor::current().machine == 0 && ARE_VOTERS_DUE.get() {
+            let stored = replica.set_voters(VOTERS.get()).expect("the number is valid");
+            ARE_VOTERS_DUE.set(stored.await.is_err());
+        }
+        sleep(secs(1)).await;
+    }
+}
+
+/// Runs the workloads of the seed, and never ends.
+async fn work(env: Env, db: Client, is_ready: impl Fn() -> bool) {
+    if SHAPE.get().has_workloads() && env.number() < WORKING_PODS_MAX {
+        while !(IS_WORKING.get() && is_ready()) {
+            sleep(millis(500)).await;
+        }
+        let (db, _) = UnreliableBackend::wrap(&db);
+        let tasks = LocalSet::new();
+        let processes = wanted().len().min(WORKING_PODS_MAX) + 1;
+        for workload in workloads::of(SHAPE.get().seed) {
+            for _ in (0..CALLERS_MEAN).filter(|_| env.random(0..processes as u64) == 0) {
+                tasks.spawn_local(repeat(env, db.clone(), workload));
+            }
+        }
+        tasks.await;
+    }
+    pending().await
+}
+
+async fn repeat(env: Env, db: Client, workload: &Workload) {
+    while IS_WORKING.get() {
+        let (name, round) = pick(workload.rounds);
+        let running = Rc::new(format!("{name} at {}", env.name()));
+        CALLERS.with_borrow_mut(|callers| callers.push(Rc::downgrade(&running)));
+        env.reached(format!("begins {name}"));
+        perhaps_dropped(10, 40, tolerate(round(&Caller::new(env, &db, workload.name, name)))).await;
+        sleep(up_to(secs(1) + IDLE_UNTIL.get().saturating_sub(now()).min(secs(900)))).await;
+    }
+}
+
+/// Further pods have the same roles.
+const WORKING_PODS_MAX: usize = 7;
+/// The callers of one workload in all processes.
+const CALLERS_MEAN: usize = 4;

@@ -1,0 +1,89 @@
+//! The one configuration of all replicas, and the kind of their platform.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use quorate::{ByteSize, Config, Replicas};
+
+use crate::rng::{Purpose, Stream};
+use crate::service::Env;
+use crate::sim::secs;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlatformShape {
+    pub(super) seed: u64,
+    pub(super) voters: usize,
+    pub(super) standbys: usize,
+    pub(super) zones: usize,
+    pub(super) has_leader_zone: bool,
+    /// Whether addresses are drawn from a small pool at each start.
+    pub(super) has_changing_addresses: bool,
+    /// Whether the source states the wanted count.
+    pub(super) states_count: bool,
+    /// Whether all times and sizes are the defaults. Else members are replaced, and logs purged,
+    /// early.
+    pub(super) has_defaults: bool,
+    pub(super) may_create: bool,
+}
+
+thread_local! {
+    pub(super) static SHAPE: Cell<PlatformShape> = Cell::new(PlatformShape::of(0));
+}
+
+impl PlatformShape {
+    pub(super) fn of(seed: u64) -> Self {
+        let mut random = Stream::new(seed, Purpose::Shape, 1, 0);
+        let zones = [1, 1, 2, 3, 4][random.index(5)];
+        Self {
+            seed,
+            voters: [1, 3, 3, 3, 3, 5][random.index(6)],
+            standbys: [0, 1, 1, 2][random.index(4)],
+            zones,
+            has_leader_zone: zones > 1 && random.chance(400_000),
+            has_changing_addresses: random.chance(500_000),
+            states_count: random.chance(400_000),
+            has_defaults: random.chance(250_000),
+            may_create: true,
+        }
+    }
+
+    /// Returns whether the processes use recipes. Without them, a run has time for more episodes.
+    pub(super) fn has_workloads(self) -> bool {
+        self.seed.is_multiple_of(WORKLOADS_EVERY)
+    }
+
+    pub(super) fn replace_after(self) -> Duration {
+        secs(if self.has_defaults { 30 } else { 10 })
+    }
+
+    pub(super) fn forget_after(self) -> Duration {
+        secs(if self.has_defaults { 600 } else { 20 })
+    }
+
+    pub(super) fn settings(self, env: Env) -> (Config, Replicas) {
+        let mut config = env.replica_config();
+        let mut replicas = env.replicas().voters(self.voters).standbys(self.standbys);
+        if self.zones > 1 {
+            config = config.zone(format!("zone{}", env.number() % self.zones));
+        }
+        if self.has_leader_zone {
+            replicas = replicas.leader_zone(format!("zone{LEADER_ZONE}"));
+        }
+        if !self.has_defaults {
+            config = config.log_keep_entries(50).flush_after_size(ByteSize::kib(64));
+            replicas =
+                replicas.replace_after(self.replace_after()).forget_after(self.forget_after());
+        }
+        (config, replicas.may_create(self.may_create))
+    }
+}
+
+pub(super) fn draw_count(random: &mut Stream) -> usize {
+    let most = if random.chance(30_000) { PODS_MAX } else { 8 };
+    1 + random.index(most)
+}
+
+pub(super) const PODS_MAX: usize = 50;
+pub(super) const LEADER_ZONE: usize = 1;
+/// A seed with workloads takes as long as the others until the next one.
+pub(super) const WORKLOADS_EVERY: u64 = 4;

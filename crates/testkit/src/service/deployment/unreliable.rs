@@ -1,0 +1,129 @@
+//! A client whose single requests fail or are late. Faults of the platform hit a certain step of a
+//! recipe too seldom.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::backend::{Backend, WatchPermit};
+use quorate::monitoring::{Consensus, Status};
+use quorate::{Client, Error, Pending};
+use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+
+use super::pods::{chance, pick, random, up_to};
+use crate::service::executor::now;
+use crate::sim::{millis, secs};
+
+thread_local! {
+    /// The share of the requests of all such clients that go wrong.
+    pub(super) static FAULTY_PERCENT: Cell<u64> = const { Cell::new(0) };
+}
+
+#[derive(Clone)]
+pub(super) struct UnreliableBackend {
+    backend: Arc<dyn Backend>,
+    clock: Client,
+    cut_until: Arc<Mutex<Duration>>,
+}
+
+impl UnreliableBackend {
+    /// Returns a client that shares nothing but the backend with `db`, as that of another process.
+    pub(super) fn wrap(db: &Client) -> (Client, Self) {
+        let own =
+            Self { backend: db.backend().clone(), clock: db.clone(), cut_until: Arc::default() };
+        (Client::over(Arc::new(own.clone()), db.runtime(), db.timeout()), own)
+    }
+
+    /// Fails all new requests for some time.
+    pub(super) fn cut(&self, lasting: Duration) {
+        *self.cut_until.lock() = now() + lasting;
+    }
+
+    /// `lost` is the error for a request whose response does not arrive.
+    fn send(
+        &self,
+        timeout: Duration,
+        lost: Error,
+        send: impl FnOnce() -> Pending<Response>,
+    ) -> Pending<Response> {
+        let cut_for = self.cut_until.lock().saturating_sub(now());
+        if cut_for.is_zero() && !chance(FAULTY_PERCENT.get()) {
+            return send();
+        }
+        let (result, error) = match random(|it| it.index(100)) {
+            _ if !cut_for.is_zero() => (Pending::ready(Err(Error::TimedOut)), None),
+            0 => {
+                self.cut(up_to(CUT_TIME_MAX));
+                (send(), Some(lost))
+            }
+            1..25 => (Pending::ready(Err(Error::TimedOut)), None),
+            25..50 => (send(), Some(lost)),
+            _ => (send(), None),
+        };
+        let delay = self.clock.after(up_to(millis(pick(&[100, 2_000]))).max(cut_for).min(timeout));
+        Pending::steps(self.clock.runtime(), async move {
+            let result = result.await;
+            delay.await?;
+            error.map_or(result, Err)
+        })
+    }
+}
+
+impl Backend for UnreliableBackend {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        self.send(timeout, Error::OutcomeUnknown, || self.backend.submit(command, timeout))
+    }
+
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let has_gap = |span: &KeySpan| {
+            let (KeySpan::Key(start) | KeySpan::From(start) | KeySpan::Range { start, .. }) = span;
+            start.starts_with(WITH_GAPS.as_bytes()) && chance(30)
+        };
+        let is_overtaken = matches!(&query, Query::Watch(watch) if has_gap(&watch.span));
+        let sent = self.send(timeout, Error::TimedOut, || self.backend.query(query, timeout));
+        if !is_overtaken {
+            return sent;
+        }
+        Pending::steps(self.clock.runtime(), async move {
+            match sent.await? {
+                Response::Watch(it) if !it.batch.events.is_empty() => {
+                    let compact_revision = it.batch.next.revision;
+                    Err(KvError::Compacted { requested: compact_revision - 1, compact_revision }
+                        .into())
+                }
+                other => Ok(other),
+            }
+        })
+    }
+
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        self.backend.watch(span)
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        self.backend.status(seen)
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        Arc::new(Self { backend: self.backend.narrowed(constraint), ..self.clone() })
+    }
+
+    fn caller(&self) -> &Caller {
+        self.backend.caller()
+    }
+
+    fn limits(&self) -> &Limits {
+        self.backend.limits()
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.backend.cluster_version()
+    }
+}
+
+/// Longer than most sessions and claims of the workloads.
+pub(super) const CUT_TIME_MAX: Duration = secs(7);
+/// Watches below this prefix often miss their events, as if a compaction had overtaken them.
+pub(super) const WITH_GAPS: &str = "gaps/";

@@ -1,0 +1,75 @@
+//! Applications that check the promises of the guide at the public API.
+//!
+//! A *round* is one use of a feature, and may be dropped at any poll. It either contends with all
+//! processes, or plays several parties in a namespace of its own, where it knows each right result.
+
+mod caches;
+mod deliveries;
+mod expiry;
+mod indexes;
+mod jobs;
+mod keys;
+mod locks;
+mod queues;
+mod registries;
+mod schedules;
+mod shards;
+mod tenants;
+mod transactions;
+
+use super::caller::{Caller, Tried};
+use crate::service::executor::LocalFuture;
+
+type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
+
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    pub(super) rounds: &'static [(&'static str, Round)],
+    /// Runs alone after all rounds.
+    pub(super) audit: Round,
+}
+
+macro_rules! workloads {
+    ($($name:ident: $($round:ident),+ $(=> $audit:ident)?;)*) => {
+        const WORKLOADS: &[Workload] = &[$(Workload {
+            name: stringify!($name),
+            rounds: &[$((
+                concat!(stringify!($name), "::", stringify!($round)),
+                |me| Box::pin($name::$round(me)),
+            ),)+],
+            audit: |_me| Box::pin(async move {
+                $($name::$audit(_me).await?;)?
+                Ok(())
+            }),
+        },)*];
+    };
+}
+
+workloads! {
+    keys: read, pipeline, watch;
+    jobs: step_by_step, work, contend => audit;
+    locks: contend, act_late, wait_in_vain, elect;
+    registries: register, discover;
+    caches: follow;
+    schedules: step_by_step, contend => audit;
+    transactions: contend, read_slowly, once;
+    shards: hand_over, contend;
+    expiry: expire, keep_lease, lose_lease, limit_rate;
+    deliveries: step_by_step, contend => audit;
+    indexes: contend, reindex, read_late;
+    queues: take, meet, look_at_once;
+    tenants: restrict, limit, go_back;
+}
+
+/// Returns the workloads of a seed. A few seeds in a row have all, each time in other company.
+pub(super) fn of(seed: u64) -> impl Iterator<Item = &'static Workload> {
+    let turn = seed / super::shape::WORKLOADS_EVERY;
+    let mut order = Vec::from_iter(0..WORKLOADS.len());
+    order.sort_by_key(|it| crate::rng::split_mix((turn / 3) << 8 | *it as u64));
+    order.into_iter().skip((turn % 3) as usize).step_by(3).map(|it| &WORKLOADS[it])
+}
+
+/// Returns the number in a key; 0 without one.
+fn number_in(found: Option<&quorate::KeyValue>) -> i64 {
+    found.and_then(|it| quorate_kv_api::extended::parse_number(&it.value)).unwrap_or(0)
+}

@@ -1,0 +1,106 @@
+//! Caches and live values, compared with the store at their revisions.
+
+use std::time::Duration;
+
+use quorate::recipes::LiveConfig;
+use quorate::{Client, Range, delete, put};
+use tokio::time::timeout;
+
+use super::number_in;
+use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};
+use crate::service::deployment::pods::{chance, pick};
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::secs;
+
+/// The time and the revision of each acknowledged write.
+#[derive(Default)]
+struct Writes(Vec<(Duration, i64)>);
+
+pub(super) async fn follow(me: &Caller) -> Tried {
+    // Only its own caller changes some caches, so they are idle in between.
+    let is_shared = chance(40);
+    let db = if is_shared { &me.db } else { &me.own };
+    let cache = db.typed::<i64>("values/").cached().await?;
+    let live = LiveConfig::from_text(db, "values/0", -1).await?;
+    for _ in 0..15 {
+        linger().await;
+        let age = cache.age();
+        me.expect(age < secs(1) + SLACK, "a cache is young on a healthy cluster", age);
+        let due =
+            me.env.shared(|it: &mut Writes| it.0.iter().rfind(|it| it.0 + age < now()).copied());
+        ensure(
+            due.is_none_or(|it| it.1 <= cache.revision()),
+            "a cache has all writes before its age",
+            (due, age),
+        );
+        ensure(
+            cache.failure().is_none(),
+            "a cache outlasts outages and compactions",
+            cache.failure(),
+        );
+        let step = async {
+            let revision = write(me, db).await?;
+            let view = if chance(50) { cache.view() } else { cache.at_least(revision).await? };
+            let stored = db.list(Range::prefix("values/").revision(view.revision())).await?;
+            let (valid, invalid): (Vec<_>, Vec<_>) =
+                stored.iter().partition(|it| it.value != "invalid");
+            let is_equal =
+                valid.iter().map(|it| number_in(Some(it))).eq(view.iter().map(|it| *it.1));
+            ensure(
+                is_equal && invalid.len() == view.invalid().count(),
+                "a cache equals the store at its revision",
+                &stored,
+            );
+            let reached = cache.at_least(revision).await?.revision();
+            ensure(
+                reached >= revision,
+                "a cache has at least the revision that was awaited",
+                reached,
+            );
+            check_live(me, db, &live).await
+        };
+        let _abandoned = timeout(secs(pick(&[1, 100, 100, 100])), tolerate(step)).await;
+    }
+    Ok(())
+}
+
+async fn write(me: &Caller, db: &Client) -> Tried<i64> {
+    let mut txn = db.txn().then(put("other", ""));
+    for key in
+        (0..4).filter(|it| chance(if *it == 0 { 80 } else { 40 })).map(|it| format!("values/{it}"))
+    {
+        txn = match me.env.random(0..4) {
+            0 => txn.then(delete(key)),
+            1 => txn.then(put(key, "invalid")),
+            _ => txn.then(put(key, unique().to_string())),
+        };
+    }
+    let revision = txn.commit().await?.header.revision;
+    me.env.shared(|it: &mut Writes| it.0.push((now(), revision)));
+    Ok(revision)
+}
+
+async fn check_live(me: &Caller, db: &Client, live: &LiveConfig<i64>) -> Tried {
+    let known = live.state();
+    let present = db.get("values/0").await?;
+    let state = match present.map(|it| it.mod_revision) {
+        Some(revision) => {
+            me.within(AT_ONCE, "a live value follows its key", live.changed(revision - 1)).await?
+        }
+        None if *known.value != -1 => {
+            me.within(AT_ONCE, "a live value follows its key", live.changed(known.revision)).await?
+        }
+        None => live.state(),
+    };
+    let is_right = match db.get(Range::key("values/0").revision(state.revision)).await? {
+        None => *state.value == -1 && state.problem.is_none(),
+        Some(stored) if stored.value == "invalid" => {
+            let was_kept = *known.value != -1 && stored.create_revision <= known.revision;
+            state.problem.is_some() && (*state.value != -1 || !was_kept)
+        }
+        stored => *state.value == number_in(stored.as_ref()) && state.problem.is_none(),
+    };
+    ensure(is_right, "a live value is the last valid one, or the default", state);
+    Ok(())
+}

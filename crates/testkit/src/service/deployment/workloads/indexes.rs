@@ -1,0 +1,138 @@
+//! Typed values, their indexes and their pages.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+
+use quorate::recipes::RecipeError;
+use quorate::typed::{Change, Indexed, PageQuery};
+use quorate::{Client, Error, Range};
+use tokio::time::sleep;
+
+use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
+use crate::service::deployment::pods::{chance, pick};
+use crate::service::journal::ensure;
+
+/// The term in an ordinary index, and perhaps one in a unique index.
+type Row = (String, Option<String>);
+
+fn rows(db: &Client) -> Tried<Indexed<Row>> {
+    let rows = db.typed::<Row>("rows/").indexed("by/")?;
+    Ok(rows.index("group", |row| row.0.clone()).unique("code", |row| row.1.clone()))
+}
+
+pub(super) async fn contend(me: &Caller) -> Tried {
+    let rows = rows(&me.db)?;
+    for _ in 0..5 {
+        let name = pick(&TERMS);
+        let row = (pick(&TERMS[..3]).to_owned(), chance(70).then(|| pick(&TERMS).to_owned()));
+        let moved = me.db.transact(async |tx| {
+            tx.delete(&rows, TERMS[0]).await?;
+            tx.put(&rows, name, &(String::new(), None)).await?;
+            tx.put(&rows, name, &row).await?;
+            tx.find(&rows, "group", &row.0).await
+        });
+        let result = match me.env.random(0..4) {
+            0 => rows.delete(name).await.map(drop),
+            1 => moved.await.map(|it| {
+                ensure(
+                    it.value.iter().any(|it| it.0 == name),
+                    "a transaction reads its own writes",
+                    it,
+                )
+            }),
+            _ => rows.put(name, &row).await.map(drop),
+        };
+        is_refused(result, |it| matches!(it, Error::Recipe(RecipeError::NotUnique { .. })))?;
+        compare(&me.db).await?;
+        linger().await;
+    }
+    Ok(())
+}
+
+/// Changes values behind the back of their indexes.
+pub(super) async fn reindex(me: &Caller) -> Tried {
+    let plain = me.own.typed::<Row>("rows/");
+    let row = |name: &str| (pick(&TERMS).to_owned(), Some(name.to_owned()));
+    for name in TERMS {
+        rows(&me.own)?.put(name, &row(name)).await?;
+    }
+    let names = Vec::from_iter(
+        (0..pick(&[1, 1, 1, 100])).map(|it| it.to_string()).chain([TERMS[0].to_owned()]),
+    );
+    let txn = me.own.txn().then(plain.deleting(TERMS[1]));
+    names
+        .iter()
+        .try_fold(txn, |txn, name| Tried::Ok(txn.then(plain.putting(name, &row(name))?)))?
+        .commit()
+        .await?;
+    rows(&me.own)?.reindex().await?;
+    compare(&me.own).await?;
+    sleep(some_time()).await;
+    Ok(())
+}
+
+/// Writes with an entry that is out of date.
+pub(super) async fn read_late(me: &Caller) -> Tried {
+    let values = me.own.typed::<i64>("values/");
+    let mut changes = values.watch().await?;
+    values.put("a", &1).await?;
+    let old = values.list().await?.remove(0);
+    values.delete("a").await?;
+    values.put("a", &1).await?;
+    let passes = async |compare| me.own.txn().when(compare).commit().await.map(|it| it.succeeded);
+    let is_fenced = !passes(values.unchanged(&old)).await? && !passes(values.absent("a")).await?;
+    let earlier = values.get_at("a", old.revision).await?;
+    ensure(is_fenced && earlier == Some(old), "an entry belongs to its revision", earlier);
+    for is_put in [true, false, true] {
+        let next = poll_fn(|context| changes.poll_next(context));
+        let change =
+            me.within(AT_ONCE, "a watch delivers a change at once", next).await.transpose()?;
+        ensure(
+            matches!(change, Some(Change::Put { .. })) == is_put,
+            "a watch delivers each revision once and in order",
+            change,
+        );
+    }
+    linger().await;
+    Ok(())
+}
+
+/// Compares the pages of a query with all values at their revision.
+async fn compare(db: &Client) -> Tried {
+    let rows = rows(db)?;
+    let term = pick(&[None, Some(pick(&TERMS[..3]))]);
+    let mut query = Some(PageQuery::first(pick(&[1, 2, 50])));
+    let mut pages = Vec::new();
+    while let Some(next) = query {
+        let page = if let Some(term) = term {
+            rows.find("group", term, next).await?
+        } else {
+            rows.page(next).await?
+        };
+        query = page.next.clone();
+        pages.push(page);
+    }
+    let all = rows.page(PageQuery::first(0).revision(pages[0].revision)).await?.entries;
+    let expected = all.iter().filter(|it| term.is_none_or(|term| it.value.0 == term));
+    ensure(
+        expected.eq(pages.iter().flat_map(|it| &it.entries)),
+        "the pages of a query have its values at one revision",
+        (term, &pages, &all),
+    );
+    let codes = Vec::from_iter(all.iter().filter_map(|it| it.value.1.as_ref()));
+    ensure(
+        BTreeSet::from_iter(&codes).len() == codes.len(),
+        "a unique index has no duplicates",
+        &all,
+    );
+    let entries = db.list(Range::prefix("by/").revision(pages[0].revision)).await?;
+    ensure(
+        entries.len() == all.len() + codes.len(),
+        "an index has one entry for each term",
+        (&entries, &all),
+    );
+    Ok(())
+}
+
+/// Some are prefixes of others, or contain the separator.
+const TERMS: [&str; 6] = ["a", "a/b", "ab", "a%2Fb", "b", "c"];

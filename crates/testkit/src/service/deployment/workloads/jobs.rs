@@ -1,0 +1,216 @@
+//! Jobs: each step of one, their workers, and a queue of all processes.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use quorate::recipes::{Job, Jobs, RecipeError};
+use quorate::{Client, Error, Range, add, create_revision};
+use tokio::time::sleep;
+
+use crate::service::deployment::caller::{
+    AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,
+};
+use crate::service::deployment::pods::{chance, pick};
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::{millis, secs};
+
+/// The payloads that were enqueued for certain.
+#[derive(Default)]
+struct Enqueued(Vec<i64>);
+
+/// Follows one job through random steps, and knows its attempt and when it is due.
+pub(super) async fn step_by_step(me: &Caller) -> Tried {
+    let attempts_max = pick(&[1, 2, 4]);
+    let jobs =
+        Jobs::<i64>::json(&me.own, "jobs").attempts_max(attempts_max).backoff(secs(1), secs(2));
+    let visibility = if chance(5) { secs(30) } else { some_time() };
+    let jobs = if visibility == secs(30) { jobs } else { jobs.visibility_timeout(visibility) };
+    let mut due = now() + secs(pick(&[0, 2]));
+    let delay = due - now();
+    let mut id = match me.env.random(0..3) {
+        0 => Some(jobs.enqueue_after(&7, delay).await?),
+        1 => me.own.txn().then(jobs.enqueuing(&7, delay)?).commit().await.map(|_| None)?,
+        _ => me.own.transact(async |tx| tx.enqueue_after(&jobs, &7, delay)).await.map(|_| None)?,
+    };
+    let mut attempt = 1;
+    let mut former: Option<Job<i64>> = None;
+    for _ in 0..6 {
+        let asked = now().max(due);
+        let job = match abandon(jobs.claim()).await.transpose()? {
+            None => jobs.claim_timeout(due.saturating_sub(now()) + secs(1) + SLACK).await?,
+            job => job,
+        };
+        id = id.or(job.as_ref().map(|it| it.id().to_owned()));
+        let id = id.clone().ok_or(Error::TimedOut)?;
+        let expected = (attempt <= attempts_max).then_some((&id[..], attempt));
+        me.expect(
+            job.as_ref().map(|it| (it.id(), it.attempt())) == expected,
+            "a job returns until it has used its attempts",
+            (&job, expected),
+        );
+        if let Some(former) = former.take().filter(|_| job.is_some() || me.is_calm()) {
+            act_late(me, &former, job.as_ref()).await?;
+        }
+        let Some(job) = job else {
+            let dead =
+                (jobs.dead("", 0).await?.len(), jobs.counts().await?.dead, jobs.revive(&id).await?);
+            me.expect(dead == (1, 1, true), "a dead job is listed, and can be revived", dead);
+            (due, attempt) = (now(), 1);
+            continue;
+        };
+        ensure(now() >= due, "a job does not return early", (&job, due - now().min(due)));
+        me.expect(
+            !jobs.revive(&id).await? && jobs.counts().await?.claimed == 1,
+            "a claimed job stays with its worker",
+            &job,
+        );
+        let begun = now();
+        let backoff =
+            if job.attempt() < attempts_max { secs(job.attempt().min(2).into()) } else { AT_ONCE };
+        (due, attempt) = match me.env.random(0..8) {
+            0 => job.release().await.map(|()| (begun, attempt))?,
+            1 => job.postpone(secs(2)).await.map(|()| (begun + secs(2), attempt))?,
+            2 => job.extend(secs(4)).await.map(|()| (begun + secs(4), attempt + 1))?,
+            3 => job.bury("buried").await.map(|()| (begun, attempts_max + 1))?,
+            4 => (asked + visibility, attempt + 1),
+            _ => job.fail("failed").await.map(|()| (begun + backoff, attempt + 1))?,
+        };
+        former = Some(job);
+    }
+    cancel(me, &jobs, &id.unwrap_or_default(), former).await
+}
+
+async fn cancel(me: &Caller, jobs: &Jobs<i64>, id: &str, former: Option<Job<i64>>) -> Tried {
+    ensure(jobs.cancel(id).await?, "a job stays until it is acknowledged", id);
+    let left = me.own.list(Range::prefix("jobs")).await?;
+    ensure(left.is_empty(), "a job that is done leaves no keys", left);
+    match former {
+        Some(former) => act_late(me, &former, None).await,
+        None => Ok(()),
+    }
+}
+
+async fn act_late(me: &Caller, job: &Job<i64>, next: Option<&Job<i64>>) -> Tried {
+    let is_lost = |it: &Error| {
+        matches!(
+            it,
+            Error::Recipe(RecipeError::ClaimLost { .. } | RecipeError::RequirementFailed { .. })
+        )
+    };
+    let step = me.env.random(0..9);
+    let is_fenced = match step {
+        0 => is_refused(job.acknowledge().await, is_lost)?,
+        1 => is_refused(job.extend(secs(9)).await, is_lost)?,
+        2 => is_refused(job.release().await, is_lost)?,
+        3 => is_refused(job.postpone(secs(9)).await, is_lost)?,
+        4 => is_refused(job.fail("late").await, is_lost)?,
+        5 => is_refused(job.bury("late").await, is_lost)?,
+        6 => is_refused(acknowledge(&me.own, job).await, is_lost)?,
+        7 => !job.acknowledging().commit().await?.succeeded,
+        _ => !me.own.txn().when(job.held()).commit().await?.succeeded,
+    };
+    ensure(
+        is_fenced && next.is_none_or(|it| it.token() > job.token()),
+        "a former claim is fenced",
+        (job, step),
+    );
+    Ok(())
+}
+
+async fn acknowledge(db: &Client, job: &Job<i64>) -> Tried {
+    let done = db.transact(async |tx| {
+        tx.acknowledge(job);
+        tx.add(add(format!("done/{}", job.payload()), 1)).await
+    });
+    let count = done.await?.value;
+    ensure(count == 1, "the writes of an acknowledgement take effect once", (job, count));
+    Ok(())
+}
+
+/// Runs two workers, whose handlers are slow, fail, panic, or do not get their acknowledgement
+/// through.
+pub(super) async fn work(me: &Caller) -> Tried {
+    let jobs = Jobs::<usize>::json(&me.own, "jobs")
+        .visibility_timeout(secs(3))
+        .backoff(millis(200), secs(1));
+    Jobs::new(&me.own, "jobs").enqueue(&"undecodable".into()).await?;
+    let attempts = RefCell::new([0; 3]);
+    let done = RefCell::new([false; 3]);
+    let handler = async |job: &Job<usize>| {
+        let number = *job.payload();
+        attempts.borrow_mut()[number] += 1;
+        let is_due = job.attempt() == attempts.borrow()[number] && !done.borrow()[number];
+        me.expect(is_due, "a worker counts failures, and acknowledges success", job);
+        sleep(secs(pick(&[0, 0, 4, 7]))).await;
+        me.expect(
+            me.own.txn().when(job.held()).commit().await?.succeeded,
+            "a worker extends its claim",
+            job,
+        );
+        match me.env.random(0..5) {
+            0 if job.attempt() < 3 => return Err(Error::NoLeader),
+            1 if job.attempt() < 3 => std::panic::resume_unwind(Box::new("a bug of the handler")),
+            2 if job.attempt() < 3 => {
+                _ = job.acknowledging().when(create_revision("absent").greater(0)).commit().await?
+            }
+            _ => done.borrow_mut()[number] = true,
+        }
+        Ok(())
+    };
+    let producing = async {
+        for number in 0..3 {
+            linger().await;
+            me.own.transact(async |tx| tx.enqueue(&jobs, &number)).await?;
+        }
+        let is_drained =
+            async || jobs.counts().await.map(|it| it.ready + it.claimed + it.delayed == 0);
+        me.until(secs(60), "workers finish all jobs", is_drained).await?;
+        let dead = jobs.dead("", 0).await?;
+        me.expect(
+            *done.borrow() == [true; 3] && dead.len() == 1,
+            "a job stays until it is acknowledged",
+            dead,
+        );
+        Ok(())
+    };
+    let error = tokio::select! {
+        biased;
+        error = jobs.work(handler) => error,
+        error = jobs.work(handler) => error,
+        result = producing => return result,
+    };
+    ensure(false, "workers finish all jobs", error);
+    Ok(())
+}
+
+fn shared(me: &Caller) -> Jobs<i64> {
+    Jobs::json(&me.db, "jobs").visibility_timeout(secs(3)).attempts_max(1_000_000)
+}
+
+pub(super) async fn contend(me: &Caller) -> Tried {
+    for payload in [(); 3].map(|()| unique()) {
+        shared(me).enqueue(&payload).await?;
+        me.env.shared(|it: &mut Enqueued| it.0.push(payload));
+    }
+    while let Some(job) = shared(me).claim_timeout(secs(1)).await? {
+        linger().await;
+        is_refused(acknowledge(&me.db, &job).await, |it| {
+            matches!(it, Error::Recipe(RecipeError::RequirementFailed { .. }))
+        })?;
+    }
+    Ok(())
+}
+
+pub(super) async fn audit(me: &Caller) -> Tried {
+    while let Some(job) = shared(me).claim_timeout(secs(5)).await? {
+        acknowledge(&me.db, &job).await?;
+    }
+    let done =
+        BTreeSet::from_iter(me.db.list(Range::prefix("done/")).await?.into_iter().map(|it| it.key));
+    let lost = me.env.shared(|it: &mut Enqueued| {
+        it.0.iter().copied().find(|it| !done.contains(format!("done/{it}").as_bytes()))
+    });
+    ensure(lost.is_none(), "a job stays until it is acknowledged", lost);
+    Ok(())
+}

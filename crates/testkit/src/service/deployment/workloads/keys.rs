@@ -1,0 +1,139 @@
+//! Reads of each kind, the order of writes, and watches, on one counter.
+
+use std::future::poll_fn;
+use std::time::Duration;
+
+use quorate::{Error, Range, Watch, add, put};
+use quorate_kv_api::KvError;
+use tokio::time::{sleep, timeout};
+
+use super::number_in;
+use crate::exemptions::Exemption;
+use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
+use crate::service::deployment::conditions::IS_COMPACTED;
+use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::{millis, secs};
+
+#[derive(Default)]
+struct Counter {
+    /// The additions that have not failed for certain.
+    possible: i64,
+    /// The time of each acknowledgement, with the highest value and its revision until then.
+    acknowledged: Vec<(Duration, (i64, i64))>,
+}
+
+/// Changes two keys in one revision.
+async fn increment(me: &Caller) -> Tried {
+    me.env.shared(|it: &mut Counter| it.possible += 1);
+    let db = me.db.with_timeout(secs(pick(&[2, 7, 30])));
+    let result = db.txn().then(add("n/count", 1)).then(put("n/other", "")).commit().await;
+    let highest = newest(me, Duration::MAX);
+    me.env.shared(|it: &mut Counter| {
+        let done =
+            result.inspect_err(|error| it.possible -= i64::from(!error.is_outcome_unknown()))?;
+        let count = number_in(done.kv(0));
+        ensure(count <= it.possible, "an addition is applied at most once", (count, it.possible));
+        it.acknowledged.push((now(), highest.max((count, done.header.revision))));
+        Ok(())
+    })
+}
+
+fn newest(me: &Caller, before: Duration) -> (i64, i64) {
+    me.env.shared(|it: &mut Counter| {
+        it.acknowledged.iter().rfind(|it| it.0 < before).map_or((0, 0), |it| it.1)
+    })
+}
+
+pub(super) async fn read(me: &Caller) -> Tried {
+    let mut seen = 0;
+    for _ in 0..40 {
+        if chance(30) {
+            let _abandoned = timeout(millis(300), tolerate(increment(me))).await;
+        }
+        let (count, revision) = newest(me, Duration::MAX);
+        let staleness = millis(pick(&[100, 2_000]));
+        let key = Range::key("n/count");
+        let (key, least, promise) = match me.env.random(0..6) {
+            0 => (key, count, "a read has every acknowledged write"),
+            1 => (key.lease_read(), count, "a lease read has every acknowledged write"),
+            2 => {
+                (key.at_least(revision), count, "a read has at least the revision that it asks for")
+            }
+            3 => (
+                key.max_staleness(staleness),
+                newest(me, now().saturating_sub(staleness)).0,
+                "a read is no staler than it allows",
+            ),
+            _ => (key.local(), seen, "local reads never go back"),
+        };
+        if let Ok(Some(found)) = timeout(secs(pick(&[1, 10])), tolerate(me.db.get(key))).await {
+            ensure(number_in(found.as_ref()) >= least, promise, (least, &found));
+            seen = seen.max(number_in(found.as_ref()));
+        }
+        sleep(up_to(millis(pick(&[0, 600])))).await;
+    }
+    Ok(())
+}
+
+pub(super) async fn pipeline(me: &Caller) -> Tried {
+    let mut puts = Vec::new();
+    for _ in 0..20 {
+        puts.push(me.own.put_next("next/", ""));
+        sleep(up_to(millis(30))).await;
+    }
+    // A request goes on without its handle.
+    let _dropped = puts.remove(0);
+    let mut keys = Vec::new();
+    for sent in puts {
+        keys.push(sent.await?);
+    }
+    let stored = me.own.list(Range::prefix("next/")).await?;
+    me.expect(stored.iter().skip(1).map(|it| &it.key).eq(&keys), "writes keep their order", keys);
+    Ok(())
+}
+
+pub(super) async fn watch(me: &Caller) -> Tried {
+    let first = me.db.range(Range::key("n/count")).await?;
+    let mut count = number_in(first.kvs.first());
+    let mut from = first.header.revision + 1;
+    for _ in 0..3 {
+        let keys = Watch::prefix("n/").prev_kv().from_revision(from);
+        let keys = if chance(50) { keys.progress_notify(millis(300)) } else { keys };
+        let mut watcher = me.db.watch(keys).await?;
+        for _ in 0..8 {
+            let writing = async {
+                linger().await;
+                while tolerate(increment(me)).await.is_none() {
+                    linger().await;
+                }
+            };
+            let mut next = poll_fn(|context| watcher.poll_next(context));
+            let response = tokio::select! {
+                biased;
+                response = &mut next => response,
+                () = writing => me.within(AT_ONCE, "a watch delivers a change at once", next).await,
+            };
+            let goes_on =
+                matches!(response, Some(Ok(_) | Err(Error::Refused(KvError::Compacted { .. }))));
+            ensure(goes_on, "a watch outlasts outages and changes of role", &response);
+            for events in response.transpose()?.iter().flat_map(|it| it.events.chunks(2)) {
+                let has_previous = number_in(events[0].prev_kv.as_ref()) == count
+                    || Exemption::Compacted
+                        .applies(IS_COMPACTED.get() && events[0].prev_kv.is_none());
+                count += 1;
+                let is_next =
+                    events.len() == 2 && number_in(Some(&events[0].kv)) == count && has_previous;
+                ensure(
+                    is_next,
+                    "a watch delivers each revision once and in order",
+                    (count, events),
+                );
+            }
+            linger().await;
+        }
+        from = watcher.next_revision();
+    }
+    Ok(())
+}

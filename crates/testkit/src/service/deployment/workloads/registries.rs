@@ -1,0 +1,96 @@
+//! Registrations of instances, and their watchers.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+
+use quorate::Error;
+use quorate::recipes::{
+    Instance, InstanceChange, RecipeError, Registration, ServiceRegistry, Session,
+};
+use tokio::time::{sleep, timeout};
+use tokio::try_join;
+
+use super::locks::session;
+use crate::service::deployment::caller::{
+    AT_ONCE, Caller, SLACK, Tried, is_refused, linger, unique,
+};
+use crate::service::deployment::pods::{chance, up_to};
+use crate::service::journal::ensure;
+use crate::sim::secs;
+
+pub(super) async fn register(me: &Caller) -> Tried {
+    let registry = ServiceRegistry::new("services");
+    let [old, new, moved] =
+        ["old", "new", "moved"].map(|address| Instance::new("a", address).with("at", address));
+    let (first, second) = try_join!(session(&me.own), session(&me.own))?;
+    let _other = registry.register(&first, "webs", &old).await?;
+    let former = registry.register(&first, "web", &old).await?;
+    let mut changes = registry.watch(&me.own, "web")?;
+    let mut next = async || {
+        timeout(SLACK, poll_fn(|context| changes.poll_next(context)))
+            .await
+            .ok()
+            .flatten()
+            .transpose()
+    };
+    let mut seen = vec![next().await?];
+    let present = registry.register(&second, "web", &new).await?;
+    me.within(AT_ONCE, "a holder learns of its loss", former.lost()).await?;
+    let is_fenced = is_refused(former.update(&old).await, |it| {
+        matches!(it, Error::Recipe(RecipeError::TakenOver { .. }))
+    })?;
+    ensure(is_fenced, "a former holder is fenced", &former);
+    former.deregister().await?;
+    linger().await;
+    present.update(&moved).await?;
+    let listed = registry.instances(&me.own, "web").await?;
+    me.expect(listed == [moved.clone()], "a registry lists the instances of one service", listed);
+    if chance(50) {
+        drop(present)
+    } else {
+        second.close().await?
+    }
+    seen.extend([next().await?, next().await?, next().await?]);
+    use InstanceChange::{Joined, Left, Updated};
+    let expected = [Joined(old), Updated(new), Updated(moved.clone()), Left(moved)].map(Some);
+    me.expect(seen == expected, "a registry reports each change of an instance", seen);
+    Ok(())
+}
+
+/// Lets instances come, move and go while their watcher is not polled.
+pub(super) async fn discover(me: &Caller) -> Tried {
+    let registry = ServiceRegistry::new("services");
+    let session = Session::open(&me.own, 60).await?;
+    let mut changes = registry.watch(&me.own, "web")?;
+    let mut registered = BTreeMap::new();
+    let mut known = BTreeMap::new();
+    for _ in 0..4 {
+        for name in ["a", "b", "c"].into_iter().filter(|_| chance(70)) {
+            let former: Option<(_, Registration)> = registered.remove(name);
+            if chance(60) {
+                let instance = Instance::new(name, unique().to_string());
+                let registration = match former {
+                    Some((_, former)) => former.update(&instance).await.map(|()| former)?,
+                    None => registry.register(&session, "web", &instance).await?,
+                };
+                registered.insert(name, (instance, registration));
+            }
+        }
+        sleep(up_to(secs(2))).await;
+        while !known.values().eq(registered.values().map(|it| &it.0)) && !session.is_lost() {
+            let next = poll_fn(|context| changes.poll_next(context));
+            match me
+                .within(AT_ONCE, "a registry reports each change of an instance", next)
+                .await
+                .transpose()?
+            {
+                Some(InstanceChange::Left(instance)) => _ = known.remove(&instance.name),
+                Some(InstanceChange::Joined(it) | InstanceChange::Updated(it)) => {
+                    _ = known.insert(it.name.clone(), it)
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}

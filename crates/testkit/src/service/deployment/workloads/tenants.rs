@@ -1,0 +1,94 @@
+//! Permissions, limits and the history.
+
+use quorate::auth::{Access, Permission};
+use quorate::history::Keys;
+use quorate::{Client, Error, Range, Watch, add, delete, put};
+use quorate_kv_api::{KvError, PrefixLimits};
+use tokio::time::sleep;
+use tokio::{join, try_join};
+
+use crate::service::deployment::caller::{
+    AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique,
+};
+use crate::service::deployment::pods::chance;
+use crate::service::journal::ensure;
+use crate::sim::secs;
+
+pub(super) async fn restrict(me: &Caller) -> Tried {
+    let auth = me.own.auth();
+    let name = unique().to_string();
+    try_join!(auth.add_user(&name, None), auth.add_role(&name))?;
+    auth.grant(&name, Permission::prefix("", Access::ReadWrite)).await?;
+    auth.grant_role(&name, &name).await?;
+    let user = me.own.as_user(&name).restricted_to("a/", Access::ReadWrite).with_timeout(secs(5));
+    let reader = user.restricted_to("", Access::Read);
+    let cache = reader.cached("a/").await?;
+    let is_denied = |result: Tried| is_refused(result, Error::is_permission_denied);
+    for _ in 0..6 {
+        user.put("a/key", "").await?;
+        let count = |db: &Client| db.transact(async |tx| tx.add(add("a/count", 1)).await.map(drop));
+        let (permitted, counted) = join!(count(&me.own), count(&reader));
+        let results = [
+            counted.map(drop),
+            reader.put("a/key", "").await.map(drop),
+            reader.get("b").await.map(drop),
+        ];
+        for result in permitted.map(|_| results)? {
+            ensure(is_denied(result)?, "a handle reaches only its keys", &name);
+        }
+        linger().await;
+    }
+    auth.delete_user(&name).await?;
+    ensure(
+        is_denied(user.put("a/key", "").await.map(drop))?,
+        "a revocation applies to each later write",
+        &name,
+    );
+    me.until(AT_ONCE, "a revocation ends watches", async || Ok(cache.failure().is_some())).await?;
+    auth.delete_role(&name).await
+}
+
+pub(super) async fn limit(me: &Caller) -> Tried {
+    let is_limited = |it: &Error| matches!(it, Error::Refused(KvError::LimitExceeded { .. }));
+    me.own.set_limits("a/", PrefixLimits::default().keys(2).watches(2)).await?;
+    try_join!(me.own.put("a/1", ""), me.own.put("a/2", ""), me.own.put("b", ""))?;
+    ensure(
+        is_refused(me.own.put("a/3", "").await, is_limited)?,
+        "a prefix keeps its limits",
+        "a third key",
+    );
+    // Watches that are dropped no longer count.
+    for _ in 0..3 {
+        let _watchers = try_join!(me.own.watch(Watch::key("a/1")), me.own.watch(Watch::key("a/2")))
+            .map_err(|it| if is_limited(&it) { Error::Overloaded } else { it })?;
+        linger().await;
+    }
+    me.own.remove_limits("a/").await?;
+    me.own.put("a/3", "").await.map(drop)
+}
+
+pub(super) async fn go_back(me: &Caller) -> Tried {
+    let db = &me.own;
+    let values = async || {
+        Tried::Ok(Vec::from_iter(db.list(Range::all()).await?.into_iter().map(|it| it.value)))
+    };
+    let first = db.txn().then(put("a", "1")).then(put("b", "2")).commit().await?.header.revision;
+    let second = db.txn().then(delete("a")).then(put("b", "3")).commit().await?.header.revision;
+    db.txn().then(put("b", "4")).then(put("c", "5")).commit().await?;
+    sleep(some_time()).await;
+    let undo = db.undo(Keys::all(), second);
+    let (undo, kept) =
+        if chance(50) { (undo.skip_conflicts(), "4") } else { (undo.overwrite_conflicts(), "2") };
+    undo.commit().await?;
+    let undone = values().await?;
+    let stale = db.restore_if_unchanged(Keys::all(), first, second).await;
+    ensure(stale.is_err(), "a guarded restore overwrites no later change", &stale);
+    db.restore(Keys::all(), first).await?;
+    let restored = values().await?;
+    ensure(
+        undone == ["1", kept, "5"] && restored == ["1", "2"],
+        "an undo and a restore bring values back",
+        (undone, restored),
+    );
+    Ok(())
+}

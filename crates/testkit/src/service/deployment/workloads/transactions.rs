@@ -1,0 +1,173 @@
+//! Closures that contend, and idempotency keys.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate::recipes::RecipeError;
+use quorate::{Client, Error, IdempotencyKey, Range, add, create_revision, delete, put};
+use quorate_kv_api::KvError;
+use tokio::time::sleep;
+use tokio::try_join;
+
+use super::number_in;
+use crate::service::deployment::caller::{
+    Caller, Tried, abandon, is_refused, linger, perhaps_dropped, some_time, unique,
+};
+use crate::service::deployment::conditions::IDLE_UNTIL;
+use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::{millis, secs};
+
+/// The first result for each idempotency key.
+#[derive(Default)]
+struct Results(BTreeMap<String, (i64, i64)>);
+
+pub(super) async fn contend(me: &Caller) -> Tried {
+    for _ in 0..4 {
+        let call = async || perhaps_dropped(15, 5, change(me)).await.unwrap_or(Ok(()));
+        me.within(secs(30), "each transaction gets its turn", async {
+            try_join!(call(), call(), call())
+        })
+        .await?;
+        linger().await;
+    }
+    Ok(())
+}
+
+/// Reads rows in one of several ways, and puts or deletes another. It then compares what it has
+/// read with the store just before its commit.
+async fn change(me: &Caller) -> Tried {
+    let [one, other] = [(); 2].map(|()| format!("rows/{}", me.env.random(0..5)));
+    let value = chance(60).then(|| Bytes::from(unique().to_string()));
+    let [way, outcome] = [me.env.random(0..3), me.env.random(0..8)];
+    let mark = unique().to_string();
+    let done = me.db.transact(async |tx| {
+        let seen = match way {
+            0 => tx.read_prefix("rows/").await?,
+            1 => tx.read_between("rows/1", "rows/4").await?,
+            _ => {
+                Vec::from_iter(tx.read(&one).await?.map(|value| (Bytes::from(one.clone()), value)))
+            }
+        };
+        sleep(up_to(millis(pick(&[0, 50])))).await;
+        match value.clone() {
+            Some(value) => tx.write(put(other.clone(), value)),
+            None => tx.write(delete(other.clone())),
+        }
+        let own = if way == 0 {
+            tx.read_prefix("rows/").await?.into_iter().find(|it| it.0 == other).map(|it| it.1)
+        } else {
+            tx.read(&other).await?
+        };
+        ensure(own == value, "a transaction reads its own writes", own);
+        tx.write(add(format!("marks/{mark}"), 1));
+        match outcome {
+            0 => tx.require(create_revision("absent").greater(0)),
+            1 => {
+                _ =
+                    tx.add(pick(&[
+                        || add("absent", -1).at_least(0),
+                        || add("absent", 2).at_most(1),
+                    ])())
+                    .await?
+            }
+            _ => {}
+        }
+        Tried::Ok(seen)
+    });
+    let result = done.await;
+    let marked = me.db.get(format!("marks/{mark}")).await?;
+    if outcome < 2 {
+        ensure(
+            is_refused(result, is_unmet)? && marked.is_none(),
+            "a refused transaction writes nothing",
+            outcome,
+        );
+        return Ok(());
+    }
+    let is_certain = |it: &Error| !it.is_outcome_unknown();
+    ensure(
+        marked.is_none() || !result.as_ref().is_err_and(is_certain),
+        "a refused transaction writes nothing",
+        &result,
+    );
+    let done = result?;
+    ensure(
+        marked.as_ref().is_some_and(|it| it.mod_revision == done.revision && it.version == 1),
+        "a transaction commits once, at its revision",
+        marked,
+    );
+    let keys = [Range::prefix("rows/"), Range::between("rows/1", "rows/4"), Range::key(one)];
+    let before = me.db.list(keys[way as usize].clone().revision(done.revision - 1)).await?;
+    let before = Vec::from_iter(before.into_iter().map(|it| (it.key, it.value)));
+    ensure(before == done.value, "transactions are serializable", (before, done));
+    Ok(())
+}
+
+fn is_unmet(error: &Error) -> bool {
+    matches!(error, Error::Recipe(RecipeError::RequirementFailed { .. }))
+        || matches!(error, Error::Refused(KvError::OutOfBounds { .. }))
+}
+
+/// Changes two keys between the reads of a closure.
+pub(super) async fn read_slowly(me: &Caller) -> Tried {
+    let change = || me.own.txn().then(add("a", 1)).then(add("b", 1)).commit();
+    change().await?;
+    let reading = me.own.transact(async |tx| {
+        let one = tx.read("a").await?;
+        if chance(50) {
+            change().await?;
+        }
+        let other = if chance(50) {
+            tx.read("b").await?
+        } else {
+            tx.read_prefix("b").await?.pop().map(|it| it.1)
+        };
+        ensure(one == other, "all reads of a closure see one revision", (one, other));
+        Ok(())
+    });
+    reading.await.map(drop)
+}
+
+/// Returns the sum and the revision.
+async fn add_once(
+    db: &Client,
+    key: IdempotencyKey,
+    has_closure: bool,
+    delta: i64,
+) -> Tried<(i64, i64)> {
+    if has_closure {
+        let done = db.transact_once(key, delta, async |tx| tx.add(add("sum", delta)).await).await?;
+        return Ok((done.value, done.revision));
+    }
+    let done = db.txn().then(add("total", delta)).run_once(key).await?;
+    Ok((number_in(done.kv(0)), done.header.revision))
+}
+
+pub(super) async fn once(me: &Caller) -> Tried {
+    let has_closure = chance(50);
+    let name = format!("{has_closure}{}", now().as_secs() / 3);
+    let call = |delta| add_once(&me.db, IdempotencyKey::new(&name), has_closure, delta);
+    abandon(call(1)).await;
+    let (one, other) = try_join!(call(1), call(1))?;
+    // By default a result is kept for an hour.
+    sleep(IDLE_UNTIL.get().saturating_sub(now()).min(secs(3_500))).await;
+    let first = me.env.shared(|it: &mut Results| *it.0.entry(name.clone()).or_insert(one));
+    ensure(
+        [one, other, call(1).await?] == [first; 3],
+        "a repetition gets the first result",
+        (one, other, first),
+    );
+    let is_noticed = is_refused(call(2).await, |it| {
+        matches!(it, Error::Refused(KvError::IdempotencyKeyReused { .. }))
+    })?;
+    ensure(is_noticed, "an idempotency key belongs to one request", &name);
+    let time = some_time();
+    let key = IdempotencyKey::new(&name).under("results/").kept_for(time);
+    let begun = now();
+    let is_forgotten = async || Ok(add_once(&me.own, key.clone(), has_closure, 1).await?.0 > 1);
+    me.until(time + secs(1), "a result is kept for its time", is_forgotten).await?;
+    ensure(now() >= begun + time, "a result is kept for its time", (time, now() - begun));
+    Ok(())
+}
