@@ -83,12 +83,16 @@ impl RequestTable {
         self.end(id, Err(Error::Unrecognized(Box::new(record))));
     }
 
-    /// Ends all queries as a member does that closes.
-    pub(super) fn end_queries(&mut self) {
-        let queries = self.open.iter().filter(|it| matches!(it.1.body, Body::Query(_)));
-        for id in Vec::from_iter(queries.map(|it| it.0)) {
-            self.end(id, Err(Error::Stopped(StopCause::Closed)));
-        }
+    /// Ends what another route can repeat, as a member does that closes. Watches go on there
+    /// without their reservations.
+    pub(super) fn end_repeatable(&mut self) {
+        let result = |body: &Body| match body {
+            Body::Query(_) | Body::Renewal(_) => Some(Err(Error::Stopped(StopCause::Closed))),
+            Body::Reservation(_) => Some(Ok(Response::Done)),
+            _ => None,
+        };
+        let ended = self.open.iter().filter_map(|(id, it)| Some((id, result(&it.body)?)));
+        Vec::from_iter(ended).into_iter().for_each(|(id, result)| self.end(id, result));
     }
 
     /// Ends the client, because its revisions, locks and watches have lost their meaning.

@@ -91,7 +91,7 @@ impl Session {
         // Sent first, so that a member decides about a request with a very short timeout.
         self.requests.send(&mut self.router, now);
         if self.is_retired && self.router.route(false).is_none() {
-            self.requests.end_queries();
+            self.requests.end_repeatable();
         }
         let router = &self.router;
         let refusal = || router.addresses.refusal().filter(|_| router.primary.is_none());

@@ -175,8 +175,9 @@ impl Situation<'_> {
             self.keeps_quorum(RoleChange::Swap { learner: learner.id, voter: seat.id })
         });
         // A new leader does not know yet whether a stand-by is ready.
-        let can_swap =
-            can_swap || self.is_new && self.learners().any(|it| it.is_good() || it.is_unconfirmed);
+        let can_swap = can_swap
+            || self.learners().any(|it| it.is_good() && it.is_unconfirmed)
+            || self.is_new && self.learners().any(|it| it.is_good() || it.is_unconfirmed);
         !seat.is_voter || !can_transfer && !can_swap && (keeps_quorum || !has_help)
     }
 

@@ -169,9 +169,12 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
     }
     let mut keys: BTreeSet<Bytes> = puts.iter().map(|put| put.key.clone()).collect();
     // No request contains the value that such a put keeps, or the deletion at the end of a lease.
-    for put in puts.iter().filter(|put| put.ignore_value || put.lease != 0) {
-        keys.remove(&put.key);
-    }
+    let others = puts.iter().filter(|put| put.ignore_value || put.lease != 0);
+    let others = BTreeSet::from_iter(others.map(|put| &put.key[..]));
+    let is_numbered = |key: &[u8]| {
+        key.split_last_chunk::<NUMBER_LENGTH>().is_some_and(|it| others.contains(it.0))
+    };
+    keys.retain(|key| !others.contains(&key[..]) && !is_numbered(key));
     keys
 }
 
@@ -375,3 +378,5 @@ impl KeyCalls {
 
 /// Histories with revisions need only a short search.
 const STEPS_MAX: u64 = 20_000_000;
+/// The bytes that `put_next` appends to its prefix.
+const NUMBER_LENGTH: usize = 27;

@@ -132,7 +132,12 @@ impl Sim {
         let mut summary = summary.into_inner().expect("panics of runs are caught in them");
         summary.faults = summary.counts.faults();
         let failed = failed.or_else(|| {
-            let name = unused.into_inner().ok().filter(|_| summary.seeds > 1)?.first()?.name();
+            let name = unused
+                .into_inner()
+                .ok()
+                .filter(|_| summary.seeds > 1 && numbers == self.seeds)?
+                .first()?
+                .name();
             let violation =
                 Violation::new(NOT_REACHED, format!("No seed has anything for `{name}` to check."));
             let seed = numbers.start;

@@ -221,7 +221,9 @@ fn counters_and_numbered_keys_are_checked_without_false_alarms() {
             for sum in [(); 8].map(|()| db.add("n", 1)) {
                 sum.wait()?;
             }
-            db.put_next("n/", "").wait()?;
+            let key = db.put_next("n/", "first").wait()?;
+            db.get(key.clone()).wait()?;
+            db.put(key, "second").wait()?;
             db.restore("n", before).wait()?;
         }
         Ok(())

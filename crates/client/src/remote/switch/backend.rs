@@ -178,7 +178,8 @@ impl RoutedRequest {
             _ => return Some(result),
         }
         let left = deadline.saturating_since(switch.runtime.now());
-        if left < REPEAT_PAUSE {
+        // A watcher would ask the stopped member again without a pause.
+        if left < REPEAT_PAUSE && !(is_stopped && matches!(query, Query::Watch(_))) {
             return Some(if is_stopped { Err(Error::TimedOut) } else { result });
         }
         self.pending = match result {
