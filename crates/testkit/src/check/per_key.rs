@@ -172,7 +172,11 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
     let others = puts.iter().filter(|put| put.ignore_value || put.lease != 0);
     let others = BTreeSet::from_iter(others.map(|put| &put.key[..]));
     let is_numbered = |key: &[u8]| {
-        key.split_last_chunk::<NUMBER_LENGTH>().is_some_and(|it| others.contains(it.0))
+        let parts = key.split_last_chunk::<NUMBER_LENGTH>();
+        // The request has zeros instead of the revision.
+        parts.is_some_and(|(prefix, number)| {
+            others.contains(&[prefix, &[b'0'; 19], &number[19..]].concat()[..])
+        })
     };
     keys.retain(|key| !others.contains(&key[..]) && !is_numbered(key));
     keys

@@ -6,7 +6,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{
+    COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits, RangeRequest, Read,
+};
 use quorate_types::Instant;
 
 use super::route::OpenWrite;
@@ -47,7 +49,21 @@ impl SwitchBackend {
         }
         let backend = self.clone();
         self.switch.send(RequestOrder::Any, timeout, move |route, left| {
-            backend.on(route).query(query, left)
+            let own = backend.on(route);
+            if seen == 0 || !matches!(query, Query::View(_) | Query::Auth(_)) {
+                return own.query(query, left);
+            }
+            // These read the member's own state, and the route may have changed since their quorum
+            // read.
+            let range = RangeRequest { serializable: true, ..RangeRequest::header_only() };
+            let read = Read { at_least: Some(seen), ..range.into() };
+            let reached = route.client.backend().query(Query::Range(read), left);
+            let runtime = backend.switch.runtime.clone();
+            let deadline = runtime.now() + left;
+            Pending::steps(runtime.clone(), async move {
+                reached.await?;
+                own.query(query, deadline.saturating_since(runtime.now())).await
+            })
         })
     }
 

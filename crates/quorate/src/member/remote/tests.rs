@@ -10,7 +10,7 @@ use quorate_client::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFail
 use quorate_client::error::RemoteError;
 use quorate_client::protocol::{ClientMessage, FrameQueue, Lane, MemberMessage, MessageReader};
 use quorate_client::remote::switch::{Route, Switch};
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::protocol::{CommandResponse, Query, ViewQuery};
 use quorate_kv_api::{
     KvError, PrefixLimits, RangeRequest, ResponseHeader, TxnRequest, VersionRequest,
 };
@@ -282,11 +282,15 @@ fn local_reads_of_a_switch_wait_for_a_route_that_is_behind() {
     let txn = TxnRequest { success: vec![range.clone().into()], ..TxnRequest::default() };
     let mut txn = client.txn_with(txn);
     let mut range = client.range(range);
+    let query = Query::View(ViewQuery::Delivery("position".into()));
+    let mut view = client.backend().query(query, client.timeout());
+    assert!(view.wait_timeout(Duration::from_millis(50)).is_none());
     assert!(range.wait_timeout(Duration::from_millis(50)).is_none());
     assert!(txn.wait_timeout(Duration::from_millis(50)).is_none());
     nodes[1].put("k", "v").wait().unwrap();
     assert_eq!(range.wait().unwrap().header.revision, revision);
     assert_eq!(txn.wait().unwrap().header.revision, revision);
+    view.wait().unwrap();
 }
 
 #[test]

@@ -251,9 +251,10 @@ pub(super) fn observe(ledger: &mut Ledger) {
         match decision {
             Decision::Voters(voters, promoted) => {
                 ledger.promoted = promoted.or(ledger.promoted);
-                let has_run = |id: &&u64| {
-                    ledger.members.get(id).is_some_and(|at| now() < *at + NOTICED_WITHIN)
-                };
+                // A leader knows of an orderly stop beforehand, but this is looked at later.
+                let delay = if is_calm_since(now()) { millis(250) } else { NOTICED_WITHIN };
+                let has_run =
+                    |id: &&u64| ledger.members.get(id).is_some_and(|at| now() < *at + delay);
                 let is_sound = voters.iter().filter(has_run).count() > voters.len() / 2;
                 ensure(
                     is_sound,
