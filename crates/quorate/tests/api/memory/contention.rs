@@ -10,9 +10,11 @@ use std::time::Duration;
 use quorate::auth::Access;
 use quorate::recipes::{Mutex, RecipeError, Session, Transacted};
 use quorate::{Client, Error, add, put, put_next, version};
+use quorate_kv_api::group::GroupRequest;
+use quorate_kv_api::protocol::CommandRow as _;
 
 use super::{open, open_three};
-use crate::memory::RESPONDS;
+use crate::memory::{RESPONDS, eventually};
 
 /// Runs futures at once on this thread.
 pub(super) fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
@@ -48,6 +50,11 @@ fn total(db: &Client) -> i64 {
     db.add("a/count", 0).wait().expect(RESPONDS)
 }
 
+/// A new cluster has groups once all members have started. A worker learns of that a little later.
+fn await_groups(db: &Client) {
+    eventually(|| (db.backend().cluster_version() >= GroupRequest::SINCE).then_some(()));
+}
+
 /// The last runs of conflicting transactions see the same one only if they share a command.
 fn applied_revision(db: &Client) -> i64 {
     db.status().wait().expect(RESPONDS).revision
@@ -56,6 +63,7 @@ fn applied_revision(db: &Client) -> i64 {
 #[test]
 fn callers_share_commands_and_each_gets_its_own_number_and_revision() {
     let (_network, nodes) = open_three();
+    nodes.iter().for_each(|node| await_groups(node));
     total(&nodes[0]);
     let runs = Cell::new(0);
     let seen = vec![Cell::new(0); 600];
@@ -80,6 +88,7 @@ fn callers_share_commands_and_each_gets_its_own_number_and_revision() {
 #[test]
 fn transfers_between_many_contended_keys_share_commands() {
     let node = open();
+    await_groups(&node);
     let readers = Cell::new(0);
     let transfers = join_all((0..600).map(async |index| {
         let is_first = Cell::new(true);
