@@ -42,3 +42,4 @@ pub(super) fn calm_down() {
 
 /// The default timeout, and the second in which a remote client awaits the last reply.
 pub(super) const REQUEST_TIME_MAX: Duration = secs(8);
+pub(super) const WORKLOAD_TIMEOUT_MAX: Duration = secs(30);

@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
-use crate::service::deployment::conditions::{IS_COMPACTED, calm_down, disturb};
+use crate::service::deployment::conditions::{
+    IS_COMPACTED, WORKLOAD_TIMEOUT_MAX, calm_down, disturb,
+};
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, wanted};
 use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches, shortfall, voter_pods};
@@ -79,6 +81,8 @@ pub(super) async fn impair_disk() {
     sleep(SLOW_UNTIL.get().saturating_sub(now()) + secs(5)).await;
     let limit = SHAPE.get().replace_after() + secs(15);
     ensure(reaches(limit, is_relieved).await, "a voter with a bad disk gives its vote away", pod);
+    // Writes keep their order, so they wait for one that is stuck until its timeout.
+    sleep(WORKLOAD_TIMEOUT_MAX * u32::from(SHAPE.get().has_workloads() && !is_full)).await;
     calm_down();
     pause(secs(25)).await;
     disturb();

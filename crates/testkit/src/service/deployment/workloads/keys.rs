@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::number_in;
 use crate::exemptions::Exemption;
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
-use crate::service::deployment::conditions::IS_COMPACTED;
+use crate::service::deployment::conditions::{IS_COMPACTED, WORKLOAD_TIMEOUT_MAX};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::executor::now;
 use crate::service::journal::ensure;
@@ -27,7 +27,7 @@ struct Counter {
 /// Changes two keys in one revision.
 async fn increment(me: &Caller) -> Tried {
     me.env.shared(|it: &mut Counter| it.possible += 1);
-    let db = me.db.with_timeout(secs(pick(&[2, 7, 30])));
+    let db = me.db.with_timeout(pick(&[secs(2), secs(7), WORKLOAD_TIMEOUT_MAX]));
     let result = db.txn().then(add("n/count", 1)).then(put("n/other", "")).commit().await;
     let highest = newest(me, Duration::MAX);
     me.env.shared(|it: &mut Counter| {
