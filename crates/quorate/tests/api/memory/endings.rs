@@ -78,7 +78,10 @@ fn shutdown_continues_when_its_handle_is_dropped() {
 }
 
 fn leader(nodes: &[Node; 3]) -> usize {
-    nodes[0].put("k", "v").wait().expect("a majority answers");
+    // For a member that knows no leader yet, the first one would end a transfer.
+    for node in nodes {
+        node.put("k", "v").wait().expect("a majority answers");
+    }
     let leads = |node: &Node| node.status().wait().is_ok_and(|status| status.is_leader());
     loop {
         if let Some(leader) = nodes.iter().position(leads) {
