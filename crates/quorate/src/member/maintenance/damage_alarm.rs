@@ -82,14 +82,17 @@ mod tests {
 
     /// Opens members. Also returns their configurations.
     fn open(count: usize) -> (Vec<Config>, Vec<Node>) {
-        let hub = Hub::new();
+        open_at(&Hub::new(), count)
+    }
+
+    fn open_at(hub: &Hub, count: usize) -> (Vec<Config>, Vec<Node>) {
         let names = ["a", "b", "c"].into_iter().take(count);
         let cluster = Cluster::of_names("test", names.clone());
         let config = |name| {
             Config::in_memory(&MemoryData::new())
                 .named(name)
                 .cluster(cluster.clone())
-                .in_process(&hub)
+                .in_process(hub)
                 .heartbeat_interval(Duration::from_millis(40))
                 .election_timeout(Duration::from_millis(400))
                 .request_timeout(Duration::from_secs(60))
@@ -97,11 +100,15 @@ mod tests {
         let configs: Vec<Config> = names.map(config).collect();
         let nodes: Vec<Node> = configs.iter().map(|it| Node::open(it.clone()).unwrap()).collect();
         nodes[0].put("k", "v").wait().unwrap();
+        // A member repairs its state only once that has the peers.
+        nodes.iter().for_each(|node| drop(node.get("k").wait().unwrap()));
         (configs, nodes)
     }
 
     fn until(node: &Node, holds: impl Fn(&Node) -> bool) {
+        let deadline = node.now() + Duration::from_secs(120);
         while !holds(node) {
+            assert!(node.now() < deadline, "{:?}", node.problems());
             node.after(Duration::from_millis(5)).wait().unwrap();
         }
     }
@@ -124,11 +131,13 @@ mod tests {
 
     #[test]
     fn damaged_members_serve_until_an_intact_one_returns() {
-        let (configs, mut nodes) = open(3);
-        nodes[2].get("k").wait().unwrap();
+        let hub = Hub::new();
+        let (configs, mut nodes) = open_at(&hub, 3);
         nodes.pop().unwrap().close().wait().unwrap();
         // Neither member can send its state before its own damage is known.
+        hub.isolate(nodes[0].member_id());
         nodes.iter().for_each(|node| node.member().reader().unwrap().note(&damage()));
+        hub.heal();
         for node in &nodes {
             until(node, needs_backup);
             node.put("k", "later").wait().unwrap();
@@ -148,7 +157,6 @@ mod tests {
     #[test]
     fn a_member_without_a_state_is_elected_if_only_it_has_the_whole_log() {
         let (configs, mut nodes) = open(3);
-        nodes[2].get("k").wait().unwrap();
         nodes.pop().unwrap().close().wait().unwrap();
         nodes[0].put("k", "later").wait().unwrap();
         nodes.pop().unwrap().kill();
