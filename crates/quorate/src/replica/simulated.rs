@@ -36,6 +36,8 @@ pub trait ReplicaMachine: MemberDevices + Sync {
     /// Returns once that the operator has asked to continue from its volume.
     fn take_order(&self) -> bool;
 
+    /// Notes that its replica closes a member, and goes on without it.
+    fn note_close(&self, is_in_use: bool);
     /// Notes a command that its replica proposes.
     fn note_proposal(&self, command: &Command);
 

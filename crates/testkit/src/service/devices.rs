@@ -34,6 +34,9 @@ pub(super) enum Decision {
         data: MemoryData,
         is_kept: bool,
     },
+    Close {
+        is_in_use: bool,
+    },
     /// The voters after a change of them, and the one that it promotes.
     Voters(Vec<u64>, Option<u64>),
 }
@@ -66,6 +69,10 @@ impl ReplicaMachine for CurrentMachine {
         if let Some(data) = with_volume(|it| std::mem::replace(&mut it.data, empty.clone())) {
             note_decision(Decision::PutAside { data, is_kept });
         }
+    }
+
+    fn note_close(&self, is_in_use: bool) {
+        note_decision(Decision::Close { is_in_use });
     }
 
     fn take_order(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The disk of a member, and the checks of consensus on what it writes there.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(super) struct Written {
     entries: BTreeMap<(ClusterId, Term, LogIndex), LogEntry>,
     committed: BTreeMap<(ClusterId, LogIndex), Term>,
     votes: BTreeMap<((ClusterId, MemberId), Term), u64>,
+    /// The clusters that have had a leader, until a checker takes them.
+    pub(super) led: BTreeSet<ClusterId>,
     /// The clusters in which the platform has made a quorum forget.
     pub(super) set_back: Vec<ClusterId>,
 }
@@ -53,6 +55,7 @@ impl TimedLog {
         let is_set_back = written.set_back.contains(&cluster);
         let holds = |is_same: bool| is_same || Exemption::SecondHistory.applies(is_set_back);
         for entry in &batch.entries {
+            written.led.insert(cluster);
             let LogPosition { term, index } = entry.position;
             let first = written.entries.entry((cluster, term, index)).or_insert(entry.clone());
             ensure(holds(first == entry), "a position of the log has one entry", entry.position);

@@ -23,6 +23,11 @@ pub(super) struct Links {
     pub(super) last_bulk: Duration,
     /// Until then replicas exchange no reports, and only their members reach each other.
     pub(super) contacts_cut_until: Duration,
+    /// The further time of the messages of these members. Their clients are then ahead of them.
+    pub(super) lag: Duration,
+    pub(super) lagging: Vec<usize>,
+    /// Whether the name that stands for all replicas fails to resolve.
+    pub(super) is_dns_down: bool,
     links: BTreeMap<(usize, usize), Link>,
 }
 
@@ -32,6 +37,7 @@ struct Link {
     noise: Stream,
     cut_until: Duration,
     last_arrival: Duration,
+    last_message: Duration,
 }
 
 thread_local! {
@@ -44,6 +50,7 @@ impl Links {
             noise: Stream::new(self.seed, Purpose::Link, from as u64, to as u64),
             cut_until: Duration::ZERO,
             last_arrival: Duration::ZERO,
+            last_message: Duration::ZERO,
         })
     }
 }
@@ -78,6 +85,17 @@ pub(super) fn delay(from: usize, to: usize) -> Option<Duration> {
         let arrival = now() + link.noise.duration(delay_max / 4, delay_max);
         link.last_arrival = link.last_arrival.max(arrival);
         Some(link.last_arrival - now())
+    })
+}
+
+/// Returns when a message between members arrives; `None` if it is lost.
+pub(super) fn arrival_of_message(from: usize, to: usize) -> Option<Duration> {
+    let arrival = now() + delay(from, to)?;
+    LINKS.with_borrow_mut(|links| {
+        let lag = links.lag * u32::from(links.lagging.iter().any(|it| [from, to].contains(it)));
+        let link = links.link(from, to);
+        link.last_message = link.last_message.max(arrival + lag);
+        Some(link.last_message)
     })
 }
 

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use super::connection::Connection;
 use super::devices::MEMBER_PORT;
 use super::executor::{self, current};
+use super::links::LINKS;
 use super::listener;
 use super::machines::{self, MachineKind};
 
@@ -105,7 +106,8 @@ impl RemoteClient {
 /// An unknown name stands for all replicas, as that of a headless service does.
 async fn dial(address: String) -> io::Result<Connection> {
     let machine = machines::find(&address);
-    if machine.is_none() && !address.starts_with(machines::POOL) {
+    let resolves = LINKS.with_borrow(|links| !links.is_dns_down);
+    if machine.is_none() && resolves && !address.starts_with(machines::POOL) {
         let mut records = machines::wanted(MachineKind::Replica);
         while let Some(record) = listener::draw(current(), &records) {
             let dialing = listener::dial(current(), Some(record), MEMBER_PORT);

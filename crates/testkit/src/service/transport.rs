@@ -96,8 +96,9 @@ impl Transport for LinkTransport {
 
     fn send(&self, to: MemberId, message: Bytes) {
         let Some(machine) = self.machine_of(to) else { return };
-        let Some(delay) = links::delay(self.0.process.machine, machine) else { return };
-        let arrival = executor::now() + delay;
+        let Some(arrival) = links::arrival_of_message(self.0.process.machine, machine) else {
+            return;
+        };
         let from = self.0.member;
         let (port, message) = match self.port_of(to, machine) {
             Some(port) => (port, Some(message)),

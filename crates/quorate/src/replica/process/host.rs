@@ -171,6 +171,9 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn close(&mut self) {
+        let is_in_use =
+            self.shared.state.lock().readiness.is_ready() && !self.routes.has_left_member();
+        MACHINE.get().into_iter().for_each(|machine| machine.note_close(is_in_use));
         // The supervisor has seen the cause if the member has stopped.
         let _stopped = self.take_node(Duration::ZERO).map(|node| node.close().wait());
     }

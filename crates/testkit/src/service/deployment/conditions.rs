@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use crate::service::executor::now;
+use crate::service::links::LINKS;
 use crate::sim::secs;
 
 /// How much an episode may harm callers.
@@ -33,6 +34,11 @@ pub(super) fn is_calm_since(time: Duration) -> bool {
 
 pub(super) fn disturb() {
     CALM_SINCE.set(Duration::MAX);
+    set_dns_down(false);
+}
+
+pub(super) fn set_dns_down(is_down: bool) {
+    LINKS.with_borrow_mut(|links| links.is_dns_down = is_down);
 }
 
 /// Notes that the faults are over, and the roles have settled.

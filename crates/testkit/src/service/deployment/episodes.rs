@@ -71,11 +71,13 @@ impl Episode {
         }
         // So it makes the same choices without the episodes before it.
         pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
+        // A worker follows orderly changes by the addresses that the members publish.
+        conditions::set_dns_down(self.harm() == Harm::None && pods::chance(50));
         nemesis::during(self.name(), self.body()).await;
-        if self.harm() == Harm::Loss {
-            roles::recover().await;
-        }
-        roles::settle().await;
+        let undisturbed_since =
+            if self.harm() == Harm::Loss { roles::recover().await } else { now() };
+        roles::settle_since(undisturbed_since).await;
+        conditions::set_dns_down(false);
         // One history is left.
         WRITTEN.with_borrow_mut(|it| {
             if !it.set_back.is_empty() {

@@ -38,6 +38,8 @@ pub(super) struct Ledger {
     pub(super) was_set_back: bool,
     /// The terms and the voters of all members, and when they last changed.
     roles: (Vec<(u64, u64, usize)>, Duration),
+    /// Since when each pod has had a member without a vote. Its route changes soon after that.
+    standby_since: BTreeMap<usize, Duration>,
     /// When each member that ever ran was last seen running.
     pub(super) members: BTreeMap<u64, Duration>,
     /// The pods that have put data aside that were not refused, and whether they keep them.
@@ -61,14 +63,19 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
     let mut cluster = None;
     let mut due = Duration::ZERO;
     loop {
-        let pause =
-            tokio::time::sleep(if is_eager { millis(20) } else { due.saturating_sub(now()) });
+        let since = ledger(|it| it.standby_since.get(&executor::current().machine).copied());
+        let is_moving = since.is_some_and(|since| now() < since + secs(2));
+        let pause = tokio::time::sleep(if is_eager || is_moving {
+            millis(20)
+        } else {
+            due.saturating_sub(now()).min(millis(300))
+        });
         let is_due = now() >= due;
         if is_due {
             let slowness = if now() < IDLE_UNTIL.get() { 100 } else { 1 };
             due = now() + up_to(millis(400) * (pods::wanted().len() as u32 + 1) * slowness);
         }
-        let is_changing = is_eager && now() < ledger(|it| it.roles.1) + millis(400);
+        let is_changing = is_moving || is_eager && now() < ledger(|it| it.roles.1) + millis(400);
         let is_promised = is_serving();
         let size = if is_due { VALUE_SIZE } else { 0 };
         if (is_due && (is_promised || is_eager) || is_changing)
@@ -147,6 +154,14 @@ pub(super) async fn write(
     if is_serving && is_calm_since(begun) {
         let is_served = result.is_ok() && now() < begun + secs(1);
         ensure(is_served, "orderly changes fail no write, and delay none by a second", found);
+        if machines::with(own.machine, |it| it.disk.is_full || it.disk.is_stuck) {
+            let member = result.as_ref().ok().map(|it| it.header.member_id);
+            ensure(
+                member != pods::owner(own.machine).map(|it| it.0),
+                "requests avoid a bad disk",
+                member,
+            );
+        }
     }
     ledger(|it| match result {
         Ok(put) => {
@@ -168,12 +183,16 @@ pub(super) async fn write(
 
 async fn read(db: &Client, number: u64, mode: fn(Range) -> Range, promise: &'static str) {
     let begun = now();
-    let found = db.range(mode(Range::key(format!("write/{number}")))).await;
+    let range = mode(Range::key(format!("write/{number}")));
+    let found = match pods::chance(50) {
+        true => db.range(range).await.map(|it| (it.header, it.count == 1)),
+        false => db.txn().then(range).commit().await.map(|it| (it.header, it.kv(0).is_some())),
+    };
     ensure(found.is_ok() || Exemption::Disturbed.applies(!is_calm_since(begun)), promise, &found);
-    let Ok(found) = found else { return };
+    let Ok((header, exists)) = found else { return };
     let is_set_back =
-        WRITTEN.with_borrow(|it| it.set_back.iter().any(|it| it.get() == found.header.cluster_id));
-    let holds = found.count == 1
+        WRITTEN.with_borrow(|it| it.set_back.iter().any(|it| it.get() == header.cluster_id));
+    let holds = exists
         || ledger(|it| !it.acknowledged.contains(&number))
         || Exemption::SecondHistory.applies(is_set_back);
     ensure(holds, promise, number);
@@ -236,17 +255,25 @@ pub(super) fn observe(ledger: &mut Ledger) {
     if roles != ledger.roles.0 {
         ledger.roles = (roles, now());
     }
+    let mut led = WRITTEN.with_borrow_mut(|it| std::mem::take(&mut it.led));
+    let mut standbys = Vec::new();
     for member in members {
         ledger.members.insert(member.id, now());
-        if member.consensus.role == Role::Leader && !ledger.former.contains(&member.cluster.get()) {
-            let before = ledger.cluster.replace((member.cluster, now()));
-            ensure(
-                before.is_none_or(|it| it.0 == member.cluster),
-                "replicas form one cluster",
-                member.pod,
-            );
-        }
+        led.extend((member.consensus.role == Role::Leader).then_some(member.cluster));
+        let votes = member.consensus.membership.voters().any(|it| it.get() == member.id);
+        standbys.extend((!votes).then_some(member.pod));
     }
+    ledger.standby_since.retain(|pod, _| standbys.contains(pod));
+    standbys.iter().for_each(|pod| _ = ledger.standby_since.entry(*pod).or_insert(now()));
+    LINKS.with_borrow_mut(|links| links.lagging = standbys);
+    for cluster in led.into_iter().filter(|it| !ledger.former.contains(&it.get())) {
+        let before = ledger.cluster.replace((cluster, now()));
+        ensure(before.is_none_or(|it| it.0 == cluster), "replicas form one cluster", cluster);
+    }
+    check_decisions(ledger);
+}
+
+fn check_decisions(ledger: &mut Ledger) {
     for (pod, decision) in DECISIONS.replace(Some(Vec::new())).into_iter().flatten() {
         match decision {
             Decision::Voters(voters, promoted) => {
@@ -261,6 +288,10 @@ pub(super) fn observe(ledger: &mut Ledger) {
                     "roles change only if a quorum is alive afterwards",
                     (pod, voters),
                 );
+            }
+            Decision::Close { is_in_use } => {
+                let is_harmless = !is_in_use || Exemption::Disturbed.applies(!is_calm_since(now()));
+                ensure(is_harmless, "a replica closes no member that has its requests", pod);
             }
             Decision::PutAside { data, is_kept } => {
                 ledger.removed.extend((!data.is_refused()).then_some((pod, is_kept)));

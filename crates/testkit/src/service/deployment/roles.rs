@@ -150,18 +150,26 @@ pub(super) async fn await_end(pod: usize) {
 
 /// Waits for roles that last, and checks the data.
 pub(super) async fn settle() {
+    settle_since(now()).await;
+}
+
+/// Does the same for faults that have ended earlier.
+pub(super) async fn settle_since(time: Duration) {
+    let limit = (SHAPE.get().replace_after() * 2 + SETTLED_WITHIN).saturating_sub(now() - time);
     heal().await;
-    await_roles(SHAPE.get().replace_after() * 2 + SETTLED_WITHIN).await;
+    await_roles(limit).await;
     sleep(secs(1)).await;
     await_roles(SETTLED_WITHIN).await;
     ledger::check_writes(leader().unwrap_or_default()).await;
 }
 
-/// Does what the replicas advise, if a quorum of the data is gone.
-pub(super) async fn recover() {
+/// Does what the replicas advise, if a quorum of the data is gone. Returns the time of the
+/// last intervention.
+pub(super) async fn recover() -> Duration {
     heal().await;
+    let healed = now();
     if reaches(secs(25), || shortfall().is_none()).await {
-        return;
+        return healed;
     }
     reaches(secs(20), || !is_quorum_lost() || advised_pod().is_some()).await;
     if is_quorum_lost() {
@@ -177,7 +185,9 @@ pub(super) async fn recover() {
         wanted().take(9).filter(|it| count(*it) < most).for_each(pods::order_to_continue);
         sleep(secs(3)).await;
         continue_from(pod, |write| !elsewhere.contains(write)).await;
+        return now();
     }
+    healed
 }
 
 pub(super) fn expect_advice(pod: Option<usize>) -> usize {

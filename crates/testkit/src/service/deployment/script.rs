@@ -126,6 +126,7 @@ async fn play(plan: &ServicePlan) {
     CALM_SINCE.set(now());
     IS_WORKING.set(shape.has_workloads());
     machines::of_kind(MachineKind::Worker).into_iter().for_each(machines::start);
+    sleep(millis(500)).await;
     let mut at_ms = 0;
     for fault in faults {
         sleep(millis(
@@ -160,7 +161,10 @@ async fn begin(shape: PlatformShape, count: usize) {
     SHAPE.set(shape);
     roles::VOTERS.set(shape.voters);
     devices::SOURCE.set(pods::listing);
-    links::LINKS.with_borrow_mut(|links| links.bulk_time = links.delay_max / 20);
+    links::LINKS.with_borrow_mut(|links| {
+        links.bulk_time = links.delay_max / 20;
+        links.lag = shape.lag;
+    });
     nemesis::during(format!("{shape:?}"), async {}).await;
     (0..count.max(if shape.states_count { 1 } else { shape.voters })).for_each(pods::start);
     executor::spawn(SIMULATION, platform::observe_roles());

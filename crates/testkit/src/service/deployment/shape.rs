@@ -7,7 +7,7 @@ use quorate::{ByteSize, Config, Replicas};
 
 use crate::rng::{Purpose, Stream};
 use crate::service::Env;
-use crate::sim::secs;
+use crate::sim::{millis, secs};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlatformShape {
@@ -24,6 +24,8 @@ pub(super) struct PlatformShape {
     /// early.
     pub(super) has_defaults: bool,
     pub(super) may_create: bool,
+    /// By how much the stand-bys are behind the voters.
+    pub(super) lag: Duration,
 }
 
 thread_local! {
@@ -44,6 +46,10 @@ impl PlatformShape {
             states_count: random.chance(400_000),
             has_defaults: random.chance(250_000),
             may_create: true,
+            lag: millis(
+                [0, 40, 100]
+                    [random.index(if seed.is_multiple_of(WORKLOADS_EVERY) { 2 } else { 3 })],
+            ),
         }
     }
 

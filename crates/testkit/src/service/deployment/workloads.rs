@@ -52,7 +52,7 @@ workloads! {
     registries: register, discover;
     caches: follow;
     schedules: step_by_step, contend => audit;
-    transactions: contend, read_slowly, once;
+    transactions: contend, count_rows, read_slowly, once;
     shards: hand_over, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, contend => audit;

@@ -79,7 +79,8 @@ pub(super) async fn impair_disk() {
             && (!has_vote || wanted().len() == voters.len())
     };
     sleep(SLOW_UNTIL.get().saturating_sub(now()) + secs(5)).await;
-    let limit = SHAPE.get().replace_after() + secs(15);
+    let needs_copy = SHAPE.get().standbys == 0 && wanted().len() > voters.len();
+    let limit = if needs_copy { SHAPE.get().replace_after() + secs(15) } else { secs(4) };
     ensure(reaches(limit, is_relieved).await, "a voter with a bad disk gives its vote away", pod);
     // Writes keep their order, so they wait for one that is stuck until its timeout.
     sleep(WORKLOAD_TIMEOUT_MAX * u32::from(SHAPE.get().has_workloads() && !is_full)).await;

@@ -1,5 +1,6 @@
 //! Closures that contend, and idempotency keys.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -24,8 +25,10 @@ use crate::sim::{millis, secs};
 struct Results(BTreeMap<String, (i64, i64)>);
 
 pub(super) async fn contend(me: &Caller) -> Tried {
+    // Among many callers, some other conflict would hide one that is overlooked.
+    let db = pick(&[&me.db, &me.own]);
     for _ in 0..4 {
-        let call = async || perhaps_dropped(15, 5, change(me)).await.unwrap_or(Ok(()));
+        let call = async || perhaps_dropped(15, 5, change(me, db)).await.unwrap_or(Ok(()));
         me.within(secs(30), "each transaction gets its turn", async {
             try_join!(call(), call(), call())
         })
@@ -37,12 +40,12 @@ pub(super) async fn contend(me: &Caller) -> Tried {
 
 /// Reads rows in one of several ways, and puts or deletes another. It then compares what it has
 /// read with the store just before its commit.
-async fn change(me: &Caller) -> Tried {
+async fn change(me: &Caller, db: &Client) -> Tried {
     let [one, other] = [(); 2].map(|()| format!("rows/{}", me.env.random(0..5)));
     let value = chance(60).then(|| Bytes::from(unique().to_string()));
     let [way, outcome] = [me.env.random(0..3), me.env.random(0..8)];
     let mark = unique().to_string();
-    let done = me.db.transact(async |tx| {
+    let done = db.transact(async |tx| {
         let seen = match way {
             0 => tx.read_prefix("rows/").await?,
             1 => tx.read_between("rows/1", "rows/4").await?,
@@ -77,7 +80,7 @@ async fn change(me: &Caller) -> Tried {
         Tried::Ok(seen)
     });
     let result = done.await;
-    let marked = me.db.get(format!("marks/{mark}")).await?;
+    let marked = db.get(format!("marks/{mark}")).await?;
     if outcome < 2 {
         ensure(
             is_refused(result, is_unmet)? && marked.is_none(),
@@ -99,7 +102,7 @@ async fn change(me: &Caller) -> Tried {
         marked,
     );
     let keys = [Range::prefix("rows/"), Range::between("rows/1", "rows/4"), Range::key(one)];
-    let before = me.db.list(keys[way as usize].clone().revision(done.revision - 1)).await?;
+    let before = db.list(keys[way as usize].clone().revision(done.revision - 1)).await?;
     let before = Vec::from_iter(before.into_iter().map(|it| (it.key, it.value)));
     ensure(before == done.value, "transactions are serializable", (before, done));
     Ok(())
@@ -108,6 +111,30 @@ async fn change(me: &Caller) -> Tried {
 fn is_unmet(error: &Error) -> bool {
     matches!(error, Error::Recipe(RecipeError::RequirementFailed { .. }))
         || matches!(error, Error::Refused(KvError::OutOfBounds { .. }))
+}
+
+/// Lets closures that share a commit count rows, while a plain put adds one at any position.
+pub(super) async fn count_rows(me: &Caller) -> Tried {
+    let row = || format!("rows/{}", me.env.random(100..1_000));
+    let count = async || {
+        let intrusions = Cell::new(me.env.random(0..3));
+        let done = me.own.transact(async |tx| {
+            let count = tx.read_prefix("rows/").await?.len();
+            if intrusions.replace(intrusions.get().saturating_sub(1)) == 1 {
+                drop(me.own.put(row(), ""));
+            }
+            tx.write(put(row(), ""));
+            Tried::Ok(count)
+        });
+        let done = done.await?;
+        let before = me.own.list(Range::prefix("rows/").revision(done.revision - 1)).await?;
+        ensure(before.len() == done.value, "transactions are serializable", (before, done));
+        Tried::Ok(())
+    };
+    for _ in 0..4 {
+        try_join!(count(), count(), count())?;
+    }
+    Ok(())
 }
 
 /// Changes two keys between the reads of a closure.
