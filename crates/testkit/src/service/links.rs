@@ -23,6 +23,8 @@ pub(super) struct Links {
     pub(super) last_bulk: Duration,
     /// Until then replicas exchange no reports, and only their members reach each other.
     pub(super) contacts_cut_until: Duration,
+    /// Until then only the replicas reach each other, and not their members.
+    pub(super) messages_cut_until: Duration,
     /// The further time of the messages of these members. Their clients are then ahead of them.
     pub(super) lag: Duration,
     pub(super) lagging: Vec<usize>,
@@ -92,6 +94,10 @@ pub(super) fn delay(from: usize, to: usize) -> Option<Duration> {
 pub(super) fn arrival_of_message(from: usize, to: usize) -> Option<Duration> {
     let arrival = now() + delay(from, to)?;
     LINKS.with_borrow_mut(|links| {
+        if now() < links.messages_cut_until {
+            links.last_loss = now();
+            return None;
+        }
         let lag = links.lag * u32::from(links.lagging.iter().any(|it| [from, to].contains(it)));
         let link = links.link(from, to);
         link.last_message = link.last_message.max(arrival + lag);

@@ -105,6 +105,7 @@ pub(super) enum Episode {
     LoseAZone,
     StayAway,
     RestartAll,
+    HandOverSlowly,
     DisturbTheStart,
     InterruptAPromotion,
     CloneAVolume,

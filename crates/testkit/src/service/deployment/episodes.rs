@@ -47,6 +47,7 @@ episodes! {
     LoseAZone * 1: Outage, outages::lose_zone();
     StayAway * 2: Outage, outages::stay_away();
     RestartAll * 1: Outage, outages::restart_all();
+    HandOverSlowly * 1: Outage, outages::hand_over_slowly();
     DisturbTheStart * 0: Loss, losses::disturb_start();
     InterruptAPromotion * 2: Loss, losses::interrupt_promotion();
     CloneAVolume * 2: Loss, losses::clone_volume();

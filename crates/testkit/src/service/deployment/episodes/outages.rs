@@ -177,6 +177,26 @@ pub(super) async fn restart_all() {
     pause(secs(3)).await;
 }
 
+/// Stops the only holder of the data, while the others take most of its grace period to fetch them.
+pub(super) async fn hand_over_slowly() {
+    pods::start(1);
+    roles::store_voters(1).await;
+    roles::settle().await;
+    let pod = leader().unwrap_or_default();
+    let others = Vec::from_iter(pods::members().iter().map(|it| it.pod).filter(|it| *it != pod));
+    LINKS.with_borrow_mut(|links| links.messages_cut_until = now() + secs(pick(&[5, 8])));
+    others.iter().copied().for_each(pods::wipe);
+    others.into_iter().for_each(pods::start);
+    sleep(secs(1)).await;
+    pods::signal(pod);
+    roles::await_end(pod).await;
+    ensure(
+        leader().is_some() && !voter_pods().contains(&pod),
+        "a shutdown waits for a successor that the quorum needs",
+        pod,
+    );
+}
+
 /// The writes and round trips of an election and of the changes that replace a voter.
 const REPLACEMENT_ROUNDS: u32 = 60;
 

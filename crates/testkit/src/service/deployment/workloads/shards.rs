@@ -86,12 +86,30 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
     }
     spread(me, &[&first, &second, &third], secs(3)).await?;
     linger().await;
-    if chance(50) {
+    drop(kept);
+    if chance(30) {
         drop(first)
     } else {
-        first.leave().await?
+        leave_slowly(me, first).await?
     }
     spread(me, &[&second, &third], AT_ONCE).await.map(drop)
+}
+
+/// Leaves while the work on some shards goes on.
+async fn leave_slowly(me: &Caller, shards: Shards) -> Tried {
+    let kept = Vec::from_iter(shards.all_owned().into_iter().take(pick(&[0, 1, 1, 9])));
+    let working = async move {
+        sleep(secs(1)).await;
+        for shard in kept {
+            me.expect(
+                is_held(&me.own, &shard).await?,
+                "a revoked shard stays while its owner keeps it",
+                shard,
+            );
+        }
+        Ok(())
+    };
+    tokio::try_join!(shards.leave(), working).map(drop)
 }
 
 pub(super) async fn contend(me: &Caller) -> Tried {

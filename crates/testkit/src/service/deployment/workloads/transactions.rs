@@ -117,9 +117,11 @@ fn is_unmet(error: &Error) -> bool {
 pub(super) async fn count_rows(me: &Caller) -> Tried {
     let row = || format!("rows/{}", me.env.random(100..1_000));
     let count = async || {
+        let counts = chance(50);
         let intrusions = Cell::new(me.env.random(0..3));
         let done = me.own.transact(async |tx| {
-            let count = tx.read_prefix("rows/").await?.len();
+            tx.add(add("calls", 1)).await?;
+            let count = if counts { tx.read_prefix("rows/").await?.len() } else { 0 };
             if intrusions.replace(intrusions.get().saturating_sub(1)) == 1 {
                 drop(me.own.put(row(), ""));
             }
@@ -128,7 +130,11 @@ pub(super) async fn count_rows(me: &Caller) -> Tried {
         });
         let done = done.await?;
         let before = me.own.list(Range::prefix("rows/").revision(done.revision - 1)).await?;
-        ensure(before.len() == done.value, "transactions are serializable", (before, done));
+        ensure(
+            !counts || before.len() == done.value,
+            "transactions are serializable",
+            (before, done),
+        );
         Tried::Ok(())
     };
     for _ in 0..4 {
