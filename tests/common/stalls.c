@@ -4,14 +4,15 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <stdint.h>
-#include <sys/random.h>
 #include <sys/syscall.h>
 #include <time.h>
 
+// All calls go through this one, because a simulation replaces `getrandom` and `nanosleep`.
+static long (*real)(long, ...);
 static __thread __attribute__((tls_model("initial-exec"))) uint64_t state, call_count;
 
 static uint64_t below(uint64_t limit) {
-    if (state == 0 && getrandom(&state, sizeof state, 0) < 0) {
+    if (state == 0 && real(SYS_getrandom, &state, sizeof state, 0) < 0) {
         state = (uintptr_t)&state;
     }
     state = state * 6364136223846793005u + 1442695040888963407u;
@@ -23,14 +24,13 @@ static void stall_at_times(void) {
     int error = errno;
     if (below(12 + call_count++ / 3) == 0) {
         struct timespec time = {0, (4000L << below(8)) * (100 + below(100))};
-        nanosleep(&time, NULL);
+        real(SYS_nanosleep, &time, NULL);
     }
     errno = error;
 }
 
 // Rust's locks, channels and condition variables wait and wake through this function.
 long syscall(long number, long a, long b, long c, long d, long e, long f) {
-    static long (*real)(long, ...);
     if (real == NULL) {
         real = dlsym(RTLD_NEXT, "syscall");
     }
