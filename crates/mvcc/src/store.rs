@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quorate_kv_api::KvError;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
+use quorate_types::lineage::{ERAS_VERSION, Lineage};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
 use crate::apply::audit::Journal;
@@ -197,6 +198,14 @@ impl Store {
         self.membership.clone()
     }
 
+    /// Returns the eras up to the applied entry, once all members keep them. Not for applications.
+    #[doc(hidden)]
+    pub fn lineage(&self) -> Option<Lineage> {
+        let mut lineage = self.cluster.members().lineage.clone();
+        lineage.extend(self.head.applied);
+        (self.cluster.members().version() >= ERAS_VERSION).then_some(lineage)
+    }
+
     /// Returns what applied commands have reported. The owner of the store takes it from there.
     pub fn journal(&mut self) -> &mut Journal {
         &mut self.journal
@@ -292,6 +301,7 @@ impl Store {
             if entry.position.index <= self.head.applied.index {
                 continue;
             }
+            self.cluster.note_eras(head.applied, entry);
             advance(&mut head, entry.position);
             for (number, command) in entry.commands.iter().enumerate() {
                 // A single command has no lookups to overlap.

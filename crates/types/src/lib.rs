@@ -20,6 +20,8 @@ pub mod errors;
 #[doc(hidden)]
 pub mod executor;
 mod ids;
+#[doc(hidden)]
+pub mod lineage;
 mod log;
 mod mutant;
 #[cfg(feature = "mutants")]

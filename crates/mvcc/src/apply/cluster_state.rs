@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_storage::{View, WriteBatch};
+use quorate_types::lineage::Era;
+use quorate_types::{CommittedEntry, LogPosition};
 
 use crate::auth::rows::AuthRows;
 use crate::expiry::ExpiryTable;
@@ -63,6 +65,19 @@ impl ClusterState {
     pub(crate) fn members_mut(&mut self) -> &mut Members {
         self.members_touched = true;
         Arc::make_mut(&mut self.members)
+    }
+
+    /// Records the era that has ended `before` an entry, and the one that the entry begins.
+    pub(crate) fn note_eras(&mut self, before: LogPosition, entry: &CommittedEntry) {
+        let is_open = || self.members.lineage.tip().is_some_and(|it| it.term == before.term.get());
+        if entry.position.term != before.term && is_open() {
+            self.members_mut().lineage.extend(before);
+        }
+        if let [command] = &entry.commands[..]
+            && let Some(era) = Era::begun_by(entry.position, command.id, &command.payload)
+        {
+            self.members_mut().lineage.begin(era);
+        }
     }
 
     /// Publishes the members, the alarms, the comparison and the limits to readers.

@@ -9,6 +9,7 @@ use quorate_kv_api::{
     MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader, V2_VERSION,
 };
 use quorate_storage::WriteBatch;
+use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};
 
 use crate::{META, StoreError};
 
@@ -27,6 +28,8 @@ pub struct Members {
     /// The log index of the last membership change.
     changed: u64,
     version: u32,
+    /// It is extended only when an era begins or ends.
+    pub(crate) lineage: Lineage,
 }
 
 /// A removed member. Its id is never reused.
@@ -84,6 +87,8 @@ struct MembersRecord {
     version: u32,
     #[prost(fixed64, repeated, tag = "5")]
     bootstrap_ids: Vec<u64>,
+    #[prost(message, optional, tag = "6")]
+    lineage: Option<LineageRecord>,
 }
 
 impl Members {
@@ -102,14 +107,15 @@ impl Members {
     }
 
     fn decode(record: &[u8]) -> Result<Self, &'static str> {
-        let MembersRecord { members, removed, changed, version, bootstrap_ids } =
+        let MembersRecord { members, removed, changed, version, bootstrap_ids, lineage } =
             MembersRecord::decode(record).map_err(|_| "record is not a list of members")?;
         let is_ascending = members.is_sorted_by(|one, other| one.id < other.id);
         if members.iter().any(|member| member.id == 0) || !is_ascending {
             return Err("members are not in ascending order");
         }
         let members = members.into_iter().map(|member| (member.id, member)).collect();
-        Ok(Self { members, removed, bootstrap_ids, changed, version })
+        let lineage = lineage.map(Lineage::from).unwrap_or_default();
+        Ok(Self { members, removed, bootstrap_ids, changed, version, lineage })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -119,6 +125,7 @@ impl Members {
             changed: self.changed,
             version: self.version,
             bootstrap_ids: self.bootstrap_ids.clone(),
+            lineage: self.lineage.tip().map(|_| self.lineage.record(ERAS_MAX)),
         };
         record.encode_to_vec()
     }
@@ -209,7 +216,14 @@ impl Members {
         let bootstrap_ids = members.keys().copied().collect();
         // All members run this build, which supports recorded membership.
         let version = self.version.max(MEMBERS_KEPT_VERSION);
-        Self { members, removed, bootstrap_ids, changed: index, version }
+        Self {
+            members,
+            removed,
+            bootstrap_ids,
+            changed: index,
+            version,
+            lineage: Lineage::default(),
+        }
     }
 
     /// Returns the membership of a cluster whose members all run this build.

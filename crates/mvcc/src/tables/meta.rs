@@ -21,7 +21,7 @@ use crate::{META, StoreError};
 /// | 7 | values that are stored once, as soon as all members support that |
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
-/// | 10 | receipts and the results of idempotency keys in protobuf |
+/// | 10 | receipts and the results of idempotency keys in protobuf; eras |
 pub(crate) const FORMAT: u32 = 10;
 
 /// The format while some members keep results in the encoding of release 0.1.2.

@@ -94,6 +94,8 @@ proto_enum! {
         9 => Copy { 1: witness },
         10 => SecondCluster { 1: first },
         11 => Raft { 1: detail },
+        12 => HistoryForked { 1: first, 2: own_last, 3: other_last },
+        13 => HistoryUnproven { 1: own_last },
     }
     StorageError {
         1 => Io { 1: action, 2: path, 3: cause },

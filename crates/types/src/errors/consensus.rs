@@ -79,6 +79,32 @@ pub enum CoreError {
         /// The leader.
         leader: MemberId,
     },
+    /// This member and the leader have committed different entries, because a quorum was set back
+    /// to old copies of its folders. Each side may have acknowledged writes that the other lacks.
+    #[error(
+        "the history has forked at log entry {first}: this member's side ends at {own_last}, and \
+         the leader's at {other_last}; keep either this member's data or the leader's"
+    )]
+    #[non_exhaustive]
+    HistoryForked {
+        /// The first entry that is not known to be on both sides.
+        first: LogIndex,
+        /// This member's commit index.
+        own_last: LogIndex,
+        /// The leader's commit index.
+        other_last: LogIndex,
+    },
+    /// The cluster has had more than 4,096 leaders since this member's last entry, and no longer
+    /// knows whether that is a part of its history.
+    #[error(
+        "this member's data end at log entry {own_last}, and are too old to be compared with the \
+         leader's: move its folder away, and let it rejoin"
+    )]
+    #[non_exhaustive]
+    HistoryUnproven {
+        /// This member's commit index.
+        own_last: LogIndex,
+    },
     /// This process runs on a copy of a member's data folder, and the original has gone on.
     #[error(
         "the data folder is a copy, and its original is in use, as member {witness} has shown: \
