@@ -18,7 +18,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::{Caller, Constraint, Limits};
-use quorate_types::Instant;
+use quorate_types::lineage::Era;
+use quorate_types::{ClusterId, Instant};
 
 use self::backend::{Handle, RemoteBackend};
 pub(crate) use self::replies::shows_lost_history;
@@ -26,6 +27,7 @@ use self::session::Session;
 pub(crate) use self::session::in_own_time;
 use crate::client::Client;
 use crate::client::backend::Runtime;
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 
 /// The settings of a [`Dispatcher`].
@@ -147,7 +149,7 @@ impl Dispatcher {
     ///
     /// # Errors
     ///
-    /// [`Error::Remote`](crate::Error::Remote) if all addresses refuse, or after the timeout.
+    /// [`Error::Remote`] if all addresses refuse, or after the timeout.
     pub fn connected(self: &Arc<Self>) -> Pending<Client> {
         let handle = self.handle();
         let (promise, pending) = self.runtime.promise();
@@ -166,6 +168,27 @@ impl Dispatcher {
     /// Returns whether a write is in flight.
     pub fn has_writes(&self) -> bool {
         self.session.lock().requests.has_writes()
+    }
+
+    /// Lets it call only this cluster, and end unless that has the history up to `tip`.
+    pub fn bind_to(&self, cluster: ClusterId, tip: Option<Era>) {
+        let mut session = self.session.lock();
+        session.expected_cluster = Some(cluster.get());
+        session.tip = tip;
+    }
+
+    /// Returns the end of the history that its replies have shown.
+    pub fn tip(&self) -> Option<Era> {
+        self.session.lock().tip
+    }
+
+    /// Checks that a request would reach a member with a leader now.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Remote`] with the cause.
+    pub fn check_path(&self) -> Result<(), Error> {
+        self.with_session(|session, now| session.check_path(now))
     }
 
     /// Replaces the addresses at which it looks for members.

@@ -6,6 +6,8 @@ use std::time::Duration;
 use quorate_types::{Instant, SplitMix64};
 
 use super::LinkFailure;
+use crate::client::error::Error;
+use crate::client::remote_error::RemoteError;
 use crate::protocol::MemberContact;
 
 /// The addresses that the application has given, and those of the members.
@@ -123,8 +125,16 @@ impl AddressBook {
         })
     }
 
+    /// Returns why no member serves.
+    pub(super) fn error(&self) -> Error {
+        match self.refusal() {
+            Some((address, reason)) => RemoteError::Refused { address, reason }.into(),
+            None => RemoteError::Unreachable { causes: self.failures() }.into(),
+        }
+    }
+
     /// Returns the last failure of each address.
-    pub(super) fn failures(&self) -> String {
+    fn failures(&self) -> String {
         if self.entries.is_empty() {
             return "no address was given".to_owned();
         }

@@ -8,6 +8,7 @@ use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Limits, RangeRequest};
 use quorate_types::Instant;
+use quorate_types::lineage::Era;
 
 use super::addresses::AddressBook;
 use super::gathering::Gathering;
@@ -44,8 +45,12 @@ pub(super) struct Session {
     cluster: Option<u64>,
     /// The data folder of each member.
     data_ids: BTreeMap<u64, u64>,
-    /// The highest revision that was seen when each link was greeted.
-    revisions_at_hello: BTreeMap<LinkId, i64>,
+    /// The end of the history that the replies have shown.
+    pub(super) tip: Option<Era>,
+    /// The only cluster that it may call, if its owner knows that.
+    pub(super) expected_cluster: Option<u64>,
+    /// The highest revision and the tip that were seen when each link was greeted.
+    seen_at_hello: BTreeMap<LinkId, (i64, Option<Era>)>,
 }
 
 impl Session {
@@ -69,7 +74,9 @@ impl Session {
             is_unconfirmed: false,
             cluster: None,
             data_ids: BTreeMap::new(),
-            revisions_at_hello: BTreeMap::new(),
+            tip: None,
+            expected_cluster: None,
+            seen_at_hello: BTreeMap::new(),
         }
     }
 
@@ -110,12 +117,20 @@ impl Session {
         let addresses = &self.router.addresses;
         let is_decided = || self.cluster.is_some() || addresses.have_all_refused();
         for (_, promise) in self.connecting.extract_if(.., |(at, _)| *at <= now || is_decided()) {
-            let unreachable = || RemoteError::Unreachable { causes: addresses.failures() }.into();
-            let error = || addresses.refusal().map_or_else(unreachable, refused);
-            let result = self.cluster.map(|_| Response::Done).ok_or_else(error);
+            let result = self.cluster.map(|_| Response::Done).ok_or_else(|| addresses.error());
             self.requests.ended.push((promise, result));
         }
         self.connecting.iter().map(|(deadline, _)| *deadline).min().unwrap_or(Instant::MAX)
+    }
+
+    /// Checks that a request would reach a member with a leader.
+    pub(super) fn check_path(&self, now: Instant) -> Result<(), Error> {
+        let Router { primary, links, addresses, .. } = &self.router;
+        self.requests.failure.clone().map_or(Ok(()), Err)?;
+        if primary.is_some_and(|id| links[&id].is_good(now)) {
+            return Ok(());
+        }
+        Err(addresses.error())
     }
 
     /// Ends a query. Returns whether it was still open.
@@ -132,8 +147,8 @@ impl Session {
         let Some(link) = self.router.links.get_mut(&id) else { return };
         link.awaited_since = Some(now);
         link.queue.push(Lane::Quick, &ClientMessage::Hello(self.hello.clone()));
-        self.revisions_at_hello.retain(|id, _| self.router.links.contains_key(id));
-        self.revisions_at_hello.insert(id, self.requests.revision_seen);
+        self.seen_at_hello.retain(|id, _| self.router.links.contains_key(id));
+        self.seen_at_hello.insert(id, (self.requests.revision_seen, self.tip));
     }
 
     pub(super) fn received(&mut self, id: LinkId, bytes: &[u8], now: Instant) {
@@ -184,6 +199,10 @@ impl Session {
                 let status = in_own_time(*status, Instant::from_nanos(clock), now);
                 self.requests.reply((link, id), Ok(Response::Done), Some(status), now);
             }
+            (MemberMessage::Tip(tip), true) => {
+                self.tip = self.tip.into_iter().chain([tip]).max_by_key(Era::end)
+            }
+            (MemberMessage::HistoryLost, true) => self.requests.lose_history(),
             (MemberMessage::Unrecognized(id), true) => self.requests.end_unread((link, id)),
             _ => return Err(LinkFailure::Broken(FrameError::Malformed.to_string())),
         }
@@ -191,7 +210,8 @@ impl Session {
     }
 
     fn welcomed(&mut self, id: LinkId, welcome: Welcome) -> Result<(), LinkFailure> {
-        self.check_history(id, &welcome)?;
+        let (revision, tip) = self.seen_at_hello.remove(&id).unwrap_or_default();
+        self.check_history(id, &welcome, revision)?;
         self.limits.get_or_insert(welcome.limits);
         self.is_unconfirmed = welcome.confirmed_revision.is_none();
         self.user = welcome.user;
@@ -202,6 +222,9 @@ impl Session {
         let link = self.router.links.get_mut(&id).expect("it has delivered the welcome");
         self.router.addresses.welcomed(&link.address, welcome.member, welcome.zone.as_ref());
         link.queue.set_version(welcome.version);
+        if let Some(tip) = tip.filter(|_| welcome.version > 1) {
+            link.queue.push(Lane::Quick, &ClientMessage::Seen(tip));
+        }
         link.member = Some(welcome.member);
         link.zone = welcome.zone;
         link.awaited_since = None;
@@ -210,22 +233,31 @@ impl Session {
 
     /// Refuses a member whose data is not what the client has seen. If a quorum stands behind that
     /// member, locks and watches have lost their meaning, and the client ends.
-    fn check_history(&mut self, id: LinkId, welcome: &Welcome) -> Result<(), LinkFailure> {
+    fn check_history(
+        &mut self,
+        id: LinkId,
+        welcome: &Welcome,
+        seen: i64,
+    ) -> Result<(), LinkFailure> {
         if !(1..=PROTOCOL_VERSION).contains(&welcome.version) {
             let found = welcome.version;
             return Err(LinkFailure::Refused(format!("unknown protocol version {found}")));
         }
         // A restore gives a new id. But another cluster may have taken the address of a member.
-        let is_other = *self.cluster.get_or_insert(welcome.cluster) != welcome.cluster;
+        let is_other =
+            *self.cluster.get_or_insert(self.expected_cluster.unwrap_or(welcome.cluster))
+                != welcome.cluster;
         let is_given = self.router.addresses.is_given(&self.router.links[&id].address);
-        if is_other && (!is_given || self.router.primary.is_some()) {
+        if is_other
+            && (!is_given || self.expected_cluster.is_some() || self.router.primary.is_some())
+        {
             return Err(LinkFailure::Broken("the member belongs to another cluster".to_owned()));
         }
         let has_other_folders = welcome.heartbeat.members.iter().flatten().any(|member| {
             member.data_id != 0
                 && self.data_ids.get(&member.id).is_some_and(|it| *it != member.data_id)
         });
-        let seen = self.revisions_at_hello.remove(&id).unwrap_or(0);
+
         if !is_other
             && !has_other_folders
             && welcome.confirmed_revision.is_none_or(|revision| revision >= seen)

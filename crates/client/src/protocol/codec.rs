@@ -56,6 +56,7 @@ proto_enum! {
         5 => Status(1: id),
         6 => Cancel(1: id),
         7 => Reserve(1: id, 2: span),
+        8 => Seen(2: tip),
         100 => Unrecognized(1: id),
     }
     MemberMessage {
@@ -64,6 +65,8 @@ proto_enum! {
         3 => Heartbeat(2: heartbeat),
         4 => Reply(1: id, 2: result),
         5 => Status(1: id, 2: now, 3: status),
+        6 => Tip(2: tip),
+        7 => HistoryLost,
         100 => Unrecognized(1: id),
     }
 }

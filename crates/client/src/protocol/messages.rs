@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Caller, KeySpan, Limits};
+use quorate_types::lineage::Era;
 
 use crate::client::error::Error;
 use crate::client::status::Status;
@@ -30,6 +31,8 @@ pub enum ClientMessage {
     Cancel(u64),
     /// Counts a watch of these keys for the member's limits, from the reply until it is cancelled.
     Reserve(u64, KeySpan),
+    /// The newest tip that the client had got before its hello. It follows the welcome.
+    Seen(Era),
     /// What only a later release knows, with its request id or 0. No client sends this.
     Unrecognized(u64),
 }
@@ -48,6 +51,10 @@ pub enum MemberMessage {
     Reply(u64, Result<Response, Error>),
     /// Ends a request for the status, which has times of a clock that now shows these nanoseconds.
     Status(u64, u64, Box<Status>),
+    /// The replies so far are of the history that ends with this tip.
+    Tip(Era),
+    /// A quorum follows a history without the client's tip. The connection ends.
+    HistoryLost,
     /// What only a later release knows, with its request id or 0. No member sends this.
     Unrecognized(u64),
 }

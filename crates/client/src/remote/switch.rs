@@ -160,9 +160,14 @@ impl Switch {
         self.runtime.stop();
     }
 
-    /// Ends the switch if its callers have seen any revision.
+    /// Returns whether its callers have seen any revision.
+    pub fn is_used(&self) -> bool {
+        self.revision_seen.load(Ordering::Relaxed) > 0
+    }
+
+    /// Ends the switch if it [is used](Self::is_used).
     pub fn lose_history(&self) {
-        if self.revision_seen.load(Ordering::Relaxed) > 0 {
+        if self.is_used() {
             self.end(RemoteError::HistoryLost.into());
         }
     }
