@@ -55,9 +55,8 @@ seed! { in rejoin_if_led:
 // replica/supervisor/leading.rs
 seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }
 
-// replica/supervisor/old_copy.rs
-seed! { in record_start: mutant!(M417, STARTS_MAX, 1) }
-seed! { in newer_start: mutant!(M418, known.acknowledged > self.own.index, false) }
+// replica/supervisor/history.rs
+seed! { in leave_fork: mutant!(M417, Disposal::Keep, Disposal::Damaged) }
 
 // replica/supervisor/seats.rs
 seed! { in note_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }

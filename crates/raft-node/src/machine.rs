@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_storage::StorageError;
 pub use quorate_types::errors::MachineError;
+use quorate_types::lineage::Lineage;
 use quorate_types::{CommandId, CommittedEntry, Instant, LogPosition, SnapshotPart};
 
 use crate::bootstrap::BootstrapCommand;
@@ -95,6 +96,12 @@ pub trait StateMachine: Send + 'static {
     /// default there is none, and every failure stops the member.
     #[doc(hidden)]
     fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
+        None
+    }
+
+    /// Returns the eras up to the applied entry, once all members keep them. By default they do not.
+    #[doc(hidden)]
+    fn lineage(&self) -> Option<Lineage> {
         None
     }
 

@@ -130,9 +130,10 @@ seed! { in expire:
 }
 seed! { in expire: let error = if mutant!(M56, ever_sent, false) }
 
-// core/membership/ancestry.rs
-seed! { in has_missed: mutant!(M420, sent != 0, false) }
-seed! { in skip_terms: mutant!(M421, raft.state != StateRole::Candidate, true) }
+// core/history.rs
+seed! { in elects_old_log: mutant!(M418, candidate < tip.end(), candidate.0 < tip.term) }
+seed! { in agrees_with: mutant!(M420, relation == Relation::Forked, false) }
+seed! { in check_eras: mutant!(M421, !own.is_same(named), own.first != named.first) }
 
 // core/membership/quorum_check.rs
 seed! { in quorum_responds: mutant!(M128, target.has_majority(is_alive), true) }

@@ -10,6 +10,7 @@ mod scan;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_storage::{EntryKind, LogEntry};
+use quorate_types::lineage::{Era, LineageRecord};
 use quorate_types::{
     CommandId, LogIndex, LogPosition, LoggedCommand, MemberId, SnapshotPart, Term,
 };
@@ -23,7 +24,7 @@ use crate::core::DiskRoom;
 /// Every message between two members on the message channel.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21")]
     pub(crate) kind: Option<PeerBody>,
     /// The sender. Members of the first release do not set it.
     #[prost(message, optional, tag = "15")]
@@ -47,12 +48,9 @@ pub(crate) struct Sender {
     /// The last membership change that it has applied.
     #[prost(uint64, tag = "5")]
     pub(crate) changed: u64,
-    /// A byte of the boot id of each of its last eight incarnations, the latest in the lowest.
-    #[prost(fixed64, tag = "6")]
-    pub(crate) ancestry_near: u64,
-    /// The same for the eight before those.
-    #[prost(fixed64, tag = "7")]
-    pub(crate) ancestry_far: u64,
+    /// The last committed entry that belongs to an era. Release 0.1.2 uses the numbers 6 and 7.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) tip: Option<Era>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -103,6 +101,18 @@ pub(crate) enum PeerBody {
     /// Responses to commands of the receiver, with the responses in place of the payloads.
     #[prost(message, tag = "20")]
     EarlyResponses(CommandBatch),
+    /// The sender's history, for a receiver whose tip is no part of it.
+    #[prost(message, tag = "21")]
+    Lineage(LineageNotice),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LineageNotice {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) lineage: Option<LineageRecord>,
+    /// Whether a quorum follows the sender.
+    #[prost(bool, tag = "2")]
+    pub(crate) leads: bool,
 }
 
 /// A message of the Raft algorithm. Unlike the `raft` crate's own encoding, it is decoded by prost
@@ -135,6 +145,9 @@ pub(crate) struct RaftMessage {
     pub(crate) context: Bytes,
     #[prost(message, optional, tag = "13")]
     pub(crate) snapshot: Option<WireSnapshot>,
+    /// The eras of an append, or the sender's record of the last era of a snapshot's receiver.
+    #[prost(message, repeated, tag = "14")]
+    pub(crate) eras: Vec<Era>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -419,9 +432,14 @@ impl WireCommand {
 fn check_part_count(message: &[u8]) -> Result<(), String> {
     let mut count = 0;
     for kind in FieldScanner::of(message) {
-        for part in FieldScanner::of(kind?.1) {
-            part?;
-            count += 1;
+        let (number, body) = kind?;
+        for part in FieldScanner::of(body) {
+            let (_, part) = part?;
+            count += if number == LINEAGE_FIELD {
+                FieldScanner::of(part).take(PARTS_MAX).count()
+            } else {
+                0
+            } + 1;
             if count > PARTS_MAX {
                 return Err(format!("message with more than {PARTS_MAX} parts"));
             }
@@ -464,6 +482,9 @@ pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 /// The most entries or commands in one message. In a message of many parts, which has at most a
 /// megabyte, each part takes at least twenty bytes on the wire and less than a hundred in memory.
 const PARTS_MAX: usize = 1 << 17;
+
+/// The only body whose list is in a further message.
+const LINEAGE_FIELD: usize = 21;
 
 /// Field keys, lengths, the origin and three numbers of usual size.
 const COMMAND_OVERHEAD: usize = 40;

@@ -31,7 +31,7 @@ exemptions! {
     Repeated: "a write was lost on its way to the leader, and was repeated after a later one",
     Compacted: "a compaction has overtaken a reader",
     SecondHistory: "members disagree after a quorum has got old or empty volumes",
-    UnnoticedSetBack: "old copies have removed newer data, or purged the log that shows the fork",
+    KeptAside: "old copies have removed a member, and its write is found in the data that it keeps",
 }
 
 static USES: Mutex<BTreeMap<Exemption, u64>> = Mutex::new(BTreeMap::new());

@@ -33,8 +33,6 @@ pub(crate) struct JoinSettings {
 pub(crate) struct ReplicaLink {
     /// The member to create if there are no data.
     pub(crate) identity: Identity,
-    /// The incarnations and boot ids with which the folder was opened before.
-    pub(crate) starts: Vec<(u64, u64)>,
     /// Returns the response to a contact request, if that comes from a replica.
     pub(crate) respond: Responder,
 }

@@ -15,6 +15,7 @@ use quorate_raft_node::{
     RemovedPeer, SnapshotSource, Staged, Stager, StateMachine, TargetMember, TargetMembership,
 };
 use quorate_storage::{Engine, StorageError};
+use quorate_types::lineage::Lineage;
 use quorate_types::{
     CommandId, CommittedEntry, DataId, LogIndex, LogPosition, MemberId, SnapshotPart,
 };
@@ -194,6 +195,10 @@ impl StateMachine for StoreMachine {
 
     fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
         Some(Arc::new(StoreDamage(self.store.reader())))
+    }
+
+    fn lineage(&self) -> Option<Lineage> {
+        self.store.lineage()
     }
 
     fn early_responses(&self) -> Option<EarlyParts<Self::Response>> {

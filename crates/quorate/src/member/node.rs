@@ -142,9 +142,8 @@ impl Node {
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
         driver_config.contacts = given.with_own(peers);
         let address = given.own(&config, &identity, &folder, &*transport);
-        let starts = config.replica.as_ref().map_or(&[][..], |replica| &replica.starts);
         let inquiries = InquiryState::new(&config, &transport);
-        let driver = Driver::start_at(address, starts, driver_config, log, machine, transport)?
+        let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());

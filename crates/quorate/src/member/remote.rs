@@ -2,6 +2,7 @@
 
 mod connection;
 mod greeting;
+mod history;
 mod host;
 mod in_flight;
 mod local_member;

@@ -9,13 +9,14 @@ use quorate_raft_node::RecoveryError;
 use quorate_raft_node::core::CoreError;
 use quorate_raft_node::driver::{StartError, StopCause};
 use quorate_storage::StorageError;
+use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ClusterId, Instant, MemberId};
 
 use crate::client::status::Consensus;
 use crate::config::cluster::Cluster;
 use crate::config::identity::{Identity, MemberOrigin, Predecessor};
-use crate::error::OpenError;
-use crate::replica::report::{MemberStart, ReplicaNote};
+use crate::error::{Error, OpenError};
+use crate::replica::report::ReplicaNote;
 
 /// The folder, the member and the network of a replica. Errors in text are for people.
 pub(crate) trait ReplicaHost {
@@ -23,17 +24,18 @@ pub(crate) trait ReplicaHost {
     fn stored(&mut self) -> Result<Option<StoredMember>, DataFault>;
 
     /// Opens `member`, and creates its data if the folder has none. `others` has the present
-    /// addresses of members, and `note` the earlier starts.
-    fn open(
-        &mut self,
-        member: &StoredMember,
-        others: &Cluster,
-        note: &ReplicaNote,
-    ) -> Result<(), DataFault>;
+    /// addresses of members.
+    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault>;
 
     /// Returns the state of the open member, or why it has stopped.
     fn view(&mut self) -> Result<MemberView, DataFault>;
 
+    /// Returns the history of the open member, even if that has stopped.
+    fn lineage(&self) -> Lineage;
+    /// Keeps the open member from electing a log without this entry, for some seconds.
+    fn note_committed(&mut self, tip: Era);
+    /// Checks that the remote client, if there is one, reaches a member with a leader.
+    fn check_remote(&self) -> Option<Result<(), Error>>;
     /// Closes the open member.
     fn close(&mut self);
 
@@ -103,8 +105,7 @@ impl StoredMember {
 pub(crate) struct MemberView {
     /// The members in its state.
     pub(crate) members: Arc<Members>,
-    /// Its present start.
-    pub(crate) start: MemberStart,
+
     /// Its consensus.
     pub(crate) consensus: Consensus,
     /// The time by its clock.
@@ -133,16 +134,21 @@ pub(crate) enum DataFault {
 impl From<StopCause> for DataFault {
     fn from(cause: StopCause) -> Self {
         use CoreError::{
-            CorruptLog, CorruptMembership, HistoryContradicted, HistoryLost, LeaderLostData,
-            Removed,
+            CorruptLog, CorruptMembership, HistoryContradicted, HistoryForked, HistoryLost,
+            HistoryUnproven, LeaderLostData, Removed,
         };
         let text = cause.to_string();
         match cause {
             StopCause::Core(Removed) => Self::Removed,
             StopCause::Core(
-                HistoryContradicted { .. } | HistoryLost { .. } | LeaderLostData { .. },
+                HistoryForked { .. }
+                | HistoryContradicted { .. }
+                | HistoryLost { .. }
+                | LeaderLostData { .. },
             ) => Self::Diverged(text),
-            StopCause::Core(CorruptLog { .. } | CorruptMembership { .. })
+            StopCause::Core(
+                CorruptLog { .. } | CorruptMembership { .. } | HistoryUnproven { .. },
+            )
             | StopCause::CorruptEntry { .. } => Self::Rejected(text),
             StopCause::Log(cause) if is_damage(&cause) => Self::Rejected(text),
             cause if cause.is_data_lost() => Self::Rejected(text),

@@ -243,9 +243,7 @@ impl Runner {
             if output.readiness == Readiness::Stopped {
                 break (false, None);
             }
-            if output.is_history_lost {
-                shared.switch.lose_history();
-            }
+
             host.routes.follow(output.route, host.node.as_ref());
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());

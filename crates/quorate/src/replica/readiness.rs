@@ -56,6 +56,13 @@ pub enum WaitCause {
         /// The file whose creation lets the cluster continue from that replica; `None` in memory.
         order: Option<PathBuf>,
     },
+    /// Other replicas may run, but they refuse this one, their names do not resolve, or its requests
+    /// do not reach them.
+    #[non_exhaustive]
+    Unreachable {
+        /// The cause, for people.
+        cause: String,
+    },
     /// It is fetching the data, or is about to.
     Joining,
     /// Its member cannot be opened, or its folder cannot be written.
@@ -110,7 +117,7 @@ impl fmt::Display for Readiness {
 impl fmt::Display for WaitCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Source { cause } => f.write_str(cause),
+            Self::Source { cause } | Self::Unreachable { cause } => f.write_str(cause),
             Self::Bootstrap { missing } => {
                 write!(f, "there is no cluster yet: {}", missing.join("; "))
             }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_types::lineage::{Era, LineageRecord, Relation};
 
 use crate::config::cluster::Cluster;
 use crate::data::join::JoinResponse;
@@ -77,19 +78,25 @@ pub(crate) struct Report {
     /// Whether it has recorded that its cluster exists, even if it has none of the data.
     #[prost(bool, tag = "25")]
     pub(crate) is_witness: bool,
-    /// The replica which has shown that its data are an old copy.
+    /// While it has no leader: the replica with the newest committed entry that its log lacks.
     #[prost(message, optional, tag = "26")]
     pub(crate) newer: Option<NewerReplica>,
     /// The milliseconds of the write to its log that is stuck, or else of the longest recent one;
     /// the largest number for a full disk.
     #[prost(uint32, tag = "27")]
     pub(crate) write_ms: u32,
-    /// The last starts of its member, from the oldest.
-    #[prost(message, repeated, tag = "28")]
-    pub(crate) starts: Vec<MemberStart>,
+    /// The end of its member's history.
+    #[prost(message, optional, tag = "29")]
+    pub(crate) tip: Option<Era>,
+    /// Whether its member runs, but cannot serve.
+    #[prost(bool, tag = "30")]
+    pub(crate) is_behind: bool,
+    /// Whether its member has not even got the entry that has added it.
+    #[prost(bool, tag = "31")]
+    pub(crate) is_half_fetched: bool,
 }
 
-/// A replica with newer data than an old copy.
+/// A replica with newer data.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct NewerReplica {
     #[prost(string, tag = "1")]
@@ -97,25 +104,11 @@ pub(crate) struct NewerReplica {
     /// The file by which the operator asks to continue from it; empty for none.
     #[prost(string, tag = "2")]
     pub(crate) order: String,
-    /// The start of the old copy's member that it has recorded.
-    #[prost(message, optional, tag = "3")]
-    pub(crate) start: Option<MemberStart>,
     /// Its [`Report::term`] and [`Report::index`].
     #[prost(uint64, tag = "4")]
     pub(crate) term: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) index: u64,
-}
-
-/// One start of a member.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct MemberStart {
-    /// Its incarnation, which a copy of the folder repeats.
-    #[prost(uint64, tag = "1")]
-    pub(crate) incarnation: u64,
-    /// Its random boot id.
-    #[prost(fixed64, tag = "2")]
-    pub(crate) boot_id: u64,
 }
 
 /// The state of a replica's data.
@@ -143,12 +136,6 @@ pub(crate) struct KnownMember {
     pub(crate) address: String,
     #[prost(bool, tag = "4")]
     pub(crate) is_voter: bool,
-    /// Its last start that the state has recorded.
-    #[prost(message, optional, tag = "5")]
-    pub(crate) start: Option<MemberStart>,
-    /// The last committed entry that it is known to have had; 0 while a leader checks that.
-    #[prost(uint64, tag = "6")]
-    pub(crate) acknowledged: u64,
 }
 
 /// What the leader wants of one replica.
@@ -187,6 +174,14 @@ pub(crate) struct Verdict {
     /// The file by which the operator asks to continue from the diverged replica.
     #[prost(string, tag = "11")]
     pub(crate) diverged_order: String,
+    /// The tip that it has reported, and what that is to the leader's history.
+    #[prost(message, optional, tag = "12")]
+    pub(crate) tip: Option<Era>,
+    #[prost(enumeration = "Relation", tag = "13")]
+    pub(crate) relation: i32,
+    /// The leader's last eras, unless they agree with that tip.
+    #[prost(message, optional, tag = "14")]
+    pub(crate) lineage: Option<LineageRecord>,
 }
 
 /// What a replica records beside its member's data.
@@ -202,14 +197,14 @@ pub struct ReplicaNote {
     /// Whether its data have diverged. They are then never deleted.
     #[prost(bool, tag = "4")]
     pub(crate) is_diverged: bool,
-    /// The last starts of its member, from the oldest.
-    #[prost(message, repeated, tag = "5")]
-    pub(crate) starts: Vec<MemberStart>,
     /// [`Report::term`] and [`Report::index`] of diverged data, which are not opened again.
     #[prost(uint64, tag = "6")]
     pub(crate) term: u64,
     #[prost(uint64, tag = "7")]
     pub(crate) index: u64,
+    /// The tip of diverged or rejected data.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) tip: Option<Era>,
 }
 
 /// The term, the index, and the name, which decides between equal data.
@@ -219,13 +214,6 @@ impl NewerReplica {
     /// Returns its [`Report::recency`].
     pub(crate) fn recency(&self) -> Recency<'_> {
         (self.term, self.index, Reverse(rank(&self.name)))
-    }
-}
-
-impl ReplicaNote {
-    /// Returns the incarnation and the boot id of each recorded start.
-    pub(crate) fn starts(&self) -> Vec<(u64, u64)> {
-        self.starts.iter().map(|start| (start.incarnation, start.boot_id)).collect()
     }
 }
 
@@ -248,6 +236,10 @@ impl Report {
         report.ok_or_else(|| "malformed report of a replica".to_owned())
     }
 
+    pub(crate) fn is_voter(&self) -> bool {
+        self.members.iter().any(|it| it.id == self.member && it.is_voter)
+    }
+
     pub(crate) fn leads(&self) -> bool {
         self.leader == self.address
     }
@@ -262,25 +254,11 @@ impl Report {
         (self.term, self.index, Reverse(rank(&self.name)))
     }
 
-    /// Returns whether it has data that could be opened.
-    pub(crate) fn has_data(&self) -> bool {
-        match self.state() {
-            DataState::Diverged => true,
-            DataState::Rejected => self.newer.is_some(),
-            _ => self.proves_cluster(),
-        }
-    }
-
-    /// Returns the last start of a member that its state has recorded.
-    pub(crate) fn start_of(&self, id: u64) -> Option<MemberStart> {
-        self.members.iter().find(|member| member.id == id)?.start
-    }
-
-    /// Returns whether its member had a start that its folder has not made.
-    pub(crate) fn has_missed(&self, start: MemberStart) -> bool {
-        let is_twin = |own: &MemberStart| own.incarnation == start.incarnation && *own != start;
-        self.starts.last().is_some_and(|last| last.incarnation < start.incarnation)
-            || self.starts.iter().any(is_twin)
+    /// Returns whether a cluster could continue from its data.
+    pub(crate) fn has_usable_data(&self) -> bool {
+        matches!(self.state(), DataState::Running | DataState::Diverged)
+            && self.proves_cluster()
+            && !self.is_half_fetched
     }
 
     /// Returns whether `holds` is true for the ids of a quorum of the voters that it knows.

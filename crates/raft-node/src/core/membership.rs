@@ -1,6 +1,5 @@
 //! The members of the cluster: how they find and recognize each other, and how they change.
 
-mod ancestry;
 pub(super) mod bootstrap;
 pub(super) mod contact_requests;
 pub(super) mod copies;

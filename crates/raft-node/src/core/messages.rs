@@ -10,6 +10,7 @@ use raft::eraftpb::{Message, MessageType};
 use self::check::Verdict;
 use super::{Core, CoreError};
 use crate::core::membership::lost_majority::is_of_leader;
+use crate::core::membership::peers::RemovalReason;
 use crate::wire::{HealthReportRequest, PeerBody, PeerMessage, TransferLeader, WireCommand};
 
 impl<T, R> Core<T, R> {
@@ -35,12 +36,26 @@ impl<T, R> Core<T, R> {
             self.refuse("message cannot be decoded");
             return Ok(());
         };
-        // Handled before the sender is checked: two members that reject each other would otherwise
-        // exchange such notices forever.
-        if let PeerBody::RemovalNotice(notice) = body {
-            return self.on_removal_notice(from, notice);
+        let tip = sender.and_then(|sender| sender.tip);
+        // A member that has lost its whole folder has nothing to keep, and is refused as such.
+        let is_compared = !sender.is_some_and(|it| self.peers.is_other_folder(from, it.data));
+        let agrees = !is_compared || self.agrees_with(from, tip, now);
+        // Notices are handled before the sender is checked: two members that reject each other would
+        // otherwise exchange them forever.
+        match body {
+            PeerBody::RemovalNotice(notice)
+                if agrees || notice.reason != RemovalReason::Removed as u32 =>
+            {
+                return self.on_removal_notice(from, notice);
+            }
+            PeerBody::Lineage(notice) if is_compared => return self.on_lineage(from, notice, now),
+            _ if !agrees => return Ok(()),
+            _ => {}
         }
         if self.heeds(from, sender, now) {
+            if let PeerBody::Raft(message) = &body {
+                self.check_eras(message, tip)?;
+            }
             self.on_body(from, body, now)?;
         } else if is_of_leader(&body) {
             self.hear_refused_leader(from, now)?;
@@ -89,7 +104,9 @@ impl<T, R> Core<T, R> {
             PeerBody::SnapshotRequest(request) => self.on_snapshot_request(from, request, now),
             PeerBody::EarlyResponses(batch) => self.on_early_responses(from, batch, now),
             PeerBody::Contacts(contacts) => self.on_contacts(from, contacts),
-            PeerBody::RemovalNotice(_) => unreachable!("it is handled before"),
+            PeerBody::RemovalNotice(_) | PeerBody::Lineage(_) => {
+                self.refuse("notice from another folder")
+            }
             PeerBody::HealthReport(report) => self.on_health_report(from, &report, now),
             PeerBody::HealthReportRequest(HealthReportRequest {}) => self.report_health_soon(now),
             PeerBody::Resources(received) => self.on_resources(from, received),
@@ -106,6 +123,10 @@ impl<T, R> Core<T, R> {
         now: Instant,
     ) -> Result<(), CoreError> {
         if self.promised_against(&message, now) {
+            return Ok(());
+        }
+        if self.elects_old_log(&message, now) {
+            self.refuse("the candidate lacks entries that another member has committed");
             return Ok(());
         }
         let kind = message.get_msg_type();

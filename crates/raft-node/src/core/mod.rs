@@ -11,6 +11,7 @@
 mod config;
 mod elections;
 mod health;
+mod history;
 mod log;
 mod membership;
 mod messages;
@@ -57,6 +58,7 @@ use self::elections::transfers::TransferState;
 use self::health::observations::PeerClocks;
 use self::health::resources::Resources;
 use self::health::round_trips::RoundTrips;
+use self::history::History;
 use self::log::appends::AppendQueue;
 use self::log::fetches::FetchTable;
 use self::log::flushes::FlushSchedule;
@@ -143,8 +145,7 @@ pub struct Core<T, R> {
     resources: Resources,
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
-    /// Whether its next candidacy skips terms; see `membership/ancestry.rs`.
-    skips_terms: bool,
+    history: History,
     contacting: ContactState,
     copies: CopyDetector,
     rivals: Rivals,
@@ -222,7 +223,7 @@ impl<T, R> Core<T, R> {
             resources: Resources::default(),
             peers: Peers::new(member, sender, target, contacts, is_new),
             refused_leader: None,
-            skips_terms: false,
+            history: History::new(found.applied, seed),
             contacting: ContactState::new(cluster, via, is_new, now, &tuning),
             copies: CopyDetector::default(),
             rivals: Rivals::new(is_new && membership.has_voter(member), now),
@@ -244,6 +245,7 @@ impl<T, R> Core<T, R> {
 
     fn begin(&mut self, is_alone: bool) -> Result<(), CoreError> {
         self.show_membership();
+        self.extend_lineage();
         self.draw_election_timeout();
         if is_alone {
             // No other member can be leader, so there is no election timeout to wait for.
@@ -335,6 +337,7 @@ impl<T, R> Core<T, R> {
         self.measure_lags(now);
         self.yield_if_stalled(now);
         self.pump_reads(now);
+        self.begin_era();
         self.pump_proposals(now);
         self.pump_repair(now);
         self.pump_membership(now);
@@ -456,7 +459,7 @@ impl<T, R> Core<T, R> {
         if self.raw.raft.randomized_election_timeout() >= 2 * self.tuning.election_ticks() {
             self.draw_election_timeout();
         }
-        self.skip_terms();
+        self.extend_lineage();
         self.election.note_state(self.raw.raft.state, self.raw.raft.term);
         self.repair_progress();
     }

@@ -58,7 +58,11 @@ impl<T, R> Core<T, R> {
         }
         self.empty_repeated_probe(&mut message);
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-        let message = convert::to_wire(message);
+        let is_append = message.get_msg_type() == MessageType::MsgAppend;
+        let mut message = convert::to_wire(message);
+        if is_append {
+            self.name_eras(&mut message);
+        }
         if is_snapshot {
             self.send_snapshot(to, message);
             return None;

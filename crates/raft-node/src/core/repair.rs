@@ -84,8 +84,13 @@ impl RepairState {
     /// Returns the hard state to be written. It has the true commit index, because a membership
     /// change is complete once a quorum has stored that.
     pub(super) fn with_commit(&self, mut hard_state: HardState) -> HardState {
-        hard_state.commit = hard_state.commit.max(self.withheld);
+        hard_state.commit = self.true_commit(hard_state.commit);
         hard_state
+    }
+
+    /// Returns the commit index, given the one that the `raft` crate knows.
+    pub(super) fn true_commit(&self, known: u64) -> u64 {
+        known.max(self.withheld)
     }
 
     fn begin(&mut self, knows_membership: bool, now: Instant) {

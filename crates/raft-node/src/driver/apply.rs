@@ -171,13 +171,17 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Returns the recorded members if they have changed since the last report.
+    /// Returns the recorded members if they have changed since the last report. The lineage goes
+    /// ahead of them.
     fn news(&mut self) -> Option<Arc<TargetMembership>> {
         let target = self.machine.roster()?;
         if self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &target)) {
             return None;
         }
         self.reported = Some(target.clone());
+        if let Some(lineage) = self.machine.lineage() {
+            self.reports.send(CoreEvent::Lineage(lineage));
+        }
         Some(target)
     }
 }

@@ -133,6 +133,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         let refused = published.counters.messages_refused > refused_before;
         let has_cluster_changed = cluster_version(&published) != cluster_before;
         drop(published);
+        self.monitor.lineage.lock().clone_from(self.core.lineage());
         self.monitor.serves_reads_at_once.store(self.core.serves_reads_at_once(), Ordering::SeqCst);
         let lease_end = self.core.serves_lease_reads_until().unwrap_or(Instant::ZERO);
         self.monitor.lease_end.store(lease_end.as_nanos(), Ordering::SeqCst);
@@ -159,67 +160,39 @@ impl<R: Send + 'static> ConsensusLoop<R> {
     }
 
     fn take(&mut self, event: CoreEvent<R>, now: Instant) -> Result<(), StopCause> {
-        let input = match event {
+        let core = &mut self.core;
+        match event {
             CoreEvent::Message { from, message } => {
                 self.backlog.leave(from, message.len());
-                Input::Message { from, message }
+                core.handle(Input::Message { from, message }, now).map_err(StopCause::Core)?;
             }
             CoreEvent::Contact { request, completer } => {
-                completer.complete(self.core.on_contact_at(request, now));
-                return Ok(());
+                completer.complete(core.on_contact_at(request, now))
             }
-            CoreEvent::Input(input) => input,
-            CoreEvent::Requests(all) => {
-                return all.into_iter().try_for_each(|it| self.take(it, now));
-            }
-            CoreEvent::RequestHealthReport => {
-                self.core.request_health_report(now);
-                return Ok(());
-            }
-            CoreEvent::Resources(state, memory) => {
-                self.core.set_resources(state, memory);
-                return Ok(());
-            }
-            CoreEvent::Room(room, log_bytes) => {
-                self.core.set_room(room, log_bytes);
-                return Ok(());
-            }
-            CoreEvent::TimeOfDay(time, at) => {
-                self.core.set_time_of_day(time, at);
-                return Ok(());
-            }
-            CoreEvent::Flush(done) => {
-                // If the flush thread has ended, the member stops, and dropping the job notifies
-                // its caller.
-                let _stopping = self.jobs.to_flush.send(FlushJob::Asked(done));
-                return Ok(());
-            }
-            CoreEvent::DamageFound => {
-                self.jobs.to_apply.send(ApplyJob::CheckDamage);
-                return Ok(());
-            }
+            CoreEvent::Input(input) => core.handle(input, now).map_err(StopCause::Core)?,
+            CoreEvent::Requests(all) => all.into_iter().try_for_each(|it| self.take(it, now))?,
+            CoreEvent::RequestHealthReport => core.request_health_report(now),
+            CoreEvent::Resources(state, memory) => core.set_resources(state, memory),
+            CoreEvent::Room(room, log_bytes) => core.set_room(room, log_bytes),
+            CoreEvent::TimeOfDay(time, at) => core.set_time_of_day(time, at),
+            // If the flush thread has ended, the member stops, and dropping the job notifies its
+            // caller.
+            CoreEvent::Flush(done) => drop(self.jobs.to_flush.send(FlushJob::Asked(done))),
+            CoreEvent::Lineage(lineage) => core.learn_lineage(lineage),
+            CoreEvent::Committed(tip) => core.note_committed(tip, now),
+            CoreEvent::DamageFound => self.jobs.to_apply.send(ApplyJob::CheckDamage),
             CoreEvent::StateDamaged { is_usable } => {
-                self.core.repair_state(now);
+                core.repair_state(now);
                 if is_usable {
-                    self.core.allow_stranding();
+                    core.allow_stranding();
                 }
-                return Ok(());
             }
-            CoreEvent::LogDamaged => {
-                self.core.drop_damaged_log();
-                return Ok(());
-            }
-            CoreEvent::SnapshotFailed => {
-                self.core.back_off_from_snapshots(now);
-                return Ok(());
-            }
-            CoreEvent::EarlyResponses(responses) => {
-                self.core.respond_early(responses, now);
-                return Ok(());
-            }
-            CoreEvent::Stop => return Ok(()),
-        };
-        self.core.handle(input, now).map_err(StopCause::Core)
+            CoreEvent::LogDamaged => core.drop_damaged_log(),
+            CoreEvent::SnapshotFailed => core.back_off_from_snapshots(now),
+            CoreEvent::EarlyResponses(responses) => core.respond_early(responses, now),
+            CoreEvent::Stop => {}
+        }
+        Ok(())
     }
 
     fn respond(

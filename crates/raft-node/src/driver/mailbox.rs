@@ -5,6 +5,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ByteSize, CommandId, Instant, MemberId};
 
 use super::actor::Actor;
@@ -40,6 +41,10 @@ pub(super) enum CoreEvent<R> {
     TimeOfDay(Duration, Instant),
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
+    /// The eras of the state.
+    Lineage(Lineage),
+    /// The tip of a member that this one may not hear.
+    Committed(Era),
     /// A thread has found damage in the state.
     DamageFound,
     /// The state machine has stopped applying entries until its state is replaced.

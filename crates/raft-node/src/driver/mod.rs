@@ -52,6 +52,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ByteSize, Instant, MemberId, Term};
 
 pub use self::clock::{Clock, Deadline};
@@ -231,6 +232,18 @@ impl<R: Send + 'static> Driver<R> {
         let mut probe = self.published.lock().clone();
         probe.counters.reads_by_clock += self.monitor.metrics.lease_reads.load(Ordering::Relaxed);
         probe
+    }
+
+    /// Returns the eras of the committed entries. They include all that any response has shown.
+    #[doc(hidden)]
+    pub fn lineage(&self) -> Lineage {
+        self.monitor.lineage.lock().clone()
+    }
+
+    /// See [`Core::note_committed`](crate::core::Core::note_committed).
+    #[doc(hidden)]
+    pub fn note_committed(&self, tip: Era) {
+        self.mailbox.send(CoreEvent::Committed(tip));
     }
 
     /// Returns how long the member has known no leader, counted from its start if it never knew

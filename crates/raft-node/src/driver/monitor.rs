@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use quorate_types::lineage::Lineage;
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
 use super::clock::Clock;
@@ -36,6 +37,8 @@ pub(super) struct Monitor {
     pub(super) resources: Arc<Mutex<Vec<MemberResources>>>,
     /// What the core has seen of the other members.
     pub(super) observations: Arc<Mutex<Observations>>,
+    /// The eras of the committed entries.
+    pub(super) lineage: Arc<Mutex<Lineage>>,
     /// The duration of the last log sync.
     pub(super) last_sync: Arc<Mutex<Duration>>,
     /// Samples in order of time.
@@ -95,6 +98,7 @@ impl Monitor {
             cluster_waiters: Arc::default(),
             observations: Arc::default(),
             resources: Arc::default(),
+            lineage: Arc::default(),
             last_sync: Arc::default(),
             samples: Arc::default(),
             next_sample: Arc::default(),

@@ -88,11 +88,10 @@ impl<R: Send + 'static> Driver<R> {
         machine: M,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
-        Self::start_at(OwnAddress::default(), &[], config, log, machine, transport)
+        Self::start_at(OwnAddress::default(), config, log, machine, transport)
     }
 
-    /// Does the same for a member that knows its addresses and its earlier starts; see
-    /// [`Core::set_own_address`] and [`Core::set_earlier_starts`].
+    /// Does the same for a member that knows its addresses; see [`Core::set_own_address`].
     ///
     /// # Errors
     ///
@@ -100,7 +99,6 @@ impl<R: Send + 'static> Driver<R> {
     #[doc(hidden)]
     pub fn start_at<M: StateMachine<Response = R>>(
         address: OwnAddress,
-        earlier_starts: &[(u64, u64)],
         config: DriverConfig,
         mut log: Box<dyn LogStore>,
         machine: M,
@@ -143,8 +141,10 @@ impl<R: Send + 'static> Driver<R> {
         machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
         let is_urgent = machine.is_urgent();
         core.set_urgent(is_urgent);
+        core.seed_eras(quorate_types::threads::draw_number());
         core.set_own_address(address, clock.now());
-        core.set_earlier_starts(earlier_starts);
+        machine.lineage().into_iter().for_each(|lineage| core.learn_lineage(lineage));
+        monitor.lineage.lock().clone_from(core.lineage());
         let driver = Self {
             mailbox: mailbox.clone(),
             signal,

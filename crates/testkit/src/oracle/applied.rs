@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_types::lineage::Era;
 use quorate_types::{CommandId, CommittedEntry, LogIndex};
 
 use super::model::{CommandEffect, Model};
@@ -149,7 +150,11 @@ impl AppliedLog {
 
     fn extend(&mut self, term: u64, hash: u64, entry: &CommittedEntry) {
         let index = entry.position.index.get();
-        for command in &entry.commands {
+        for command in entry
+            .commands
+            .iter()
+            .filter(|it| Era::begun_by(entry.position, it.id, &it.payload).is_none())
+        {
             let outcome = self.model.apply(index, command.id, command.floor, &command.payload);
             if outcome.is_some() {
                 self.by_id.insert(command.id, self.commands.len());

@@ -6,6 +6,7 @@ use quorate_kv_api::protocol::Command;
 use quorate_raft_node::committed_entry;
 use quorate_raft_node::core::{Probe, Role};
 use quorate_storage::LogBatch;
+use quorate_types::lineage::Era;
 use quorate_types::{CommandId, LogIndex};
 
 use crate::violation::Violation;
@@ -39,6 +40,9 @@ impl LeaderLog {
             let index = entry.position.index;
             let commands = committed_entry(entry.clone()).map(|entry| entry.commands);
             for command in commands.unwrap_or_default() {
+                if Era::begun_by(entry.position, command.id, &command.payload).is_some() {
+                    continue;
+                }
                 let before = self.commands.insert(command.id, index);
                 Violation::unless(before.is_none(), "logged-once", || {
                     format!("leader {member} logs {:?} at {before:?} and at {index}", command.id)

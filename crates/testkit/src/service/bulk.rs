@@ -55,7 +55,6 @@ fn step<T>(is_open: &IsOpen, future: impl Future<Output = Option<T>>) -> io::Res
 impl LinkSink {
     fn send(&self, chunk: &[u8]) -> io::Result<usize> {
         let from = current().machine;
-        links::LINKS.with_borrow_mut(|links| links.last_bulk = executor::now());
         let time = links::LINKS.with_borrow(|links| links.bulk_time) * chunk.len() as u32 / 1_024;
         step(&self.is_open, async {
             executor::until(|| links::delay(from, self.machine).is_some()).await;

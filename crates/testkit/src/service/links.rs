@@ -19,8 +19,6 @@ pub(super) struct Links {
     pub(super) reset_ppm: u64,
     /// The time of each KiB of a snapshot. It stands for a state that is far larger.
     pub(super) bulk_time: Duration,
-    /// When a part of one was last sent.
-    pub(super) last_bulk: Duration,
     /// Until then replicas exchange no reports, and only their members reach each other.
     pub(super) contacts_cut_until: Duration,
     /// Until then only the replicas reach each other, and not their members.

@@ -53,6 +53,14 @@ impl World<'_> {
         running.wake_scheduled = false;
         let mut inbox = std::mem::take(&mut running.inbox).into_iter();
         let core = &mut running.core;
+        let has_news = |it: &Input<_, _>| {
+            matches!(it, Input::Installed { .. } | Input::Applied { roster: Some(_), .. })
+        };
+        if inbox.as_slice().iter().any(has_news)
+            && let Some(lineage) = running.machine.kv.store().lineage()
+        {
+            core.learn_lineage(lineage);
+        }
         let mut handled = Ok(());
         if let Some(count) = running.repair.damage_after.take() {
             handled = inbox.by_ref().take(count).try_for_each(|input| core.handle(input, now));

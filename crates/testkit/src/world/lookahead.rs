@@ -28,6 +28,7 @@ const CODEC: EarlyCodec<LogReply> = EarlyCodec {
 /// Sets up a new core for the commands of its state machine.
 pub(super) fn connect(core: &mut Core<Ticket, LogReply>, machine: &StoreMachine) {
     machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
+    machine.lineage().into_iter().for_each(|lineage| core.learn_lineage(lineage));
     core.set_urgent(machine.is_urgent());
     core.set_early_codec(CODEC);
 }

@@ -278,6 +278,7 @@ impl World<'_> {
             | CoreError::Copy { .. }
             | CoreError::HistoryContradicted { .. }
             | CoreError::HistoryLost { .. }
+            | CoreError::HistoryForked { .. }
             | CoreError::LeaderLostData { .. } => enrollment.is_lost,
             _ => false,
         };

@@ -515,15 +515,15 @@ mutants! {
     M415,
     /// A leader changes the voters although no quorum of the new ones is alive.
     M416,
-    /// An old copy of a replica's data passes for the original after further starts.
+    /// A removed replica discards its side of a fork.
     M417,
-    /// A replica does not notice that its log lacks entries which it has acknowledged.
+    /// Old copies elect a leader although they have heard of further entries of their last term.
     M418,
     /// A voter with a slow disk loses its vote although all other disks are as slow.
     M419,
-    /// A member follows a leader that was started several times on an old copy of its folder.
+    /// A member takes the messages of the other side of a fork.
     M420,
-    /// A quorum of old copies repeats the terms that it has missed.
+    /// A member appends to the entries of another leader of the same term.
     M421,
     /// A timer counts from the tick before its put.
     M430,

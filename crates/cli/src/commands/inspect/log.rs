@@ -7,6 +7,7 @@ use quorate_raft_node::{Membership, committed_entry};
 use quorate_storage::LogEntry;
 use quorate_types::LogIndex;
 use quorate_types::backports::floor_char_boundary;
+use quorate_types::lineage::Era;
 
 use crate::failure::Failure;
 use crate::report::{Output, Record, escaped};
@@ -45,6 +46,11 @@ fn commands(entry: LogEntry) -> Vec<Record> {
     }
     if entry.commands.is_empty() {
         return without_origin("Empty", "a new leader".to_owned());
+    }
+    if let [only] = &entry.commands[..]
+        && Era::begun_by(entry.position, only.id, &only.payload).is_some()
+    {
+        return without_origin("Era", format!("of the leader {}", only.id.origin));
     }
     entry.commands.iter().map(|it| command(it.id.origin.get(), &it.payload)).collect()
 }

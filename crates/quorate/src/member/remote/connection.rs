@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use quorate_client::protocol::{
     BACKLOG_SIZE_MAX, ClientMessage, FrameError, FrameQueue, Lane, MemberContact, MemberMessage,
-    MessageReader, Refusal, Welcome,
+    MessageReader, PROTOCOL_VERSION, Refusal, Welcome,
 };
 use quorate_kv_api::Limits;
 use quorate_types::Instant;
 
 use super::greeting::{for_now, greet};
+use super::history::HistoryCheck;
 use super::in_flight::InFlight;
 use super::{ClientHost, ClientIdentity};
 use crate::client::Client;
@@ -27,6 +28,7 @@ pub struct ClientConnection {
     queue: FrameQueue,
     /// The members that the client knows.
     members: Arc<Vec<MemberContact>>,
+    history: HistoryCheck,
     has_received: bool,
     /// When bytes last arrived.
     heard: Instant,
@@ -64,6 +66,7 @@ impl ClientConnection {
             reader: MessageReader::default(),
             queue: FrameQueue::default(),
             members: Arc::default(),
+            history: HistoryCheck::default(),
             has_received: false,
             heard: now,
             heartbeat_due: None,
@@ -131,11 +134,19 @@ impl ClientConnection {
         let size_max = limits.request_bytes_max as usize + ENVELOPE_SIZE_MAX;
         let mut is_pinged = false;
         let mut budget = MESSAGES_PER_TURN_MAX;
+        let queued = self.queue.size();
         while budget > 0
             && self.queue.backlog() < BACKLOG_SIZE_MAX
             && let Some(message) = self.reader.read(size_max).map_err(for_now)?
         {
             budget -= 1;
+            if let ClientMessage::Seen(tip) = message {
+                self.history.unproven = Some(tip);
+                if self.history.objection(&self.host).is_some() {
+                    break;
+                }
+                continue;
+            }
             is_pinged |= matches!(message, ClientMessage::Ping);
             in_flight
                 .accept((message, self.reader.last_size()), &mut self.queue)
@@ -145,6 +156,13 @@ impl ClientConnection {
             self.waker.wake_by_ref();
         }
         in_flight.poll(&mut self.queue);
+        if let Some(objection) = self.history.objection(&self.host) {
+            self.close_with(&objection);
+            return Ok(());
+        }
+        if self.queue.size() > queued {
+            self.history.send_tip(&self.host, &mut self.queue);
+        }
         let is_leaving = self.host.is_leaving();
         let is_due = self.heartbeat_due.is_some_and(|at| at <= now);
         if is_pinged || is_due || is_leaving != self.has_announced_leaving {
@@ -179,6 +197,7 @@ impl ClientConnection {
         {
             let (client, welcome) = result?;
             let in_flight = InFlight::new(self.host.clone(), client, *id, self.waker.clone());
+            self.history = HistoryCheck::after(&welcome);
             self.queue.set_version(welcome.version);
             self.queue.push(Lane::Quick, &MemberMessage::Welcome(Box::new(welcome)));
             self.phase = ConnectionPhase::Serving(in_flight);
@@ -187,8 +206,16 @@ impl ClientConnection {
     }
 
     fn refuse(&mut self, refusal: Refusal) {
+        self.close_with(&MemberMessage::Refusal(refusal));
+    }
+
+    /// Drops the replies that wait.
+    fn close_with(&mut self, last: &MemberMessage) {
         self.queue = FrameQueue::default();
-        self.queue.push(Lane::Quick, &MemberMessage::Refusal(refusal));
+        if !matches!(last, MemberMessage::Refusal(_)) {
+            self.queue.set_version(PROTOCOL_VERSION);
+        }
+        self.queue.push(Lane::Quick, last);
         self.phase = ConnectionPhase::Closed;
     }
 }

@@ -11,6 +11,7 @@ use quorate_client::protocol::{Heartbeat, MemberContact};
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, MembersResponse};
+use quorate_types::lineage::Lineage;
 use quorate_types::{Instant, MemberId};
 
 use super::{ClientConnection, ClientLimits};
@@ -48,6 +49,11 @@ pub trait TaggedWrites: Send + Sync {
     /// Runs `work`, and passes its requests to consensus together.
     fn gather(&self, work: &mut dyn FnMut()) {
         work();
+    }
+
+    /// Returns the eras of the committed entries; by default none are known.
+    fn lineage(&self) -> Lineage {
+        Lineage::default()
     }
 
     /// Proposes a valid command. Nothing but the log may refuse a withdrawal for good.

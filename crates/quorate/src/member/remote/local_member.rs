@@ -11,6 +11,7 @@ use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
 use quorate_mvcc::AuditOutcome;
 use quorate_transport::events::defer;
 use quorate_types::Throttle;
+use quorate_types::lineage::Lineage;
 use tracing::{Level, warn};
 
 use super::{Authenticator, ClientHost, ClientLimits, HostOptions, TaggedWrites};
@@ -57,6 +58,10 @@ impl Operator {
 impl TaggedWrites for LocalMember {
     fn gather(&self, work: &mut dyn FnMut()) {
         self.member.driver.gather(work);
+    }
+
+    fn lineage(&self) -> Lineage {
+        self.member.driver.lineage()
     }
 
     fn submit(

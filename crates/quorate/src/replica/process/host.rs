@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
+use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{MemberId, threads};
 use tracing::warn;
 
@@ -20,12 +21,12 @@ use crate::config::memory::MemoryData;
 use crate::config::{Config, Data};
 use crate::data::OpenData;
 use crate::data::contact::ContactSender;
-use crate::error::OpenError;
+use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::node::{Node, open_transport};
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{DataFault, MemberView, ReplicaHost, StoredMember};
-use crate::replica::report::{MemberStart, ReplicaNote};
+use crate::replica::report::ReplicaNote;
 use crate::replica::simulated::MACHINE;
 use crate::tools::repair;
 
@@ -90,7 +91,7 @@ impl ProcessHost {
 
     /// Takes the member away from the replica's handles, once their requests have ended.
     pub(super) fn take_node(&mut self, timeout: Duration) -> Option<Node> {
-        self.routes.leave_member();
+        self.routes.leave_member(self.node.as_ref());
         let deadline = Instant::now() + timeout;
         while !self.routes.has_left_member() && Instant::now() < deadline {
             threads::sleep(Duration::from_millis(2));
@@ -118,18 +119,12 @@ impl ReplicaHost for ProcessHost {
         }
     }
 
-    fn open(
-        &mut self,
-        member: &StoredMember,
-        others: &Cluster,
-        note: &ReplicaNote,
-    ) -> Result<(), DataFault> {
+    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault> {
         self.stop_listening();
         let exchange = self.shared.exchange.clone();
         let mut config = self.config.clone().named(member.name()).members_at(others.clone());
         let respond = Arc::new(move |request: &[u8]| exchange.respond(request));
-        config.replica =
-            Some(ReplicaLink { identity: member.0.clone(), starts: note.starts(), respond });
+        config.replica = Some(ReplicaLink { identity: member.0.clone(), respond });
         let node = Node::open(config)?;
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
@@ -151,10 +146,6 @@ impl ReplicaHost for ProcessHost {
         let now = member.driver.now();
         let view = MemberView {
             members: reader.members(),
-            start: MemberStart {
-                incarnation: member.driver.incarnation(),
-                boot_id: member.boot_id,
-            },
             consensus: Consensus::seen(member.driver.probe(), now),
             now,
             voters,
@@ -168,6 +159,18 @@ impl ReplicaHost for ProcessHost {
         }
         self.invalid_voters = invalid;
         Ok(view)
+    }
+
+    fn lineage(&self) -> Lineage {
+        self.node().member().driver.lineage()
+    }
+
+    fn note_committed(&mut self, tip: Era) {
+        self.node().member().driver.note_committed(tip);
+    }
+
+    fn check_remote(&self) -> Option<Result<(), Error>> {
+        self.routes.check_remote()
     }
 
     fn close(&mut self) {

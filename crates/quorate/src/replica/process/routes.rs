@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 use quorate_client::Connector;
 use quorate_client::dispatch::Dispatcher;
 use quorate_client::remote::switch::{Route, Switch};
+use quorate_types::lineage::{Era, Relation};
 use tracing::warn;
 
+use crate::error::{Error, RemoteError};
 use crate::member::node::Node;
 use crate::replica::supervisor::RouteChoice;
 
@@ -19,17 +21,22 @@ pub(super) struct Routes {
     remote: Option<Arc<Dispatcher>>,
     /// The former route to the member, while writes are on it, and until when they are awaited.
     local: (Weak<Route>, Instant),
+    /// The end of the history that callers may have seen, on any route.
+    seen: Option<Era>,
 }
 
 impl Routes {
     pub(super) fn new(switch: Arc<Switch>, connector: Option<Connector>) -> Self {
         let local = (Weak::new(), Instant::now());
-        Self { switch, connector, choice: RouteChoice::Nowhere, remote: None, local }
+        Self { switch, connector, choice: RouteChoice::Nowhere, remote: None, local, seen: None }
     }
 
     pub(super) fn follow(&mut self, choice: RouteChoice, node: Option<&Node>) {
         // A member that does not serve its own replica would not serve others well either.
         node.into_iter().for_each(|node| node.turn_clients_away(choice != RouteChoice::Local));
+        self.follow_history(
+            node.filter(|_| [&choice, &self.choice].contains(&&RouteChoice::Local)),
+        );
         if choice == self.choice {
             return;
         }
@@ -48,6 +55,7 @@ impl Routes {
                 let started = connector.start(Some(RECONNECTION_SPREAD));
                 let failed = |error: &_| warn!(%error, "cannot start a remote client");
                 let Ok(remote) = started.inspect_err(failed) else { return };
+                remote.bind_to(*cluster, self.seen);
                 remote.set_addresses(addresses.clone());
                 self.remote.replace(remote.clone()).into_iter().for_each(|former| former.retire());
                 Some(Route::new(*cluster, remote.client(), move || remote.has_writes()))
@@ -65,8 +73,30 @@ impl Routes {
         self.choice = choice;
     }
 
+    /// Ends the client if its route has another history than it has seen.
+    fn follow_history(&mut self, local: Option<&Node>) {
+        if let Some(Err(error @ Error::Remote(RemoteError::HistoryLost))) = self.check_remote() {
+            self.switch.end(error);
+        }
+        let lineage = local.map(|node| node.member().driver.lineage());
+        let of_remote = self.remote.as_ref().and_then(|remote| remote.tip());
+        self.seen = self.seen.into_iter().chain(of_remote).max_by_key(Era::end);
+        let Some(lineage) = lineage.filter(|_| self.switch.is_used()) else { return };
+        match self.seen.map(|seen| lineage.relation_of(&seen)) {
+            Some(Relation::Forked) => self.switch.lose_history(),
+            Some(Relation::Ahead) => {}
+            _ => self.seen = lineage.tip().or(self.seen),
+        }
+    }
+
+    /// Checks that the remote client, if there is one, reaches a member with a leader.
+    pub(super) fn check_remote(&self) -> Option<Result<(), Error>> {
+        self.remote.as_ref().map(|remote| remote.check_path())
+    }
+
     /// Lets new requests wait instead of going to the member.
-    pub(super) fn leave_member(&mut self) {
+    pub(super) fn leave_member(&mut self, node: Option<&Node>) {
+        self.follow_history(node.filter(|_| self.choice == RouteChoice::Local));
         if self.choice == RouteChoice::Local {
             self.follow(RouteChoice::Nowhere, None);
         }

@@ -79,7 +79,6 @@ impl Supervisor {
             name: report.name.clone(),
             address: report.address.clone(),
             is_voter: true,
-            ..KnownMember::default()
         };
         let mut pact: Vec<KnownMember> = reports.iter().map(seat).collect();
         pact.sort_by_key(|seat| seat.id);
@@ -194,7 +193,7 @@ impl Supervisor {
             reports.any(|it| it.member == member.id && it.state() == DataState::Running)
         };
         let is_first = view.consensus.term.get() == 0 && first.id == self.own.member;
-        if view.consensus.leader.is_some() && !self.has_caught_up {
+        if view.consensus.leader.is_some() && self.own.is_behind {
             step.host.request_health_report();
         } else if is_first && others.iter().all(runs) {
             MemberId::from_u64(first.id).into_iter().for_each(|own| step.host.transfer(own));

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_types::Instant;
+use quorate_types::lineage::Relation;
 use tracing::{error, info, warn};
 
 use super::directory::FRESH;
-use super::{Step, Supervisor};
+use super::state::{Disposal, FolderState};
+use super::{KnownCluster, Step, Supervisor};
 use crate::replica::host::{DataFault, MemberView, StoredMember};
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, ReplicaNote, Report};
@@ -14,46 +17,32 @@ impl Supervisor {
     /// Takes the next step with the folder. Returns what the replica waits for, if it is not merely
     /// a leader.
     pub(super) fn tend_folder(&mut self, step: &mut Step<'_>) -> Option<WaitCause> {
-        let mut wait = None;
-        if step.now >= self.next_attempt && !self.own.is_leaving {
-            // The order is checked against what the others say, so it waits for them.
-            if step.now >= self.started + self.election_time() && step.host.take_order() {
-                self.continue_from_here(step);
-            }
-            self.follow_successor(step);
-            match self.own.state() {
-                DataState::Closed => self.open_stored(step),
-                DataState::Running => self.check_running(step),
-                DataState::Rejected if self.old_copy.is_some() => self.tend_old_copy(step),
-                DataState::Rejected => self.rejoin_if_led(step),
-                DataState::Diverged => {}
-                DataState::Empty => wait = self.fill(step),
-            }
+        if self.own.is_leaving || self.fault.as_ref().is_some_and(|(_, next)| step.now < *next) {
+            return None;
         }
-        // A replica that has served goes on as a client while it cannot open its member.
-        let fault = self.fault.clone().filter(|_| !self.was_ready);
-        fault.map(|cause| WaitCause::Folder { cause }).or(wait)
+        // The order is checked against what the others say, so it waits for them.
+        if step.now >= self.started + self.election_time() && step.host.take_order() {
+            self.continue_from_here(step);
+        }
+        self.follow_successor(step);
+        match self.state {
+            FolderState::Closed => self.open_stored(step),
+            FolderState::Running(_) => self.check_running(step),
+            FolderState::Rejected { since, is_removed } => {
+                self.rejoin_if_led(since, is_removed, step)
+            }
+            FolderState::Diverged => self.leave_fork(step),
+            FolderState::Empty => return self.fill(step),
+        }
+        None
     }
 
     /// Returns the state of the running member, and closes one that has stopped.
     pub(super) fn look_at_member(&mut self, step: &mut Step<'_>) -> Option<MemberView> {
-        if self.own.state() != DataState::Running {
-            return None;
-        }
-        let view = step.host.view().inspect_err(|_| step.host.close());
-        let view = view.map_err(|fault| self.note_fault(fault, step)).ok()?;
-        self.record_start(view.start, step);
-        self.acknowledgements.note(&view, self.applied.0);
-        let applied = view.consensus.applied.index.get();
-        if applied != self.applied.0 {
-            self.applied = (applied, step.now);
-        }
-        if let Some(cause) = self.contradiction(step.now) {
-            self.close(step);
-            self.note_fault(DataFault::Diverged(cause), step);
-            return None;
-        }
-        Some(view)
+        self.state.running()?;
+        let view = step.host.view();
+        self.read_history(step);
+        view.map_err(|fault| self.note_fault(fault, step)).ok()
     }
 
     fn open_stored(&mut self, step: &mut Step<'_>) {
@@ -62,15 +51,14 @@ impl Supervisor {
                 self.stored = Some(stored);
                 self.own.term = self.note.term;
                 self.own.index = self.note.index;
-                self.own.set_state(DataState::Diverged);
+                self.turn(FolderState::Diverged, step);
             }
             Ok(Some(stored)) => self.enter(stored, step),
             Ok(None) => {
                 self.fault = None;
                 self.stored = None;
-                self.own.set_state(DataState::Empty);
-                let note = ReplicaNote { is_diverged: false, ..self.note.clone() };
-                self.record(note, step);
+                self.own.tip = None;
+                self.turn(FolderState::Empty, step);
             }
             Err(fault) => self.note_fault(fault, step),
         }
@@ -78,69 +66,71 @@ impl Supervisor {
 
     /// Opens a member, whose data are created if the folder has none.
     pub(super) fn enter(&mut self, member: StoredMember, step: &mut Step<'_>) {
-        let result = step.host.open(&member, &self.opened_with, &self.note);
+        let result = step.host.open(&member, &self.opened_with);
         if self.stored.as_ref().map(StoredMember::ids) != Some(member.ids()) {
             self.own.members.clear();
             self.own.index = 0;
-            self.applied.0 = 0;
-            self.acknowledgements = Default::default();
         }
         self.stored = Some(member);
         if let Err(fault) = result {
             return self.note_fault(fault, step);
         }
         self.fault = None;
-        self.own.set_state(DataState::Running);
-        self.member_led = step.now;
-        self.has_caught_up = false;
-        self.detached_at = None;
-        self.record(ReplicaNote { pact: Vec::new(), ..self.note.clone() }, step);
+        self.turn(FolderState::opened(step.now), step);
+        self.record(ReplicaNote { pact: Vec::new(), tip: None, ..self.note.clone() }, step);
     }
 
     fn note_fault(&mut self, fault: DataFault, step: &mut Step<'_>) {
-        match fault {
-            DataFault::Removed | DataFault::Rejected(_) => {
-                self.rejected = (fault != DataFault::Removed).then_some(step.now);
-                if let DataFault::Rejected(cause) = fault {
-                    warn!(cause, "the data are useless, and are put aside once there is a leader");
-                }
-                self.fault = None;
-                self.own.set_state(DataState::Rejected);
+        let since = step.now;
+        let state = match fault {
+            DataFault::Removed => FolderState::Rejected { since, is_removed: true },
+            DataFault::Rejected(cause) => {
+                warn!(cause, "the data are useless, and are put aside once there is a leader");
+                FolderState::Rejected { since, is_removed: false }
             }
             DataFault::Diverged(cause) => {
                 error!(cause, "this replica has acknowledged writes that the leader lacks");
-                self.own.set_state(DataState::Diverged);
-                let Report { term, index, .. } = self.own;
-                let note = ReplicaNote { is_diverged: true, term, index, ..self.note.clone() };
-                self.record(note, step);
+                FolderState::Diverged
             }
             DataFault::Other(cause) => {
-                self.own.set_state(DataState::Closed);
-                self.fail(cause, step);
+                self.turn(FolderState::Closed, step);
+                return self.fail(cause, step);
             }
-        }
+        };
+        let is_diverged = matches!(state, FolderState::Diverged) || self.note.is_diverged;
+        self.fault = None;
+        self.turn(state, step);
+        // The member may have stopped before it was looked at.
+        let (term, index) = self.own.tip.map(|tip| tip.end()).unwrap_or_default();
+        self.own.term = self.own.term.max(term);
+        self.own.index = self.own.index.max(index);
+        let Report { term, index, tip, .. } = self.own;
+        self.record(ReplicaNote { is_diverged, term, index, tip, ..self.note.clone() }, step);
     }
 
-    fn fail(&mut self, cause: String, step: &Step<'_>) {
-        if self.fault.as_ref() != Some(&cause) {
+    pub(super) fn fail(&mut self, cause: String, step: &Step<'_>) {
+        if self.fault.as_ref().is_none_or(|(known, _)| *known != cause) {
             warn!(cause, "cannot use the data folder");
         }
-        self.fault = Some(cause);
-        self.next_attempt = step.now + RETRY_INTERVAL;
+        self.fault = Some((cause, step.now + RETRY_INTERVAL));
     }
 
     fn check_running(&mut self, step: &mut Step<'_>) {
         let now = step.now;
-        if self.own.proves_cluster() {
-            self.record(ReplicaNote { cluster: self.own.cluster, ..self.note.clone() }, step);
+        if self.own.proves_cluster()
+            && self.record(ReplicaNote { cluster: self.own.cluster, ..self.note.clone() }, step)
+        {
+            self.fault = None;
         }
-        if self.verdict(now).is_some_and(|verdict| verdict.is_removed) {
-            self.close(step);
+        let led = self.state.running().map_or(now, |member| member.led);
+        if let Some(cause) = self.fork(now) {
+            self.note_fault(DataFault::Diverged(cause), step);
+        } else if self.verdict(now).is_some_and(|it| it.is_removed && it.lineage.is_none()) {
             self.note_fault(DataFault::Removed, step);
         } else if self.is_stillborn(now) {
             info!("the other replicas have lost their data before the cluster had a leader");
-            self.put_aside(false, step);
-        } else if now >= self.member_led + self.settings.election_timeout * 2 {
+            self.put_aside(Disposal::Blank, step);
+        } else if now >= led + self.settings.election_timeout * 2 {
             // If a quorum has new addresses, no leader can record them.
             let moved = self.moved_members(now);
             let is_new = |name: &str| !self.opened_with.addresses(name).eq(moved.addresses(name));
@@ -151,7 +141,7 @@ impl Supervisor {
                 self.opened_with
                     .members
                     .retain(|name, _| members.iter().any(|it| it.name == *name));
-                self.close(step);
+                self.turn(FolderState::Closed, step);
                 self.open_stored(step);
             }
         }
@@ -159,24 +149,36 @@ impl Supervisor {
 
     /// Puts rejected data aside once a quorum is known to work without them.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M414))]
-    fn rejoin_if_led(&mut self, step: &mut Step<'_>) {
+    fn rejoin_if_led(&mut self, since: Instant, is_removed: bool, step: &mut Step<'_>) {
         let is_known = self.own.cluster != 0;
         let is_own = |report: &Report| report.cluster == self.own.cluster || !is_known;
-        let is_kept = self.stored.is_none() || self.knows_lost_start(step.now);
         // A leader that needed these data for its quorum goes on for a moment.
-        let is_proven =
-            self.rejected.is_none_or(|at| step.now >= at + self.election_time() + FRESH)
-                || self.verdict(step.now).is_some_and(|verdict| verdict.is_removed)
-                || is_kept;
+        let is_overdue = step.now >= since + self.election_time() + FRESH;
+        let disposal = match self.relation_to_leader(step.now) {
+            _ if self.stored.is_none() => Disposal::Keep,
+            None if self.own.tip.is_none() => Disposal::Damaged,
+            Some(Relation::Prefix) => Disposal::Prefix,
+            // A leader that is a replica will compare them.
+            None | Some(Relation::Ahead)
+                if !is_overdue || self.led(step.now).any(Report::leads) =>
+            {
+                return;
+            }
+            _ => Disposal::Keep,
+        };
+        let is_proven = is_removed
+            || is_overdue
+            || disposal == Disposal::Keep
+            || self.verdict(step.now).is_some_and(|verdict| verdict.is_removed);
         if is_proven && self.led(step.now).any(is_own) {
-            self.put_aside(is_kept, step);
+            self.put_aside(disposal, step);
         }
     }
 
     /// Gives way to a cluster that the operator has made from the data of this one. A restored one
     /// may be a test system, so a cluster that works does not give way to it.
     fn follow_successor(&mut self, step: &mut Step<'_>) {
-        let led = self.cluster_led.unwrap_or(self.started);
+        let led = self.known.led.unwrap_or(self.started);
         let is_stuck = self.own.cluster != 0 && step.now >= led + self.election_time() * 2;
         let is_successor = |report: &&Report| {
             report.predecessors.contains(&self.own.cluster)
@@ -185,7 +187,7 @@ impl Supervisor {
         let Some(successor) = self.led(step.now).find(is_successor).cloned() else { return };
         if self.own.state() != DataState::Empty {
             warn!(replica = successor.name, "the cluster continues from other data");
-            if !self.put_aside(true, step) {
+            if !self.put_aside(Disposal::Keep, step) {
                 return;
             }
         }
@@ -195,6 +197,8 @@ impl Supervisor {
     /// Finds the cluster of an empty replica, and opens its member if the leader has added one.
     fn fill(&mut self, step: &mut Step<'_>) -> Option<WaitCause> {
         let now = step.now;
+        self.record(ReplicaNote { is_diverged: false, tip: None, ..self.note.clone() }, step)
+            .then_some(())?;
         self.fault = None;
         if !self.is_led(now) {
             let is_alive = |it: &&Report| !self.note.predecessors.contains(&it.cluster);
@@ -228,8 +232,7 @@ impl Supervisor {
         add_predecessors(&mut note, report.predecessors.iter().copied());
         if self.record(note, step) {
             self.own.cluster = report.cluster;
-            self.cluster_led = None;
-            self.last_members.clear();
+            self.known = KnownCluster::default();
             if had_pact {
                 self.draw_nonce(step);
             }
@@ -240,15 +243,14 @@ impl Supervisor {
     fn continue_from_here(&mut self, step: &mut Step<'_>) {
         let state = self.own.state();
         let survivor = self.survivor(step.now).filter(|it| it.address != self.own.address);
-        let is_old = self.old_copy.is_some() || self.is_behind_set_back(&self.own, step.now);
-        let is_newer =
-            |it: &&Report| is_old || (it.term, it.index) > (self.own.term, self.own.index);
+        let is_newer = |it: &&Report| (it.term, it.index) > (self.own.term, self.own.index);
         let refusal = match survivor.filter(is_newer) {
             _ if state == DataState::Diverged => None,
             _ if self.is_led(step.now) => Some("the cluster has a leader".to_owned()),
             Some(survivor) => Some(format!("{} has newer data", survivor.name)),
-            None if state == DataState::Rejected && self.old_copy.is_none() => {
-                Some("its data are of no use".to_owned())
+            None if state == DataState::Rejected => Some("its data are of no use".to_owned()),
+            None if self.own.is_half_fetched && self.own.index > 0 => {
+                Some("it has only a part of the data".to_owned())
             }
             None => None,
         };
@@ -259,14 +261,14 @@ impl Supervisor {
         let mut note =
             ReplicaNote { predecessors: self.note.predecessors.clone(), ..Default::default() };
         add_predecessors(&mut note, Some(self.own.cluster).filter(|cluster| *cluster != 0));
-        self.close(step);
+        self.turn(FolderState::Closed, step);
         self.opened_with.members.clear();
-        self.last_members.clear();
-        self.cluster_led = None;
+        self.known = KnownCluster::default();
+        self.own.tip = None;
         self.directory.verdict = None;
         // A member that has never received anything has nothing to continue from.
         let is_blank = state == DataState::Running && self.own.index == 0;
-        if state == DataState::Empty || is_blank && self.put_aside(false, step) {
+        if state == DataState::Empty || is_blank && self.put_aside(Disposal::Blank, step) {
             if self.record(note, step) {
                 let own = &self.settings;
                 self.enter(StoredMember::alone(&own.name, &own.address, step.host.draw()), step);
@@ -277,39 +279,6 @@ impl Supervisor {
             self.open_stored(step);
         }
         self.describe(None, step.now);
-    }
-
-    pub(super) fn close(&mut self, step: &mut Step<'_>) {
-        let was_running = self.own.state() == DataState::Running;
-        self.own.set_state(DataState::Closed);
-        self.own.leader.clear();
-        self.own.newer = None;
-        self.old_copy = None;
-        if was_running {
-            self.exchange.publish(self.own.clone(), Default::default());
-            step.host.close();
-        }
-    }
-
-    /// Returns whether the replica is empty afterwards.
-    pub(super) fn put_aside(&mut self, is_kept: bool, step: &mut Step<'_>) -> bool {
-        if self.own.state() != DataState::Rejected {
-            self.close(step);
-        }
-        if let Err(cause) = step.host.put_aside(is_kept) {
-            self.fail(cause, step);
-            return false;
-        }
-        let Report { address, zone, is_leaving, order, .. } = std::mem::take(&mut self.own);
-        self.own = Report { address, zone, is_leaving, order, ..Report::default() };
-        self.stored = None;
-        self.old_copy = None;
-        self.opened_with.members.clear();
-        self.draw_nonce(step);
-        let ReplicaNote { cluster, predecessors, .. } = self.note.clone();
-        self.record(ReplicaNote { cluster, predecessors, ..ReplicaNote::default() }, step);
-        self.describe(None, step.now);
-        true
     }
 
     pub(super) fn draw_nonce(&mut self, step: &mut Step<'_>) {

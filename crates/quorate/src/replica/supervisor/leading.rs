@@ -69,8 +69,12 @@ impl Supervisor {
         let term = view.consensus.term.get();
         // A leader that was suspended itself blames no other member.
         let goes_on = |it: &Leadership| it.term == term && now < it.last_step + FRESH;
-        let mut state =
-            self.leadership.take().filter(goes_on).unwrap_or(Leadership::new(term, now));
+        let mut state = self
+            .state
+            .running_mut()
+            .and_then(|it| it.leadership.take())
+            .filter(goes_on)
+            .unwrap_or(Leadership::new(term, now));
         state.last_step = now;
         state.awaited.take_if(|(after, until)| *after != view.members.changed() || now >= *until);
         let report = view.consensus.survey.as_deref();
@@ -104,7 +108,7 @@ impl Supervisor {
         if is_busy || verdicts.is_empty() || !is_settled(view) {
             step.host.request_health_report();
         }
-        self.leadership = Some(state);
+        self.state.running_mut().expect("its member leads").leadership = Some(state);
         verdicts
     }
 
@@ -114,7 +118,9 @@ impl Supervisor {
         if let Readiness::Waiting(cause) = readiness {
             outlook.waiting = Some(cause.to_string());
         }
-        let Some(state) = &self.leadership else { return outlook };
+        let Some(state) = self.state.running().and_then(|it| it.leadership.as_ref()) else {
+            return outlook;
+        };
         outlook.plans = state.plans.clone();
         let age = FRESH + PAUSE_PER_REPLICA * self.askers(MEMORY, now).count() as u32;
         for report in self.askers(age, now).filter(|it| it.member == 0 && !it.is_leaving) {
@@ -244,6 +250,7 @@ impl Supervisor {
                 diverged: diverged.map(|it| it.name.clone()).unwrap_or_default(),
                 diverged_order: diverged.map(|it| it.order.clone()).unwrap_or_default(),
                 is_bypassed: state.impaired_since.contains_key(&id),
+                ..if is_own { self.histories.verdict_on(report) } else { Verdict::default() }
             }
         };
         reports.into_iter().map(|report| (report.address.clone(), verdict(report))).collect()

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use quorate_types::status::HealthReport;
 use quorate_types::{Instant, MemberId};
 
 use super::Supervisor;
+use super::state::CatchUp;
 use crate::client::liveness::{ALIVE_WITHIN, Liveness};
 use crate::replica::host::{MemberView, StoredMember};
-use crate::replica::report::{DataState, KnownMember, MemberStart, Report};
+use crate::replica::report::{DataState, KnownMember, Report};
 
 impl Supervisor {
     /// Brings the replica's own report up to date.
@@ -25,8 +27,9 @@ impl Supervisor {
         own.origin = self.stored.as_ref().and_then(StoredMember::predecessor).unwrap_or(0);
         own.pact.clone_from(&self.note.pact);
         own.leader.clear();
+        own.is_behind = false;
         if self.stored.is_none() {
-            own.members.clone_from(&self.last_members);
+            own.members.clone_from(&self.known.members);
         }
         let (Some(view), Some(stored)) = (view, &self.stored) else { return };
         let known = |member: &quorate_kv_api::Member| KnownMember {
@@ -34,16 +37,14 @@ impl Supervisor {
             name: member.name.clone(),
             address: member.peer_urls.join(","),
             is_voter: !member.is_learner,
-            start: (member.data_id != 0)
-                .then(|| MemberStart { incarnation: member.life, boot_id: member.boot_id() }),
-            acknowledged: 0,
         };
         own.members = match view.members.are_kept() {
             true => view.members.list().map(known).collect(),
             false => stored.0.bootstrap_members().iter().map(known).collect(),
         };
         own.changed = view.members.get(own.member).map_or(0, |_| view.members.changed());
-        own.starts.clone_from(&self.note.starts);
+        own.is_half_fetched = own.members.iter().all(|it| it.id != own.member)
+            && view.members.removed().iter().all(|it| it.id != own.member);
         own.term = view.consensus.applied.term.get();
         own.index = view.consensus.log_last.get();
         // A learner never forgets a leader that is gone, but its health reports end.
@@ -59,33 +60,56 @@ impl Supervisor {
             }
             _ => {}
         }
-        if !own.leader.is_empty() {
-            self.member_led = now;
-            let health = report.map(|report| Liveness::of(report, view.now));
-            let member = view.members.get(own.member).zip(health);
-            self.has_caught_up |=
-                member.is_some_and(|(it, health)| health.check_caught_up(it).is_ok());
-        } else {
-            for member in &mut own.members {
-                let last = self.acknowledgements.last_by_member.get(&member.id);
-                member.acknowledged = last.copied().unwrap_or(0);
-            }
-        }
+        self.describe_progress(view, report, now);
         self.describe_disk(view, now);
     }
 
+    /// Decides whether the member can serve, from a recent `report` of its leader.
+    fn describe_progress(
+        &mut self,
+        view: &MemberView,
+        report: Option<&HealthReport>,
+        now: Instant,
+    ) {
+        let patience = self.election_time();
+        let Some(member) = self.state.running_mut() else { return };
+        if !self.own.leader.is_empty() {
+            member.led = now;
+        }
+        let report = report.filter(|_| member.led == now);
+        let is_close =
+            report.zip(view.members.get(self.own.member)).is_some_and(|(report, own)| {
+                Liveness::of(report, view.now).check_caught_up(own).is_ok()
+            });
+        let last = report.map_or(u64::MAX, |report| report.last.get());
+        member.progress = match member.progress {
+            CatchUp::Current(_) if is_close => CatchUp::Current(now),
+            CatchUp::Current(at) if now < at + patience => CatchUp::Current(at),
+            CatchUp::Behind(due)
+                if is_close && view.consensus.applied.index.get() >= due.min(last) =>
+            {
+                CatchUp::Current(now)
+            }
+            CatchUp::Behind(due) if is_close => CatchUp::Behind(due.min(last)),
+            _ => CatchUp::Behind(last),
+        };
+        self.own.is_behind = !self.can_serve();
+    }
+
     fn describe_disk(&mut self, view: &MemberView, now: Instant) {
+        let Some(member) = self.state.running_mut() else { return };
         let timeout = self.settings.election_timeout;
         let writing = view.consensus.writing_for.unwrap_or_default();
         // Only longer writes stay before this one, so the first is the longest.
-        self.slow_writes
+        member
+            .slow_writes
             .retain(|(time, at)| *time > writing && now < *at + timeout * SLOW_FOR_TIMEOUTS);
-        self.slow_writes.push((writing, now));
+        member.slow_writes.push((writing, now));
         self.own.is_impaired = view.lacks_room || writing >= timeout * STUCK_AFTER_TIMEOUTS;
         let time = match self.own.is_impaired {
             true if view.lacks_room => Duration::MAX,
             true => writing,
-            false => self.slow_writes[0].0,
+            false => member.slow_writes[0].0,
         };
         self.own.write_ms = time.as_millis().try_into().unwrap_or(u32::MAX);
     }

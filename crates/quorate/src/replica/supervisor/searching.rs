@@ -12,10 +12,30 @@ use crate::config::cluster::Cluster;
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, Verdict, path_of};
 
+/// When a replica asks others.
+pub(super) struct SearchTimers {
+    /// Since when it has been looking for a leader.
+    since: Instant,
+    /// Until when it reports often, so that the leader learns of the end of a wait.
+    busy_until: Instant,
+    /// The position of the merely listed replica that was asked last, and the time of the next.
+    turn: usize,
+    next_turn: Instant,
+}
+
+impl SearchTimers {
+    pub(super) fn new(random: u64, now: Instant) -> Self {
+        Self { since: now, busy_until: now, turn: random as usize, next_turn: now }
+    }
+}
+
 impl Supervisor {
     /// Reports to the leader. A replica that reaches none asks the members and the listed replicas.
     pub(super) fn ask_others(&mut self, is_busy: bool, step: &mut Step<'_>) {
         let now = step.now;
+        if is_busy {
+            self.search.busy_until = now + EAGER_INTERVAL * 3;
+        }
         let verdict = self.verdict(now);
         let pause = verdict.map(|verdict| Duration::from_millis(verdict.pause_ms.into()));
         let leader = self.leader_address(now).filter(|leader| *leader != self.own.address);
@@ -24,16 +44,16 @@ impl Supervisor {
         let searches = !self.own.leads()
             && (verdict.is_none() || is_cut_off || leader.as_ref().is_none_or(is_unreached));
         if !searches {
-            self.search_since = now;
+            self.search.since = now;
         }
         // Waiting may take hours, and hundreds of replicas may wait.
-        let is_early = now < self.search_since + EAGER_TIME;
+        let is_early = now < self.search.since + EAGER_TIME;
         let interval = if is_early { EAGER_INTERVAL } else { REPORT_INTERVAL };
         let interval = interval.max(self.crowd_interval());
         let mut due = Vec::new();
         if let Some(leader) = leader {
             let is_new = self.directory.at(&leader).is_none_or(|heard| !heard.report.leads());
-            let pause = pause.filter(|_| !is_busy && !is_new);
+            let pause = pause.filter(|_| now >= self.search.busy_until && !is_new);
             due.push((leader, pause.unwrap_or(interval)));
         }
         if searches {
@@ -86,10 +106,10 @@ impl Supervisor {
 
     /// Returns the listed replicas in turn that have not reported in this cluster lately.
     fn next_unheard(&mut self, now: Instant) -> Option<String> {
-        if now < self.next_turn {
+        if now < self.search.next_turn {
             return None;
         }
-        self.next_turn = now + TURN_INTERVAL;
+        self.search.next_turn = now + TURN_INTERVAL;
         let age = if self.own.leads() { MEMORY / 2 } else { REPORT_INTERVAL };
         let is_unheard = |address: &String| {
             let heard =
@@ -98,9 +118,9 @@ impl Supervisor {
         };
         let listed = &self.listing.addresses;
         let mut turns =
-            (1..=listed.len()).map(|step| (self.turn % listed.len() + step) % listed.len());
-        self.turn = turns.find(|turn| is_unheard(&listed[*turn]))?;
-        Some(listed[self.turn].clone())
+            (1..=listed.len()).map(|step| (self.search.turn % listed.len() + step) % listed.len());
+        self.search.turn = turns.find(|turn| is_unheard(&listed[*turn]))?;
+        Some(listed[self.search.turn].clone())
     }
 
     /// Returns the verdict of the leader, unless the next one is overdue.
@@ -138,7 +158,7 @@ impl Supervisor {
     pub(super) fn known_members(&self, now: Instant) -> Vec<KnownMember> {
         let knowing = self.of_cluster(MEMORY, now).filter(|report| !report.members.is_empty());
         let newest = knowing.max_by_key(|report| report.changed);
-        newest.map_or_else(|| self.last_members.clone(), |report| report.members.clone())
+        newest.map_or_else(|| self.known.members.clone(), |report| report.members.clone())
     }
 
     /// Returns the addresses at which members have reported, by name, if the state has others.
@@ -156,11 +176,7 @@ impl Supervisor {
 
     /// Returns the name of the replica with the newest usable data.
     pub(super) fn survivor(&self, now: Instant) -> Option<&Report> {
-        let is_usable =
-            |it: &&Report| matches!(it.state(), DataState::Running | DataState::Diverged);
-        let usable = self.of_cluster(FRESH, now).filter(is_usable).filter(|it| it.proves_cluster());
-        let usable = usable.filter(|report| !self.is_behind_set_back(report, now));
-        usable.max_by_key(|it| it.recency())
+        self.of_cluster(FRESH, now).filter(|it| it.has_usable_data()).max_by_key(|it| it.recency())
     }
 
     /// Describes a cluster without a leader.

@@ -54,7 +54,10 @@ impl Supervisor {
                 id == self.own.member || self.heard_of(id, now).is_some_and(is_recent);
             // What was heard at its former address says nothing about a member that has moved.
             let is_reached = is_alive && report.is_none_or(|it| it.address == known.address);
-            let record = view.members.get(id).filter(|_| is_reached);
+            let record = view
+                .members
+                .get(id)
+                .filter(|_| is_reached && report.is_none_or(|it| !it.is_behind && it.member == id));
             let is_caught_up = record.is_some_and(|record| health.check_caught_up(record).is_ok());
             let behind = lasting(&mut state.behind_since, id, !is_caught_up && is_coming, now);
             seats.push(Seat {

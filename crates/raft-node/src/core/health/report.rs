@@ -35,9 +35,8 @@ impl<T, R> Core<T, R> {
                 false => self.peers.silence(member, now)?,
             };
             let matched = self.raw.raft.prs().get(member.get())?.matched;
-            // A snapshot replaces the log, so such a learner must not count as caught up.
-            let is_learner = membership.learners().any(|learner| learner == member);
-            let matched = if is_learner && self.needs_snapshot(member) { 0 } else { matched };
+            // A snapshot replaces the log, so such a member must not count as caught up.
+            let matched = if self.needs_snapshot(member) { 0 } else { matched };
             Some(MemberReport { member, matched: LogIndex::new(matched), silent, version })
         });
         let known_change = Some(self.known_change.known());

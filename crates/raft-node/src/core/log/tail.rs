@@ -279,6 +279,11 @@ impl Tail {
         self.snapshots.remove(&peer.get());
     }
 
+    /// Returns an entry that is in memory.
+    pub(crate) fn entry(&self, index: u64) -> Option<&Entry> {
+        self.entries.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
+    }
+
     /// Returns the entries after `index` that are in memory.
     pub(crate) fn after(&self, index: LogIndex) -> impl Iterator<Item = &Entry> {
         self.entries.iter().skip_while(move |entry| entry.index <= index.get())

@@ -176,7 +176,10 @@ impl<T, R> Core<T, R> {
         let mut response =
             ContactMessage { arrival: self.arrival(), ..self.contact_message(Some(from)) };
         if let Some(reason) = self.peers.refusal(from, sender, self.is_needed(from)) {
-            response.removal = Some(RemovalNotice::new(sender.boot_id, reason as u32));
+            // A notice would advise to discard the other side of a fork.
+            let is_due =
+                !self.has_forked(sender.tip) || self.peers.is_other_folder(from, sender.data);
+            response.removal = is_due.then(|| RemovalNotice::new(sender.boot_id, reason as u32));
             response.receiver = None;
             return response;
         }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_transport::PeerAddress;
+use quorate_types::lineage::Era;
 use quorate_types::{DataId, Instant, MemberId};
 
 use super::rivals::RivalClaim;
@@ -63,6 +64,7 @@ struct LastMessage {
     boot_id: u64,
     /// Its data folder and incarnation, if it reported them.
     origin: Option<Origin>,
+    tip: Option<Era>,
     /// Whether its messages are rejected.
     is_refused: bool,
 }
@@ -105,8 +107,12 @@ impl Peers {
         self.sender
     }
 
-    pub(super) fn sender_mut(&mut self) -> Option<&mut Sender> {
-        self.sender.as_mut()
+    pub(crate) fn set_tip(&mut self, tip: Option<Era>) {
+        self.sender.iter_mut().for_each(|sender| sender.tip = tip);
+    }
+
+    pub(crate) fn tip_of(&self, peer: MemberId) -> Option<Era> {
+        self.heard.get(&peer)?.tip
     }
 
     pub(crate) fn target(&self) -> Option<&Arc<TargetMembership>> {
@@ -210,9 +216,12 @@ impl Peers {
     /// Whether a peer last reported another data folder than the replicated state has.
     pub(crate) fn has_other_data(&self, peer: MemberId) -> bool {
         let reported = self.heard.get(&peer).and_then(|heard| heard.origin);
-        self.known_origin(peer)
-            .zip(reported)
-            .is_some_and(|(known, reported)| known.data != reported.data)
+        reported.is_some_and(|reported| self.is_other_folder(peer, reported.data.get()))
+    }
+
+    /// Whether the replicated state has another data folder of a peer than `data`.
+    pub(crate) fn is_other_folder(&self, peer: MemberId, data: u64) -> bool {
+        self.known_origin(peer).is_some_and(|known| known.data.get() != data)
     }
 
     /// Whether the replicated state has another data folder of this member, or a later incarnation
@@ -245,25 +254,28 @@ impl Peers {
         now: Instant,
     ) -> PeerVerdict {
         let Some(sender) = sender else {
-            let unknown =
-                LastMessage { at: now, version: 0, boot_id: 0, origin: None, is_refused: false };
+            let unknown = LastMessage {
+                at: now,
+                version: 0,
+                boot_id: 0,
+                origin: None,
+                tip: None,
+                is_refused: false,
+            };
             self.heard.insert(from, unknown);
             return PeerVerdict::Yes;
         };
-        let Sender { version, boot_id, changed, .. } = sender;
+        let Sender { version, boot_id, changed, tip, .. } = sender;
         let refusal = self.refusal(from, sender, is_needed);
-        let is_old_copy = self.known_origin(from).is_some_and(|known| sender.has_missed(known));
         // It must not count as alive for membership changes, because it cannot contribute to a
         // quorum.
-        let is_refused = is_old_copy || refusal.is_some();
+        let is_refused = refusal.is_some();
         let origin = origin_of(sender);
-        self.heard.insert(from, LastMessage { at: now, version, boot_id, origin, is_refused });
+        self.heard.insert(from, LastMessage { at: now, version, boot_id, origin, tip, is_refused });
         if let Some(reason) = refusal {
             return PeerVerdict::No(reason);
         }
-        if is_old_copy {
-            return PeerVerdict::OldCopy;
-        }
+
         let known = self.target.as_ref().map_or(0, |target| target.changed.get());
         let is_behind = changed < known && !self.was_notified(from, now);
         if is_behind { PeerVerdict::Behind } else { PeerVerdict::Yes }
@@ -409,8 +421,6 @@ enum PeerVerdict {
     Yes,
     /// It is accepted, and its sender gets the contact list.
     Behind,
-    /// It is dropped without a notice, because the operator may prefer the data of its sender.
-    OldCopy,
     No(RemovalReason),
 }
 
@@ -433,10 +443,6 @@ impl<T, R> Core<T, R> {
             PeerVerdict::Behind => {
                 self.send_contacts(from, now);
                 true
-            }
-            PeerVerdict::OldCopy => {
-                self.refuse("sender runs on an old copy of its data");
-                false
             }
             PeerVerdict::No(reason) => {
                 self.refuse(match reason {

@@ -34,6 +34,7 @@ pub(crate) fn to_wire(mut message: eraftpb::Message) -> RaftMessage {
         reject_hint: message.reject_hint,
         context: message.take_context(),
         snapshot,
+        eras: Vec::new(),
     }
 }
 

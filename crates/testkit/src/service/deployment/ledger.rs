@@ -42,8 +42,8 @@ pub(super) struct Ledger {
     standby_since: BTreeMap<usize, Duration>,
     /// When each member that ever ran was last seen running.
     pub(super) members: BTreeMap<u64, Duration>,
-    /// The pods that have put data aside that were not refused, and whether they keep them.
-    pub(super) removed: Vec<(usize, bool)>,
+    /// The data that replicas have put aside, and keep.
+    pub(super) kept: Vec<MemoryData>,
     /// The last member whose promotion was proposed.
     pub(super) promoted: Option<u64>,
 }
@@ -205,7 +205,7 @@ pub(super) fn writes_at(pod: usize) -> BTreeSet<u64> {
     writes.unwrap_or_default()
 }
 
-fn writes_in(data: &MemoryData) -> Option<BTreeSet<u64>> {
+pub(super) fn writes_in(data: &MemoryData) -> Option<BTreeSet<u64>> {
     let data = data.after_crash();
     let (log, engine) = data.stores();
     let mut store = Store::open(Arc::new(engine.clone())).ok()?;
@@ -294,7 +294,7 @@ fn check_decisions(ledger: &mut Ledger) {
                 ensure(is_harmless, "a replica closes no member that has its requests", pod);
             }
             Decision::PutAside { data, is_kept } => {
-                ledger.removed.extend((!data.is_refused()).then_some((pod, is_kept)));
+                ledger.kept.extend(is_kept.then(|| data.clone()));
                 let is_led = data
                     .owner()
                     .zip(ledger.cluster)

@@ -44,7 +44,7 @@ pub(super) async fn set_quorum_back() {
     old.iter().copied().for_each(pods::kill);
     sleep(secs(3)).await;
     let acknowledged = ledger(|it| {
-        it.removed.clear();
+        it.kept.clear();
         it.was_set_back = true;
         WRITTEN.with_borrow_mut(|written| written.set_back.extend(it.cluster.map(|it| it.0)));
         it.acknowledged.clone()
@@ -55,22 +55,20 @@ pub(super) async fn set_quorum_back() {
         pods::mount(*pod, copy, "an old copy of its volume");
         start_repeatedly(*pod).await;
     }
-    let mut is_purged = false;
+
     if is_unobserved {
         pause(secs(pick(&[6, 9, 60]))).await;
         links::LINKS.with_borrow_mut(|it| it.contacts_cut_until = now() + secs(pick(&[0, 1])));
         wanted().for_each(pods::start);
-        let begun = now();
-        is_purged = reaches(secs(10), || links::LINKS.with_borrow(|it| it.last_bulk > begun)).await;
     }
     sleep(secs(12)).await;
     reaches(secs(10), || diverged_pod().is_some()).await;
-    let is_unnoticed =
-        is_unobserved && (has_removed_newer_data(old, is_restarted) || is_purged && !is_restarted);
-    if let Some(pod) = diverged_pod().or(leader()).filter(|_| is_unnoticed) {
-        ledger::excuse(pod, Exemption::UnnoticedSetBack, |it| {
-            acknowledged.contains(it) && !copied.contains(it)
-        });
+    // A member that the old copies have removed before they heard it keeps its side of the fork.
+    let kept = BTreeSet::from_iter(
+        ledger(|it| it.kept.clone()).iter().flat_map(ledger::writes_in).flatten(),
+    );
+    if let Some(pod) = diverged_pod().or(leader()).filter(|_| is_unobserved) {
+        ledger::excuse(pod, Exemption::KeptAside, |it| kept.contains(it) && !copied.contains(it));
     }
     choose(old, &copied, &acknowledged, is_unobserved).await;
 }
@@ -97,18 +95,6 @@ async fn choose(
         None => return,
     };
     roles::continue_from(pod, |write| !acknowledged.contains(write)).await;
-}
-
-/// Returns whether the `old` pods have removed a member before they heard it. Checks that it keeps
-/// its data if they have missed a start.
-fn has_removed_newer_data(old: &[usize], is_restarted: bool) -> bool {
-    let mut newer = ledger(|it| it.removed.clone());
-    newer.retain(|(pod, _)| !old.contains(pod));
-    let is_kept = !is_restarted || newer.iter().all(|(_, is_kept)| *is_kept)
-// It has not applied that start again yet, and another replica has the same data.
-|| Exemption::UnnoticedSetBack.applies(diverged_pod().is_some());
-    ensure(is_kept, "a member that old copies remove keeps its data", &newer);
-    !newer.is_empty()
 }
 
 /// Starts a pod, at times after further starts during which it reaches no other one.

@@ -1,0 +1,175 @@
+//! Whether a replica serves, where its requests go, and when it may stop.
+
+use std::time::Duration;
+
+use quorate_types::{ClusterId, Instant};
+use tracing::warn;
+
+use super::directory::FRESH;
+use super::state::CatchUp;
+use super::{RouteChoice, Step, Supervisor};
+use crate::error::{Error, RemoteError};
+use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
+
+/// The part of a replica's life that its platform sees.
+#[derive(Clone, Copy)]
+pub(super) enum Stage {
+    /// The platform stops no further replica until this one is ready.
+    Starting,
+    /// With the last time at which its requests reached a member with a leader.
+    Serving(Instant),
+    /// With the time of the signal.
+    Leaving(Instant),
+}
+
+impl Supervisor {
+    /// Returns whether its member can serve now. That decides its readiness and its route, and the
+    /// leader neither gives it a vote without that, nor relies on it when another one stops.
+    pub(super) fn can_serve(&self) -> bool {
+        self.state.running().is_some_and(|it| matches!(it.progress, CatchUp::Current(_)))
+    }
+
+    /// Returns the readiness of a replica whose requests take `route`.
+    pub(super) fn readiness(
+        &mut self,
+        wait: Option<WaitCause>,
+        route: &RouteChoice,
+        step: &Step<'_>,
+    ) -> Readiness {
+        let now = step.now;
+        let served = match self.stage {
+            Stage::Leaving(since) if self.may_stop(since, now) => return Readiness::Stopped,
+            Stage::Leaving(_) => return Readiness::Stopping,
+            Stage::Serving(served) => Some(served),
+            Stage::Starting => None,
+        };
+        if let Some(cause) = self.obstacle(wait, now) {
+            return Readiness::Waiting(cause);
+        }
+        let Some(role) = self.role(now) else { return Readiness::Waiting(WaitCause::Joining) };
+        let path = match route {
+            RouteChoice::Remote(..) => step.host.check_remote(),
+            RouteChoice::Local => self.can_serve().then_some(Ok(())),
+            RouteChoice::Nowhere => None,
+        };
+        let is_patient = now < served.unwrap_or(self.started) + self.election_time();
+        let cause = match path {
+            Some(Ok(())) => {
+                self.stage = Stage::Serving(now);
+                return Readiness::Ready(role);
+            }
+            // Requests wait while the route changes, or while the client finds another member.
+            _ if is_patient && served.is_some() => return Readiness::Ready(role),
+            Some(Err(Error::Remote(RemoteError::Unreachable { .. }))) if is_patient => {
+                WaitCause::Joining
+            }
+            Some(Err(error)) => WaitCause::Unreachable { cause: error.to_string() },
+            None => WaitCause::Joining,
+        };
+        Readiness::Waiting(cause)
+    }
+
+    /// Returns what keeps the replica from serving on any route.
+    fn obstacle(&self, wait: Option<WaitCause>, now: Instant) -> Option<WaitCause> {
+        let verdict = self.verdict(now);
+        let is_led = self.known.led.is_some_and(|at| now < at + self.election_time());
+        let rival = verdict.map(|it| it.rival.clone()).filter(|rival| !rival.is_empty());
+        // A replica that has served goes on as a client while it cannot open its member.
+        let is_client = is_led
+            && self.settings.has_remote_access
+            && matches!(self.stage, Stage::Serving(_))
+            && !self.other_members().is_empty();
+        let fault = self
+            .fault
+            .as_ref()
+            .filter(|_| !is_client)
+            .map(|(cause, _)| WaitCause::Folder { cause: cause.clone() });
+        let cause = self.choice(now).or(rival.map(|rival| WaitCause::TwoClusters { rival }));
+        cause.or(fault).or(wait).or_else(|| {
+            match verdict.filter(|_| !self.settings.has_remote_access) {
+                _ if !is_led && now < self.started + self.election_time() => {
+                    Some(WaitCause::Joining)
+                }
+                _ if !is_led => Some(self.set_back(now).unwrap_or_else(|| self.no_quorum(now))),
+                Some(it) if it.is_bypassed => {
+                    Some(WaitCause::Folder { cause: "its disk is full or stuck".to_owned() })
+                }
+                Some(it) if !it.is_needed && self.own.member == 0 => {
+                    Some(WaitCause::NoRemoteAccess)
+                }
+                _ => None,
+            }
+        })
+    }
+
+    /// Returns the role in which it serves; `None` while the platform has to wait for its data.
+    fn role(&self, now: Instant) -> Option<ReplicaRole> {
+        // A member with a stuck disk does not learn that it has lost its vote.
+        let members = if self.own.is_impaired { &self.known.members } else { &self.own.members };
+        let is_voter = members.iter().any(|it| it.id == self.own.member && it.is_voter);
+        let role = if is_voter { ReplicaRole::Voter } else { ReplicaRole::Standby };
+        match self.stage {
+            _ if self.can_serve() => Some(role),
+            _ if !self.settings.has_remote_access => None,
+            Stage::Starting => {
+                let verdict = self.verdict(now).filter(|_| self.own.member == 0)?;
+                (!verdict.is_needed && verdict.admission.is_none()).then_some(ReplicaRole::Client)
+            }
+            _ if self.state.running().is_none() || self.own.is_half_fetched => {
+                Some(ReplicaRole::Client)
+            }
+            // Waiting would not bring it the data.
+            _ if self.own.is_impaired || self.own.leader.is_empty() => Some(role),
+            _ => (!is_voter).then_some(ReplicaRole::Client),
+        }
+    }
+
+    fn may_stop(&self, since: Instant, now: Instant) -> bool {
+        let Some(member) = self.state.running() else { return true };
+        let is_late = now >= since + HAND_OVER_TIMEOUT;
+        if is_late {
+            warn!("stopping although no other replica has taken over");
+        }
+        let voters = || self.own.members.iter().filter(|member| member.is_voter);
+        let away = voters().filter(|it| self.directory.has_failed_since(&it.address, since));
+        let is_hopeless = self.own.leader.is_empty() && 2 * away.count() >= voters().count();
+        // A leader that is no replica gives no verdict.
+        let is_unheard = self.verdict(now).is_none() && now >= since + FRESH;
+        is_late
+            || is_hopeless
+            || is_unheard
+            || now >= member.led + self.election_time()
+            || self.verdict(now).is_some_and(|verdict| verdict.may_stop)
+    }
+
+    pub(super) fn route(&self, now: Instant) -> RouteChoice {
+        if self.choice(now).is_some() {
+            return RouteChoice::Nowhere;
+        }
+        let has_data = self.state.running().is_some() && self.own.index > 0;
+        let is_bypassed =
+            self.own.is_impaired && self.verdict(now).is_some_and(|it| it.is_bypassed);
+        let is_served_elsewhere =
+            self.led(now).any(|it| it.cluster == self.own.cluster && !it.is_behind);
+        let is_local = match self.can_serve() {
+            _ if self.state.running().is_some_and(|it| it.detached_at.is_some()) => false,
+            true => !is_bypassed,
+            false => has_data && !is_served_elsewhere,
+        };
+        let cluster = ClusterId::from_u64(self.own.cluster).filter(|_| self.known.led.is_some());
+        match cluster.filter(|_| self.settings.has_remote_access && !is_local) {
+            Some(cluster) => RouteChoice::Remote(cluster, self.other_members()),
+            None if has_data => RouteChoice::Local,
+            None => RouteChoice::Nowhere,
+        }
+    }
+
+    /// Returns the addresses of the other members.
+    pub(crate) fn other_members(&self) -> Vec<String> {
+        let addresses = self.known.members.iter().map(|member| member.address.clone());
+        addresses.filter(|address| !address.is_empty() && *address != self.own.address).collect()
+    }
+}
+
+/// How long a shutdown waits for another replica to take over. Kubernetes kills after 30 s.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);
