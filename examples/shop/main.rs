@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `SHOP_REPLICAS` | `dns=NAME:PORT`, `stateful-set=SERVICE:PORT` or `list=ADDRESS,…` |
 //! | `SHOP_SECRET` | the secret of the replicas |
+//! | `SHOP_ACCEPTED_SECRET` | a second one, while the secret is being changed |
 //! | `SHOP_DATA` | the data folder; default `/data` |
 //! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
 //! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
@@ -114,7 +115,9 @@ async fn run(
 fn config() -> Result<Config, Box<dyn Error>> {
     let secret = env::var("SHOP_SECRET").map_err(|_| "SHOP_SECRET is not set")?;
     let config = Config::new(variable_or("SHOP_DATA", "/data"));
-    let config = config.over_tcp(Security::shared_secret(secret));
+    let accepted =
+        env::var("SHOP_ACCEPTED_SECRET").ok().filter(|it| !it.is_empty()).unwrap_or(secret.clone());
+    let config = config.over_tcp(Security::shared_secrets(secret, accepted));
     let config = config.keep_history(Duration::from_secs(86_400), ByteSize::mib(256));
     let config = env::var("SHOP_ADDRESS").into_iter().fold(config, Config::at);
     Ok(env::var("SHOP_ZONE").into_iter().filter(|zone| !zone.is_empty()).fold(config, Config::zone))

@@ -285,6 +285,7 @@ pub(crate) const SECTIONS: &[Section] = &[
                  Then --initial-cluster-token is the only secret of the cluster: anyone with that \
                  token can join.",
             ),
+            flag("peer-accepted-token", "", "Second secret that --peer-auto-tls accepts."),
             without(
                 "peer-client-cert-auth",
                 "true",

@@ -61,7 +61,10 @@ fn shared_secret(given: &FlagValues) -> Result<Security, BadValue> {
          --peer-key-file, --peer-trusted-ca-file), or use the output of `openssl rand -hex 32` as \
          token, and keep it secret"
     );
-    Ok(Security::shared_secret(given.text(token)))
+    Ok(match given.some_text("peer-accepted-token") {
+        Some(accepted) => Security::shared_secrets(given.text(token), accepted),
+        None => Security::shared_secret(given.text(token)),
+    })
 }
 
 fn certificates(given: &FlagValues) -> Result<Security, BadValue> {

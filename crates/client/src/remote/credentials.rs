@@ -22,7 +22,7 @@ pub struct ClientCredentials {
 pub(super) enum Proof {
     None,
     #[cfg(feature = "tls-no-provider")]
-    Secret(Vec<u8>),
+    Secret(Vec<Vec<u8>>),
     #[cfg(feature = "tls-no-provider")]
     Tls {
         authority: Pem,
@@ -41,7 +41,14 @@ impl ClientCredentials {
     /// has at least 16 bytes, and must be random: `openssl rand -hex 32`.
     #[cfg(feature = "tls-no-provider")]
     pub fn secret(secret: impl Into<Vec<u8>>) -> Self {
-        Self { proof: Proof::Secret(secret.into()), login: None }
+        Self { proof: Proof::Secret(vec![secret.into()]), login: None }
+    }
+
+    /// Returns credentials as [`Self::secret`] does with `own`, which also trust members that use
+    /// `accepted`. They serve while the secret is being changed.
+    #[cfg(feature = "tls-no-provider")]
+    pub fn secrets(own: impl Into<Vec<u8>>, accepted: impl Into<Vec<u8>>) -> Self {
+        Self { proof: Proof::Secret(vec![own.into(), accepted.into()]), login: None }
     }
 
     /// Returns credentials for TLS with members whose certificates name their hosts and are signed

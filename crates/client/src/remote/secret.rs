@@ -1,5 +1,5 @@
 //! TLS between the holders of a client secret. Both sides derive the same key from it, and accept
-//! only that raw public key (RFC 7250).
+//! only such raw public keys (RFC 7250). A side with several secrets proves the first one.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ use rustls::{
 /// # Errors
 ///
 /// If the secret is too short, or there is no suitable crypto provider.
-pub fn server_config(secret: &[u8]) -> Result<ServerConfig, Error> {
-    let (key, verifier) = derive(secret)?;
+pub fn server_config(secrets: &[Vec<u8>]) -> Result<ServerConfig, Error> {
+    let (key, verifier) = derive_all(secrets)?;
     Ok(ServerConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key))))
 }
 
-pub(super) fn client_config(secret: &[u8]) -> Result<ClientConfig, Error> {
-    let (key, verifier) = derive(secret)?;
+pub(super) fn client_config(secrets: &[Vec<u8>]) -> Result<ClientConfig, Error> {
+    let (key, verifier) = derive_all(secrets)?;
     let mut config = ClientConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -51,7 +51,15 @@ pub(super) fn provider() -> Result<Arc<CryptoProvider>, Error> {
     Ok(provider)
 }
 
-fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
+fn derive_all(secrets: &[Vec<u8>]) -> Result<(Arc<CertifiedKey>, Arc<KnownKeys>), Error> {
+    let keys = secrets.iter().map(|secret| derive(secret)).collect::<Result<Vec<_>, _>>()?;
+    let public = keys.iter().flat_map(|key| key.cert.clone()).collect();
+    let algorithms = provider()?.signature_verification_algorithms;
+    let own = keys.into_iter().next().ok_or(Error::NoCertificatesPresented)?;
+    Ok((Arc::new(own), Arc::new(KnownKeys { public, algorithms })))
+}
+
+fn derive(secret: &[u8]) -> Result<CertifiedKey, Error> {
     let invalid = |(found, expected)| Error::General(format!("found {found}, expected {expected}"));
     quorate_streams::tls::check_secret(secret).map_err(invalid)?;
     let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
@@ -65,33 +73,32 @@ fn derive(secret: &[u8]) -> Result<(Arc<CertifiedKey>, Arc<SameKey>), Error> {
     let key = provider.key_provider.load_private_key(PrivateKeyDer::Pkcs8(key.into()));
     let key = key.map_err(|_| unsupported())?;
     let public = key.public_key().ok_or_else(unsupported)?.to_vec();
-    let algorithms = provider.signature_verification_algorithms;
-    let key = CertifiedKey::new(vec![public.clone().into()], key);
-    Ok((Arc::new(key), Arc::new(SameKey { public, algorithms })))
+    Ok(CertifiedKey::new(vec![public.into()], key))
 }
 
-/// Accepts one public key.
+/// Accepts some public keys.
 #[derive(Debug)]
-struct SameKey {
-    public: Vec<u8>,
+struct KnownKeys {
+    public: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 type Signed = Result<HandshakeSignatureValid, Error>;
 
-impl SameKey {
+impl KnownKeys {
     fn check(&self, key: &[u8]) -> Result<(), Error> {
         let other = CertificateError::ApplicationVerificationFailure;
-        if key == self.public { Ok(()) } else { Err(other.into()) }
+        if self.public.iter().any(|it| it[..] == *key) { Ok(()) } else { Err(other.into()) }
     }
 
-    fn verify(&self, message: &[u8], signature: &DigitallySignedStruct) -> Signed {
-        let key = self.public.as_slice().into();
+    fn verify(&self, message: &[u8], key: &[u8], signature: &DigitallySignedStruct) -> Signed {
+        self.check(key)?;
+        let key = key.into();
         verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
 }
 
-impl ServerCertVerifier for SameKey {
+impl ServerCertVerifier for KnownKeys {
     fn verify_server_cert(
         &self,
         key: &CertificateDer<'_>,
@@ -115,10 +122,10 @@ impl ServerCertVerifier for SameKey {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        _: &CertificateDer<'_>,
+        key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Signed {
-        self.verify(message, signature)
+        self.verify(message, key, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -130,7 +137,7 @@ impl ServerCertVerifier for SameKey {
     }
 }
 
-impl ClientCertVerifier for SameKey {
+impl ClientCertVerifier for KnownKeys {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -156,10 +163,10 @@ impl ClientCertVerifier for SameKey {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        _: &CertificateDer<'_>,
+        key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Signed {
-        self.verify(message, signature)
+        self.verify(message, key, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

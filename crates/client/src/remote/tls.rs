@@ -113,7 +113,7 @@ pub(super) fn in_words(error: &Error, proof: &Proof) -> String {
     let words = match error {
         Error::General(words) => words,
         Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
-            let is_own = matches!(proof, Proof::Secret(secret) if ends_with_newline(secret));
+            let is_own = matches!(proof, Proof::Secret(all) if ends_with_newline(&all[0]));
             let whose = if is_own { "this client's" } else { "perhaps the member's" };
             return format!("the member has another client secret: {whose} {NEWLINE_HINT}");
         }

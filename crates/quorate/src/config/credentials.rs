@@ -11,6 +11,10 @@ impl Config {
         let Network::Tcp(security) = &self.network else { return Ok(()) };
         if let Security::SharedSecret(secret) = security {
             validate_secret("security", secret.as_bytes())?;
+            secret
+                .accepted()
+                .iter()
+                .try_for_each(|it| validate_secret("security (accepted secret)", it.as_bytes()))?;
         }
         let is_plain = matches!(security, Security::Insecure)
             && self.remote_clients.iter().all(|clients| clients.protection() == Protection::None);

@@ -103,6 +103,11 @@ enum WrittenSecurity {
     #[cfg(feature = "tls-no-provider")]
     Secret(String),
     #[cfg(feature = "tls-no-provider")]
+    Secrets {
+        own: String,
+        accepted: String,
+    },
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         authorities: PathBuf,
         certificate: PathBuf,
@@ -251,6 +256,8 @@ impl WrittenSecurity {
             Self::Insecure => Security::Insecure,
             #[cfg(feature = "tls-no-provider")]
             Self::Secret(secret) => Security::shared_secret(secret),
+            #[cfg(feature = "tls-no-provider")]
+            Self::Secrets { own, accepted } => Security::shared_secrets(own, accepted),
             #[cfg(feature = "tls-no-provider")]
             Self::Tls { authorities, certificate, key, revocations, allowed_names } => {
                 Tls::new(TlsConfig {

@@ -31,7 +31,7 @@ pub struct RemoteClients {
 enum ClientProof {
     None,
     #[cfg(feature = "tls-no-provider")]
-    Secret(Vec<u8>),
+    Secret(Vec<Vec<u8>>),
     #[cfg(feature = "tls-no-provider")]
     Tls {
         certificate: Pem,
@@ -50,7 +50,14 @@ impl RemoteClients {
     /// 16 bytes, must be random, and must differ from the secret of the members.
     #[cfg(feature = "tls-no-provider")]
     pub fn secret(secret: impl Into<Vec<u8>>) -> Self {
-        Self::of(ClientProof::Secret(secret.into()))
+        Self::of(ClientProof::Secret(vec![secret.into()]))
+    }
+
+    /// Does what [`Self::secret`] does with `own`, and also serves clients that use `accepted` and
+    /// accept `own`; see [`Security::shared_secrets`](crate::Security::shared_secrets).
+    #[cfg(feature = "tls-no-provider")]
+    pub fn secrets(own: impl Into<Vec<u8>>, accepted: impl Into<Vec<u8>>) -> Self {
+        Self::of(ClientProof::Secret(vec![own.into(), accepted.into()]))
     }
 
     /// Serves users with passwords over TLS. The certificate names the hosts that clients dial.
@@ -94,7 +101,9 @@ impl RemoteClients {
         match &self.proof {
             ClientProof::None => Some(ClientCredentials::insecure()),
             #[cfg(feature = "tls-no-provider")]
-            ClientProof::Secret(secret) => Some(ClientCredentials::secret(secret.clone())),
+            ClientProof::Secret(all) => {
+                Some(ClientCredentials::secrets(all.first()?.clone(), all.last()?.clone()))
+            }
             #[cfg(feature = "tls-no-provider")]
             ClientProof::Tls { .. } => None,
         }

@@ -217,7 +217,8 @@ impl Replicas {
                 Security::Insecure => Some(RemoteClients::insecure()),
                 #[cfg(feature = "tls-no-provider")]
                 Security::SharedSecret(secret) => {
-                    Some(RemoteClients::secret(secret.for_replicas()))
+                    let accepted = secret.accepted().unwrap_or_else(|| secret.clone());
+                    Some(RemoteClients::secrets(secret.for_replicas(), accepted.for_replicas()))
                 }
                 _ => None,
             });

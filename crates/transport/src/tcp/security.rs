@@ -48,6 +48,16 @@ impl Security {
         Self::SharedSecret(SharedSecret::new(secret))
     }
 
+    /// Returns the same settings for a member that uses `own`, and also admits members that use
+    /// `accepted`. Three rolling updates then change the secret: to `(old, new)`, to `(new, old)`,
+    /// and to `new` alone.
+    #[cfg(feature = "tls-no-provider")]
+    pub fn shared_secrets(own: impl Into<Vec<u8>>, accepted: impl Into<Vec<u8>>) -> Self {
+        let mut secret = SharedSecret::new(own);
+        secret.accepted = Some(accepted.into());
+        Self::SharedSecret(secret)
+    }
+
     /// Loads or generates the TLS credentials for connections of `member`, or of a caller without
     /// ids; returns `None` without TLS.
     #[cfg_attr(

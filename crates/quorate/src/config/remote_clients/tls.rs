@@ -21,9 +21,9 @@ impl RemoteClients {
     ) -> Result<Option<Arc<ReloadedTls<ServerTls>>>, ConfigError> {
         let loaded = match self.proof.clone() {
             ClientProof::None => return Ok(None),
-            ClientProof::Secret(secret) => {
+            ClientProof::Secret(secrets) => {
                 let settings =
-                    ReloadedTls::new(Vec::new(), Vec::new(), move |_, _| with_secret(&secret));
+                    ReloadedTls::new(Vec::new(), Vec::new(), move |_, _| with_secret(&secrets));
                 settings.reload().map(|()| settings)
             }
             ClientProof::Tls { certificate, key, authority } => {
@@ -51,8 +51,8 @@ impl RemoteClients {
     }
 
     pub(crate) fn warn_of_weak_secret(&self) {
-        if let ClientProof::Secret(secret) = &self.proof
-            && let Some(weakness) = weakness(secret)
+        if let ClientProof::Secret(secrets) = &self.proof
+            && let Some(weakness) = secrets.iter().find_map(|it| weakness(it))
         {
             tracing::warn!(
                 "the secret of remote clients is easy to guess, because {weakness}: use the output \
@@ -63,8 +63,8 @@ impl RemoteClients {
 
     /// Checks the credentials of clients at a port with those of `members`.
     pub(super) fn check_beside(&self, members: &Security) -> Result<(), ConfigError> {
-        if let ClientProof::Secret(secret) = &self.proof {
-            validate_secret("remote_clients", secret)?;
+        if let ClientProof::Secret(secrets) = &self.proof {
+            secrets.iter().try_for_each(|it| validate_secret("remote_clients", it))?;
         }
         let has_authority = matches!(self.proof, ClientProof::Tls { authority: Some(_), .. });
         if self.revocations.is_some() && !has_authority {
@@ -76,8 +76,10 @@ impl RemoteClients {
     /// Refuses credentials with which a client could become a member.
     fn check_apart_from(&self, members: &Security) -> Result<(), ConfigError> {
         match (&self.proof, members) {
-            (ClientProof::Secret(secret), Security::SharedSecret(members))
-                if secret.trim_ascii() == members.as_bytes().trim_ascii() =>
+            (ClientProof::Secret(secrets), Security::SharedSecret(members))
+                if members.accepted().iter().chain([members]).any(|of_members| {
+                    secrets.iter().any(|it| it.trim_ascii() == of_members.as_bytes().trim_ascii())
+                }) =>
             {
                 Err(invalid("the secret of the members", "another secret for clients"))
             }
@@ -105,9 +107,9 @@ fn check_apart(clients: &[u8], members: &Pem) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn with_secret(secret: &[u8]) -> Result<ServerTls, TlsFileError> {
+fn with_secret(secrets: &[Vec<u8>]) -> Result<ServerTls, TlsFileError> {
     let mut config =
-        secret::server_config(secret).map_err(|it| TlsFileError::new("the secret", it))?;
+        secret::server_config(secrets).map_err(|it| TlsFileError::new("the secret", it))?;
     // Each connection proves its credentials again.
     config.send_tls13_tickets = 0;
     Ok(ServerTls { config: Arc::new(config), expiry: None })

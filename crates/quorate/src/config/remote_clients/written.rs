@@ -14,6 +14,11 @@ pub(in crate::config) enum WrittenClients {
     #[cfg(feature = "tls-no-provider")]
     Secret(String),
     #[cfg(feature = "tls-no-provider")]
+    Secrets {
+        own: String,
+        accepted: String,
+    },
+    #[cfg(feature = "tls-no-provider")]
     Tls {
         certificate: PathBuf,
         key: PathBuf,
@@ -28,6 +33,8 @@ impl WrittenClients {
             Self::Insecure => RemoteClients::insecure(),
             #[cfg(feature = "tls-no-provider")]
             Self::Secret(secret) => RemoteClients::secret(secret),
+            #[cfg(feature = "tls-no-provider")]
+            Self::Secrets { own, accepted } => RemoteClients::secrets(own, accepted),
             #[cfg(feature = "tls-no-provider")]
             Self::Tls { certificate, key, authority, revocations } => {
                 let file = super::Pem::File;

@@ -98,7 +98,9 @@ impl InFlight {
     ) -> Result<(), FrameError> {
         let (id, started) = match message {
             ClientMessage::Hello(_) => return Err(FrameError::Malformed),
-            ClientMessage::Ping | ClientMessage::Seen(_) | ClientMessage::Unrecognized(0) => return Ok(()),
+            ClientMessage::Ping | ClientMessage::Seen(_) | ClientMessage::Unrecognized(0) => {
+                return Ok(());
+            }
             ClientMessage::Unrecognized(id) => (id, Err(KvError::NotKnownToAll.into())),
             ClientMessage::Cancel(id) => {
                 self.remove(id);

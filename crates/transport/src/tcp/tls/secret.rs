@@ -31,35 +31,45 @@ use crate::TransportError;
 /// documentation that it was copied from. A member logs a warning when it is opened with a secret
 /// that is easy to guess.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SharedSecret(Vec<u8>);
+pub struct SharedSecret {
+    own: Vec<u8>,
+    /// A further one that peers may use.
+    pub(in crate::tcp) accepted: Option<Vec<u8>>,
+}
 
 impl SharedSecret {
     /// Creates a secret from these bytes. Short ones are refused when a member is opened.
     pub fn new(secret: impl Into<Vec<u8>>) -> Self {
-        Self(secret.into())
+        Self { own: secret.into(), accepted: None }
     }
 
     /// Returns the client secret of replicas without data. It does not reveal this one.
     /// Applications must not use it.
     #[doc(hidden)]
     pub fn for_replicas(&self) -> Vec<u8> {
-        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.0);
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.own);
         ring::hmac::sign(&key, b"clients among replicas, version 1").as_ref().to_vec()
     }
 
     /// Returns the secret, for comparing it with that of clients. Applications must not use it.
     #[doc(hidden)]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.own
+    }
+
+    /// Returns the further secret that peers may use. Applications must not use it.
+    #[doc(hidden)]
+    pub fn accepted(&self) -> Option<Self> {
+        self.accepted.clone().map(Self::new)
     }
 
     /// Returns the key of the authority that all members share.
     fn authority_key(&self) -> Result<KeyPair, String> {
-        check_secret(&self.0)
+        check_secret(&self.own)
             .map_err(|(found, expected)| format!("found {found}, expected {expected}"))?;
         let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
         Salt::new(HKDF_SHA256, b"quorate")
-            .extract(&self.0)
+            .extract(&self.own)
             .expand(&[b"authority of members, version 1"], HKDF_SHA256)
             .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
             .map_err(|_| "cannot derive a key from it".to_owned())?;
@@ -70,7 +80,7 @@ impl SharedSecret {
 
 impl fmt::Debug for SharedSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SharedSecret of {} bytes", self.0.len())
+        write!(f, "SharedSecret of {} bytes", self.own.len())
     }
 }
 
@@ -93,7 +103,7 @@ impl Issuer {
         member: Option<(ClusterId, MemberId)>,
     ) -> Result<Self, TransportError> {
         let issued = Mutex::new(issue(&secret, member)?);
-        if let (Some((_, member)), Some(weakness)) = (member, weakness(&secret.0)) {
+        if let (Some((_, member)), Some(weakness)) = (member, weakness(&secret.own)) {
             warn!(
                 %member,
                 "the shared secret is easy to guess, because {weakness}: an attacker could join \
@@ -101,7 +111,7 @@ impl Issuer {
                  of `openssl rand -hex 32` as their secret"
             );
         }
-        if member.is_some() && ends_with_newline(&secret.0) {
+        if member.is_some() && ends_with_newline(&secret.own) {
             warn!("the shared secret {NEWLINE_HINT}: all members need the same bytes");
         }
         Ok(Self { secret, member, issued })
@@ -125,7 +135,10 @@ fn issue(
     let at = SystemTime::now();
     let credentials = secret
         .authority_key()
-        .and_then(|key| certify(key, member, at).map_err(|error| error.to_string()))
+        .and_then(|key| {
+            let accepted = secret.accepted().map(|it| it.authority_key()).transpose()?;
+            certify(key, accepted, member, at).map_err(|error| error.to_string())
+        })
         .and_then(|parts| Credentials::new(parts, Vec::new()))
         .map_err(|detail| TransportError::InvalidTls {
             what: "the shared secret".to_owned(),
@@ -134,11 +147,7 @@ fn issue(
     Ok(IssuedCert { at, credentials: Arc::new(credentials) })
 }
 
-fn certify(
-    key: KeyPair,
-    member: Option<(ClusterId, MemberId)>,
-    now: SystemTime,
-) -> Result<PemParts, Box<dyn std::error::Error>> {
+fn authority_of(key: &KeyPair) -> CertificateParams {
     let mut authority = CertificateParams::default();
     // The name distinguishes authorities of different secrets, and reveals nothing of the secret.
     let name: String = key.public_key_raw().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -146,9 +155,20 @@ fn certify(
     authority.not_before = date_time_ymd(1970, 1, 1);
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let authorities = vec![authority.self_signed(&key)?.der().clone()];
-    let signer = Signer::new(authority, key);
+    authority
+}
 
+fn certify(
+    key: KeyPair,
+    accepted: Option<KeyPair>,
+    member: Option<(ClusterId, MemberId)>,
+    now: SystemTime,
+) -> Result<PemParts, Box<dyn std::error::Error>> {
+    let mut authorities = Vec::new();
+    for key in accepted.iter().chain([&key]) {
+        authorities.push(authority_of(key).self_signed(key)?.der().clone());
+    }
+    let signer = Signer::new(authority_of(&key), key);
     let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = date_time_ymd(1970, 1, 1) + since_epoch;
     let mut own = CertificateParams::default();
