@@ -1,7 +1,7 @@
 //! Addresses of a member: one, or several in one text, separated by commas.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
 pub(crate) use quorate_streams::host_and_port;
 
@@ -50,6 +50,42 @@ pub(crate) fn are_same_addresses(one: &str, other: &str) -> bool {
     };
     one.len() == other.len() && are_among(&one, &other) && are_among(&other, &one)
 }
+
+/// Returns the host and port of an address, with the texts before and after them.
+pub(crate) fn parts(address: &str) -> (&str, &str, &str) {
+    let start = address.find("://").map_or(0, |index| index + 3);
+    let end = address[start..].find('/').map_or(address.len(), |index| start + index);
+    (&address[..start], &address[start..end], &address[end..])
+}
+
+/// Returns an address with another host.
+pub(crate) fn with_ip(address: &str, ip: IpAddr) -> String {
+    let (scheme, host_and_port, path) = parts(address);
+    let port = host_and_port.rsplit(':').next().and_then(|port| port.parse().ok());
+    format!("{scheme}{}{path}", SocketAddr::new(ip, port.unwrap_or(80)))
+}
+
+/// Returns the addresses of the interfaces that other machines can reach, those of IPv4 first.
+pub(crate) fn interface_ips() -> Vec<IpAddr> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let mut ips =
+        Vec::from_iter(interfaces.iter().map(|it| it.ip()).filter(|ip| !ip.is_loopback()));
+    ips.sort_by_key(IpAddr::is_ipv6);
+    ips
+}
+
+/// Returns where a member at `own` is reached while that name does not resolve. `listener` is
+/// unspecified if the member takes connections at all addresses.
+pub(crate) fn without_name(own: &str, listener: IpAddr) -> String {
+    let Some(named) = each(own).find(|it| quorate_streams::resolver::name_in(it).is_some()) else {
+        return String::new();
+    };
+    let ips = if listener.is_unspecified() { interface_ips() } else { vec![listener] };
+    Vec::from_iter(ips.into_iter().take(IPS_MAX).map(|ip| with_ip(named, ip))).join(",")
+}
+
+/// A peer tries one after the other.
+const IPS_MAX: usize = 3;
 
 #[cfg(test)]
 mod tests {

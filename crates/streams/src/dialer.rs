@@ -1,10 +1,11 @@
 //! Opens connections.
 
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use crate::resolver::resolve;
 use crate::{HttpAddress, Socket, host_and_port};
 
 /// Opens the connection to an address.
@@ -43,7 +44,7 @@ impl Dialer {
     }
 
     /// Connects to `address`, and blocks until then. The addresses of a DNS name share `timeout`;
-    /// name resolution may exceed it.
+    /// name resolution may exceed it. While that fails, the last good records of the name are used.
     ///
     /// # Errors
     ///
@@ -64,7 +65,8 @@ impl Dialer {
             let text = "an https address needs a dialer with the application's TLS";
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
-        connect((url.host, url.port), deadline)?.upgrade(address, time_until(deadline))
+        connect(&format!("{}:{}", url.host, url.port), deadline)?
+            .upgrade(address, time_until(deadline))
     }
 
     /// Returns whether the application has supplied the function. Applications must not use it.
@@ -85,8 +87,7 @@ impl Dialer {
         if self.is_custom() || HttpAddress::parse(address).is_some() {
             return Ok(vec![address.to_owned()]);
         }
-        let records = without_path(address)?.to_socket_addrs()?;
-        Ok(records.take(RECORD_COUNT_MAX).map(|it| it.to_string()).collect())
+        Ok(resolve(without_path(address)?)?.iter().map(ToString::to_string).collect())
     }
 }
 
@@ -99,9 +100,9 @@ fn without_path(address: &str) -> io::Result<&str> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-fn connect(name: impl ToSocketAddrs, deadline: Instant) -> io::Result<Socket> {
+fn connect(name: &str, deadline: Instant) -> io::Result<Socket> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-    let records: Vec<_> = name.to_socket_addrs()?.take(RECORD_COUNT_MAX).collect();
+    let records = resolve(name)?;
     for (index, record) in records.iter().enumerate() {
         let left = u32::try_from(records.len() - index).expect("few records are tried");
         match TcpStream::connect_timeout(record, time_until(deadline) / left) {
@@ -121,6 +122,3 @@ pub(crate) fn deadline_after(timeout: Duration) -> Instant {
 pub(crate) fn time_until(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
 }
-
-/// How many records of one name are used: as many as a cluster has members.
-const RECORD_COUNT_MAX: usize = 64;

@@ -11,6 +11,8 @@ mod dialer;
 mod provider;
 #[cfg(unix)]
 mod relay;
+#[doc(hidden)]
+pub mod resolver;
 mod socket;
 #[cfg(feature = "rustls")]
 #[doc(hidden)]

@@ -25,6 +25,7 @@ use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::OwnAddress;
 use quorate_transport::events::defer;
+use quorate_transport::tcp::TcpTransport;
 use quorate_transport::{PeerAddress, Transport};
 use quorate_types::MemberId;
 use tracing::{Level, info, warn};
@@ -87,6 +88,7 @@ impl GivenAddresses {
         identity: &Identity,
         folder: &HeldData,
         transport: &dyn Transport,
+        tcp: Option<&TcpTransport>,
     ) -> OwnAddress {
         let is_built_in = matches!(config.network, Network::Tcp(_) | Network::Hub(_));
         if !is_built_in && !contact::is_supported(transport) {
@@ -96,7 +98,16 @@ impl GivenAddresses {
             let former = folder.advertised().or(identity.own_address().map(str::to_owned));
             address::for_tcp(&former.unwrap_or_default())
         });
-        OwnAddress { present: address::for_tcp(config.given_address().unwrap_or_default()), former }
+        let own =
+            address::for_tcp(config.given_address().or(identity.own_address()).unwrap_or_default());
+        let direct = tcp
+            .filter(|_| !config.dialer.is_custom())
+            .map(|tcp| address::without_name(&own, tcp.local_addr().ip()));
+        OwnAddress {
+            direct: direct.unwrap_or_default(),
+            present: address::for_tcp(config.given_address().unwrap_or_default()),
+            former,
+        }
     }
 
     /// Returns all addresses of a member as one text.

@@ -141,7 +141,7 @@ impl Node {
         let growth = machine.growth.clone();
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
         driver_config.contacts = given.with_own(peers);
-        let address = given.own(&config, &identity, &folder, &*transport);
+        let address = given.own(&config, &identity, &folder, &*transport, tcp.as_deref());
         let inquiries = InquiryState::new(&config, &transport);
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);

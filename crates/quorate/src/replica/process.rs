@@ -298,7 +298,8 @@ impl Runner {
         // The name of a pod may resolve late, or to its former address.
         let is_pod = is_of_platform && matches!(self.replicas.source, Source::StatefulSet(_));
         if is_pod && config.listen.is_none() && config.listen_address(&address).is_some() {
-            config.listen = source::parts(&address).1.rsplit(':').next().map(source::any_address);
+            config.listen =
+                crate::address::parts(&address).1.rsplit(':').next().map(source::any_address);
         }
         config.address = Some(address.clone());
         #[cfg(feature = "axum")]

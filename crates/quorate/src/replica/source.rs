@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_streams::HttpAddress;
 
-use crate::address;
+use crate::address::{self, parts, with_ip};
 use crate::replica::exchange::REPLICAS_MAX;
 
 /// The replicas that a source knows at one time.
@@ -110,7 +110,7 @@ impl Source {
                 let port = host_and_port.rsplit(':').next().unwrap_or_default();
                 let found = (host_name(), port.parse().unwrap_or(0)).to_socket_addrs();
                 let own = found.into_iter().flatten().find(|own| !own.ip().is_loopback());
-                own.map(|own| with_socket(name, own)).ok_or_else(|| {
+                own.map(|own| with_ip(name, own.ip())).ok_or_else(|| {
                     listing.err().unwrap_or(format!("{name} does not list this machine; {HINT}"))
                 })
             }
@@ -137,13 +137,6 @@ pub(crate) fn host_name() -> String {
 pub(crate) fn set_and_ordinal(pod: &str) -> Result<(String, u32), String> {
     let parts = pod.rsplit_once('-').and_then(|(set, it)| Some((set.to_owned(), it.parse().ok()?)));
     parts.ok_or_else(|| format!("the host name {pod:?}"))
-}
-
-/// Returns the host and port of an address, with the texts before and after them.
-pub(crate) fn parts(address: &str) -> (&str, &str, &str) {
-    let start = address.find("://").map_or(0, |index| index + 3);
-    let end = address[start..].find('/').map_or(address.len(), |index| start + index);
-    (&address[..start], &address[start..end], &address[end..])
 }
 
 /// Returns the address that stands for all of this machine. That of IPv6 includes those of IPv4,
@@ -173,12 +166,7 @@ fn resolve(address: &str) -> Result<Vec<String>, String> {
         found.map_err(|error| format!("cannot resolve {address}: {error}; {HINT}"))?.collect();
     let has_v4 = found.iter().any(SocketAddr::is_ipv4);
     let found = found.into_iter().filter(|socket| socket.is_ipv4() == has_v4);
-    Ok(found.map(|socket| with_socket(address, socket)).collect())
-}
-
-fn with_socket(address: &str, socket: SocketAddr) -> String {
-    let (scheme, _, path) = parts(address);
-    format!("{scheme}{socket}{path}")
+    Ok(found.map(|socket| with_ip(address, socket.ip())).collect())
 }
 
 fn is_of_this_machine(address: &str) -> bool {

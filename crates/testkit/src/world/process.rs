@@ -136,7 +136,7 @@ impl World<'_> {
             Core::open(config, found, member.local_time(self.now)).map_err(|e| e.to_string())?;
         super::lookahead::connect(&mut core, &machine.kv);
         let former = member.enrollment.moved_to.as_ref().map(|_| member.enrollment.listed.clone());
-        let address = OwnAddress { present: String::new(), former };
+        let address = OwnAddress { former, ..OwnAddress::default() };
         core.set_own_address(address, member.local_time(self.now));
         let facts = self.facts(slot, incarnation, boot_id);
         Ok(SimProcess {

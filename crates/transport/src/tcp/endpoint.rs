@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate_streams::Dialer;
+use quorate_streams::{Dialer, resolver};
 use quorate_types::{MemberId, SplitMix64};
 
 use super::clients::{ClientHandler, SilentCallers};
@@ -272,6 +272,8 @@ impl Endpoint {
         }
         let mut refused = Vec::new();
         for (member, address) in named {
+            // Followers call each other only in an election, and the DNS may be down then.
+            address.split(',').filter(|_| !self.dialer.is_custom()).for_each(resolver::refresh);
             if member != self.config.member {
                 refused.extend(self.set_in(&mut peers, member, address.clone()).err());
             }

@@ -57,7 +57,11 @@ impl<T, R> Core<T, R> {
     pub(in crate::core) fn contact_peers(&mut self, now: Instant) {
         self.contacting.now = now;
         let timeout = self.tuning.election_timeout;
-        if self.follows_live_leader(now) || self.copies.is_moving() || now < self.contacting.next {
+        let follows = self.follows_live_leader(now);
+        if follows || self.leads() {
+            self.peers.led = now;
+        }
+        if follows || self.copies.is_moving() || now < self.contacting.next {
             return;
         }
         self.contacting.next = now + timeout * PAUSE;

@@ -30,6 +30,8 @@ pub struct OwnAddress {
     pub present: String,
     /// Where it was reached before, if the cluster does not know yet that it has moved.
     pub former: Option<String>,
+    /// Its IP addresses, for peers that cannot resolve its name.
+    pub direct: String,
 }
 
 /// What a member knows to recognize copies.
@@ -81,6 +83,8 @@ impl<T, R> Core<T, R> {
     #[doc(hidden)]
     pub fn set_own_address(&mut self, own: OwnAddress, now: Instant) {
         self.copies.address = own.present;
+        self.peers.direct = own.direct;
+        self.peers.led = now;
         self.copies.moving = own.former.map(|former| AddressMove {
             former,
             recorded: String::new(),

@@ -54,6 +54,10 @@ pub(crate) struct Peers {
     first_contacts: Vec<PeerAddress>,
     /// Whether the transport must get a new list of peers.
     has_changed: bool,
+    /// The IP addresses of this member.
+    pub(super) direct: String,
+    /// When it last had a leader, or else was opened.
+    pub(super) led: Instant,
 }
 
 /// What the last message of a peer contained.
@@ -97,6 +101,8 @@ impl Peers {
             is_new,
             first_contacts,
             has_changed: false,
+            direct: String::new(),
+            led: Instant::ZERO,
         };
         peers.update(target);
         peers
@@ -476,7 +482,8 @@ impl<T, R> Core<T, R> {
     /// membership, as one of them may lead until then.
     fn send_contacts(&mut self, peer: MemberId, now: Instant) {
         let needed = self.membership_shown.members();
-        if let Some(contacts) = self.peers.contacts_for(peer, &needed, now) {
+        if let Some(mut contacts) = self.peers.contacts_for(peer, &needed, now) {
+            self.add_direct_address(&mut contacts, now);
             self.send(peer, PeerBody::Contacts(contacts));
         }
     }
@@ -545,6 +552,7 @@ impl<T, R> Core<T, R> {
             others.extend(self.peers.addresses().into_keys());
             question.members.extend(self.peers.own_contact());
         }
+        self.add_direct_address(&mut question, now);
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != self.member);

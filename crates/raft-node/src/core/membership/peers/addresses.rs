@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use quorate_transport::PeerAddress;
-use quorate_types::MemberId;
+use quorate_types::{Instant, MemberId};
 
 use super::Peers;
+use crate::core::Core;
 use crate::membership::target::TargetMembership;
 use crate::wire::{Contact, Contacts};
 
@@ -116,6 +117,25 @@ impl Peers {
     }
 }
 
+impl<T, R> Core<T, R> {
+    /// Adds this member's IP addresses to its entry once it has been without a leader for longer than
+    /// an election takes. Its name may resolve only after it has become ready.
+    pub(super) fn add_direct_address(&self, contacts: &mut Contacts, now: Instant) {
+        let direct = &self.peers.direct;
+        if direct.is_empty() || now < self.peers.led + self.tuning.election_timeout * 2 {
+            return;
+        }
+        let member = self.member.get();
+        match contacts.members.iter_mut().find(|contact| contact.member == member) {
+            Some(own) => add_addresses(&mut own.address, direct),
+            None if contacts.changed == 0 => {
+                contacts.members.push(Contact { member, address: direct.clone() })
+            }
+            None => {}
+        }
+    }
+}
+
 /// Whether all comma-separated `addresses` are among `known`.
 fn is_among(addresses: &str, known: Option<&str>) -> bool {
     let is_known = |it| known.is_some_and(|known| known.split(',').any(|own| own == it));
@@ -140,7 +160,7 @@ const ADDRESS_SIZE_MAX: usize = 4_096;
 mod tests {
     use std::sync::Arc;
 
-    use quorate_types::{Instant, LogIndex};
+    use quorate_types::LogIndex;
 
     use super::*;
     use crate::membership::target::{RemovedPeer, TargetMember};
