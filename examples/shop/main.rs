@@ -16,6 +16,7 @@
 //! | `SHOP_DATA` | the data folder; default `/data` |
 //! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
 //! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
+//! | `SHOP_NAME`, `SHOP_FORMER_NAME`, `SHOP_FIRST_ORDINAL` | optional settings of `Replicas` |
 //!
 //! ```text
 //! curl 127.0.0.1:8080/stock/tea -H 'Idempotency-Key: a' --json 10
@@ -130,6 +131,9 @@ fn replicas() -> Result<Replicas, Box<dyn Error>> {
         Some(("list", addresses)) => Replicas::list(addresses.split(',')),
         _ => return Err("SHOP_REPLICAS must begin with dns=, stateful-set= or list=".into()),
     };
+    let replicas = env::var("SHOP_NAME").into_iter().fold(replicas, Replicas::name);
+    let replicas = env::var("SHOP_FORMER_NAME").into_iter().fold(replicas, Replicas::former_name);
+    let replicas = replicas.first_ordinal(variable_or("SHOP_FIRST_ORDINAL", "0").parse()?);
     let replicas = replicas.may_create(variable_or("SHOP_MAY_CREATE", "true").parse()?);
     Ok(replicas.voters(variable_or("SHOP_VOTERS", "3").parse()?))
 }

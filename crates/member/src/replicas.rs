@@ -40,6 +40,10 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
         .replace_after(given.duration("replicas-replace-after")?)
         .forget_after(given.duration("replicas-forget-after")?)
         .may_create(given.parse("replicas-may-create")?);
+    let replicas = replicas.first_ordinal(given.parse("replicas-first-ordinal")?);
+    let replicas = given.some_text("replicas-name").into_iter().fold(replicas, Replicas::name);
+    let former = given.has("replicas-former-name").then(|| given.text("replicas-former-name"));
+    let replicas = former.into_iter().fold(replicas, Replicas::former_name);
     let zone = given.some_text("replicas-leader-zone");
     Ok(Some(zone.into_iter().fold(replicas, Replicas::leader_zone)))
 }
@@ -87,7 +91,10 @@ fn has_stopped(operator: &Operator) -> bool {
     !operator.status().wait().is_ok_and(|status| status.consensus.is_ok())
 }
 
-const OF_REPLICAS: [&str; 5] = [
+const OF_REPLICAS: [&str; 8] = [
+    "replicas-name",
+    "replicas-former-name",
+    "replicas-first-ordinal",
     "replicas-voters",
     "replicas-leader-zone",
     "replicas-replace-after",

@@ -44,6 +44,9 @@ seed! { in check_share: mutant!(M259, usage.old_bytes > limit, false) }
 // member/staging.rs
 seed! { in finish: mutant!(M393, reader.applied().index < position.index, false) }
 
+// replica/report.rs
+seed! { in is_of_service: mutant!(M422, other.services.is_empty(), self.cluster == 0) }
+
 // replica/supervisor/bootstrap.rs
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection(&pact, now)), ()) }
 

@@ -25,7 +25,11 @@ struct KnownName {
 static NAMES: Mutex<BTreeMap<String, KnownName>> = Mutex::new(BTreeMap::new());
 
 /// Returns the records of `host:port`. It waits for a slow lookup only if it knows none.
-pub(crate) fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
+///
+/// # Errors
+///
+/// That of the lookup, if the name has never resolved.
+pub fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(literal) = name.parse() {
         return Ok(vec![literal]);
     }

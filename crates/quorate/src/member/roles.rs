@@ -25,6 +25,8 @@ pub(crate) struct Wish {
     pub(crate) replace_after: Duration,
     /// How long a learner may be absent until it is removed.
     pub(crate) forget_after: Duration,
+    /// Whether the platform removes the replicas with the last names first.
+    pub(crate) has_ordinals: bool,
 }
 
 /// A member as its leader sees it.
@@ -106,8 +108,14 @@ pub(crate) struct Situation<'a> {
 pub(crate) fn next_fixed_change(seats: &[Seat], voters: usize) -> Option<RoleChange> {
     let replace_after = Duration::MAX;
     let standbys = Limits::MEMBERS_MAX;
-    let wish =
-        Wish { voters, standbys, leader_zone: None, replace_after, forget_after: replace_after };
+    let wish = Wish {
+        voters,
+        standbys,
+        leader_zone: None,
+        replace_after,
+        forget_after: replace_after,
+        has_ordinals: false,
+    };
     let situation =
         Situation { seats, candidates: &[], wish: &wish, is_informed: true, is_new: false };
     situation.next_change().map(|(change, _)| change)
@@ -156,6 +164,7 @@ impl Situation<'_> {
             Self::recruit,
             Self::spread_voters,
             Self::prefer_zone,
+            Self::return_vote,
             Self::forget,
             Self::reduce_standbys,
         ];
@@ -293,6 +302,32 @@ impl Situation<'_> {
         self.voters().find(|seat| seat.is_leader && !is_preferred(seat))?;
         let best = self.best_leader().filter(|seat| is_preferred(seat))?;
         Some((RoleChange::Transfer(best.id), "the leader is not in the preferred zone"))
+    }
+
+    /// Moves a vote to a lower ordinal, unless that is worse for the zones. A platform that scales to
+    /// zero and back with fewer replicas then still has the voters.
+    fn return_vote(&self) -> Option<Decision> {
+        let reason = "a lower ordinal should vote";
+        let gives_way = |name: &str, zone: &str| {
+            let suits = |it: &&Seat| {
+                it.zone.as_deref() == Some(zone) || self.crowding(it) > self.vote_cost(zone)
+            };
+            let last = self.voters().filter(suits).max_by_key(|it| rank(&it.name));
+            last.filter(|it| rank(name) < rank(&it.name))
+        };
+        (self.wish.has_ordinals && self.is_calm()).then_some(())?;
+        let ready = self.learners().filter(|it| it.is_ready());
+        let pairs = ready.filter_map(|it| Some((it, gives_way(&it.name, it.zone.as_ref()?)?)));
+        if let Some((learner, voter)) = pairs.min_by_key(|(it, _)| rank(&it.name)) {
+            return Some((exchange(learner, voter), reason));
+        }
+        let is_busy = self.learners().any(|it| it.is_good() && !it.is_ready())
+            || self.seats.len() >= Limits::MEMBERS_MAX;
+        let free = self
+            .candidates
+            .iter()
+            .filter(|it| !it.is_blocked && !is_busy && gives_way(&it.name, &it.zone).is_some());
+        Some((RoleChange::Admit(free.min_by_key(|it| rank(&it.name))?.id), reason))
     }
 
     fn forget(&self) -> Option<Decision> {

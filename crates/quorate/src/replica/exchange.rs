@@ -25,7 +25,25 @@ pub(crate) struct Arrivals {
     /// The last request of each address.
     pub(crate) requests: BTreeMap<String, Report>,
     /// The results of its own requests, with the addresses that were asked.
-    pub(crate) results: Vec<(String, Result<Report, String>)>,
+    pub(crate) results: Vec<(String, Result<Report, AskFailure>)>,
+}
+
+/// Why no report has come from an address, for people.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum AskFailure {
+    /// No replica of this service responds there.
+    Absent(String),
+    /// A process runs there, but one side does not trust the other.
+    Refused(String),
+    /// The request was not sent, for example because the name does not resolve.
+    Blocked(String),
+}
+
+impl AskFailure {
+    pub(crate) fn text(&self) -> String {
+        let (Self::Absent(text) | Self::Refused(text) | Self::Blocked(text)) = self;
+        text.clone()
+    }
 }
 
 impl Exchange {
@@ -46,8 +64,9 @@ impl Exchange {
     }
 
     /// Takes the result of a request to `address`.
-    pub(crate) fn complete(&self, address: String, result: Result<Bytes, String>) {
-        let result = result.and_then(|response| Report::from_bytes(&response));
+    pub(crate) fn complete(&self, address: String, result: Result<Bytes, AskFailure>) {
+        let result =
+            result.and_then(|response| Report::from_bytes(&response).map_err(AskFailure::Absent));
         self.0.lock().arrivals.results.push((address, result));
     }
 

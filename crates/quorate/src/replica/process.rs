@@ -1,12 +1,16 @@
 //! The threads of a replica: one calls its source, the other one does what its supervisor says.
 
+mod addresses;
 pub(crate) mod backups;
 #[cfg_attr(not(feature = "durable"), path = "process/without_folder.rs")]
 mod folder;
 mod host;
+mod lister;
+mod reporters;
 mod routes;
 
-use std::sync::{Arc, Weak};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -19,9 +23,11 @@ use quorate_transport::tcp::TcpTransport;
 use quorate_types::threads::{self, Condvar};
 use tracing::{error, info, warn};
 
+use self::addresses::AddressKeeper;
 use self::backups::BackupWorker;
 use self::folder::ReplicaFolder;
 use self::host::ProcessHost;
+use self::lister::{Lister, Location};
 use self::routes::Routes;
 use crate::client::Client;
 use crate::config::{Config, Data, Network};
@@ -30,6 +36,7 @@ use crate::ids::draw_number;
 use crate::member::node::Node;
 use crate::member::operator::Operator;
 use crate::replica::exchange::Exchange;
+use crate::replica::host::ReplicaHost as _;
 use crate::replica::readiness::{Readiness, WaitCause};
 use crate::replica::report::ReplicaNote;
 use crate::replica::settings::Replicas;
@@ -58,7 +65,7 @@ pub(crate) struct SharedState {
     pub(crate) outcome: Option<Result<(), Error>>,
     pub(crate) awaiting_ready: Vec<ResponsePromise>,
     pub(crate) awaiting_end: Vec<ResponsePromise>,
-    address: Option<String>,
+    location: Option<Location>,
     listing: Option<Listing>,
     source_failure: Option<String>,
 }
@@ -91,6 +98,8 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let failed = |error| StartError::Thread { thread: THREAD, cause: Arc::new(error) };
     let switch = Switch::start(config.effective_limits()).map_err(failed)?;
     let is_named = matches!(config.network, Network::Hub(_) | Network::Custom(_));
+    let address = config.address.clone().or_else(|| is_named.then(|| config.name.clone()));
+    let lister = Lister::new(replicas.clone(), address.is_none());
     let state = SharedState {
         readiness: Readiness::Waiting(WaitCause::Joining),
         operator: None,
@@ -102,7 +111,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         outcome: None,
         awaiting_ready: Vec::new(),
         awaiting_end: Vec::new(),
-        address: config.address.clone().or_else(|| is_named.then(|| config.name.clone())),
+        location: address.map(|address| Location { address, listens_anywhere: false }),
         listing: None,
         source_failure: None,
     };
@@ -113,9 +122,10 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         state: Mutex::new(state),
         changed: Condvar::new(),
     });
-    let lister = Lister { source: replicas.source.clone(), voters: replicas.wish.voters };
     let listed = Arc::downgrade(&shared);
-    let runner = Runner { shared: shared.clone(), config, replicas };
+    let addresses = AddressKeeper::new(&config, &note);
+    let order = folder.as_ref().map(ReplicaFolder::order);
+    let runner = Runner { shared: shared.clone(), config, replicas, addresses, order };
     let spawn =
         |name: &str, body: Box<dyn FnOnce() + Send>| threads::spawn(name, body).map_err(failed);
     spawn("quorate-source", Box::new(move || lister.run(&listed)))
@@ -167,40 +177,13 @@ impl Shared {
     }
 }
 
-/// Calls the source, which may block for long.
-struct Lister {
-    source: Source,
-    voters: usize,
-}
-
-impl Lister {
-    fn run(&self, shared: &Weak<Shared>) {
-        while let Some(shared) = shared.upgrade().filter(|it| it.state.lock().outcome.is_none()) {
-            let has_address = shared.state.lock().address.is_some();
-            let result = contain(|| {
-                if !has_address {
-                    let address = self.source.own_address(self.voters)?;
-                    shared.state.lock().address = Some(address);
-                }
-                self.source.list(self.voters)
-            });
-            let result = result.unwrap_or_else(|| Err("the source has panicked".to_owned()));
-            let mut state = shared.state.lock();
-            state.source_failure = result.as_ref().err().cloned();
-            state.listing = result.ok().or(state.listing.take());
-            let pause = if state.readiness.is_ready() { LIST_INTERVAL } else { LIST_INTERVAL / 4 };
-            drop(state);
-            shared.changed.notify_all();
-            drop(shared);
-            threads::sleep(pause);
-        }
-    }
-}
-
 struct Runner {
     shared: Arc<Shared>,
+    /// As the application has given it, perhaps without a name and an address.
     config: Config,
     replicas: Replicas,
+    addresses: AddressKeeper,
+    order: Option<PathBuf>,
 }
 
 impl Runner {
@@ -216,21 +199,29 @@ impl Runner {
     }
 
     fn run(mut self, folder: Option<ReplicaFolder>, note: ReplicaNote) -> Result<(), Error> {
-        let Some(address) = self.await_address() else { return Ok(()) };
-        let settings = self.settings(address, folder.as_ref());
+        let Some(mut location) = self.await_location() else { return Ok(()) };
         let shared = self.shared.clone();
         let clock = &shared.client;
-        let exchange = shared.exchange.clone();
-        let mut supervisor = Supervisor::new(settings, note, exchange, draw_number(), clock.now());
         let routes = Routes::new(shared.switch.clone(), self.connector());
         let mut host = ProcessHost::new(self.config.clone(), folder, shared.clone(), routes);
+        let mut supervisor = self.supervise_at(&location, note, &mut host);
         let mut backups = self.replicas.backups.clone().map(BackupWorker::new);
         let mut log = ReadinessLog::default();
         let (is_killed, failure) = loop {
             let mut state = shared.state.lock();
             let stop = state.stop;
-            state.listing.take().into_iter().for_each(|listing| supervisor.set_listing(listing));
+            let listing = state.listing.take();
+            let moved = state.location.clone().filter(|it| *it != location && stop.is_none());
+            supervisor.source_failure.clone_from(&state.source_failure);
             drop(state);
+            if let Some(moved) = moved {
+                info!(address = moved.address, "the replica is listed at another address");
+                location = moved;
+                host.close();
+                host.stop_listening();
+                supervisor = self.supervise_at(&location, supervisor.note().clone(), &mut host);
+            }
+            listing.into_iter().for_each(|listing| supervisor.set_listing(listing));
             match (stop, shared.switch.failure()) {
                 (Some(StopMode::Kill), _) => break (true, None),
                 (Some(StopMode::Close), failure) | (_, failure @ Some(_)) => {
@@ -252,6 +243,10 @@ impl Runner {
                 *node.member().inquiries.outlook.lock() = Some(outlook);
             }
             shared.set_readiness(readiness);
+            if let Some(addresses) = self.addresses.look(|| supervisor.other_members(), clock.now())
+            {
+                supervisor.note_addresses(addresses, &mut host);
+            }
             let leader = host.node.as_ref().filter(|node| node.member().driver.leadership().leads);
             if let Some((backups, leader)) = backups.as_mut().zip(leader) {
                 backups.look(&leader.operator);
@@ -271,12 +266,12 @@ impl Runner {
     }
 
     /// Returns the address of the replica; `None` if it is stopped before that is known.
-    fn await_address(&self) -> Option<String> {
+    fn await_location(&self) -> Option<Location> {
         let mut log = ReadinessLog::default();
         loop {
             let state = self.shared.state.lock();
-            if state.stop.is_some() || state.address.is_some() {
-                return state.address.clone().filter(|_| state.stop.is_none());
+            if state.stop.is_some() || state.location.is_some() {
+                return state.location.clone().filter(|_| state.stop.is_none());
             }
             let cause = state.source_failure.clone().unwrap_or("listing the replicas".to_owned());
             drop(state);
@@ -287,17 +282,25 @@ impl Runner {
         }
     }
 
-    /// Completes the configuration with the address, and returns the settings of the supervisor.
-    fn settings(&mut self, address: String, folder: Option<&ReplicaFolder>) -> SupervisorSettings {
-        let config = &mut self.config;
+    /// Gives the host its name and its address, and returns a new supervisor for it.
+    fn supervise_at(
+        &self,
+        location: &Location,
+        note: ReplicaNote,
+        host: &mut ProcessHost,
+    ) -> Supervisor {
+        let address = location.address.clone();
+        let mut config = self.config.clone();
+        config.data = host.config.data.clone();
         let is_of_platform = config.address.is_none()
             && matches!(self.replicas.source, Source::Dns(_) | Source::StatefulSet(_));
         if config.name == Config::new("").name {
             config.name = if is_of_platform { source::host_name() } else { address.clone() };
         }
-        // The name of a pod may resolve late, or to its former address.
-        let is_pod = is_of_platform && matches!(self.replicas.source, Source::StatefulSet(_));
-        if is_pod && config.listen.is_none() && config.listen_address(&address).is_some() {
+        if location.listens_anywhere
+            && config.listen.is_none()
+            && config.listen_address(&address).is_some()
+        {
             config.listen =
                 crate::address::parts(&address).1.rsplit(':').next().map(source::any_address);
         }
@@ -306,7 +309,9 @@ impl Runner {
         {
             self.shared.state.lock().exposure = config.route_exposure(&address);
         }
-        SupervisorSettings {
+        let service = self.replicas.name.clone().unwrap_or_else(|| self.replicas.source.service());
+        let settings = SupervisorSettings {
+            services: [service].into_iter().chain(self.replicas.former_name.clone()).collect(),
             name: config.name.clone(),
             address,
             zone: config.zone.clone().unwrap_or_default(),
@@ -314,8 +319,16 @@ impl Runner {
             may_create: self.replicas.may_create,
             has_remote_access: self.replicas.credentials.is_some(),
             election_timeout: config.election_timeout,
-            order: folder.map(ReplicaFolder::order),
-        }
+            order: self.order.clone(),
+        };
+        host.config = config;
+        Supervisor::new(
+            settings,
+            note,
+            self.shared.exchange.clone(),
+            draw_number(),
+            self.shared.client.now(),
+        )
     }
 
     fn connector(&self) -> Option<Connector> {
@@ -375,8 +388,6 @@ impl ReadinessLog {
 pub(crate) const VOTERS_KEY: &str = "/quorate/voters";
 
 const THREAD: &str = "quorate-replica";
-
-const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a shutdown waits for the writes that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -94,6 +94,9 @@ pub(crate) struct Report {
     /// Whether its member has not even got the entry that has added it.
     #[prost(bool, tag = "31")]
     pub(crate) is_half_fetched: bool,
+    /// The name of its service, which may be empty, and former ones. Release 0.1.2 sends none.
+    #[prost(string, repeated, tag = "32")]
+    pub(crate) services: Vec<String>,
 }
 
 /// A replica with newer data.
@@ -205,6 +208,18 @@ pub struct ReplicaNote {
     /// The tip of diverged or rejected data.
     #[prost(message, optional, tag = "8")]
     pub(crate) tip: Option<Era>,
+    /// The other members, for a start during an outage of the DNS.
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) addresses: Vec<NotedAddress>,
+}
+
+/// An address, with the last good records of its name.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct NotedAddress {
+    #[prost(string, tag = "1")]
+    pub(crate) address: String,
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) records: Vec<String>,
 }
 
 /// The term, the index, and the name, which decides between equal data.
@@ -234,6 +249,23 @@ impl Report {
         let report = bytes.strip_prefix(&[MARK]).and_then(|body| Self::decode(body).ok());
         let report = report.filter(|report| report.nonce != 0 && !report.address.is_empty());
         report.ok_or_else(|| "malformed report of a replica".to_owned())
+    }
+
+    /// Returns whether `other` is a replica of the same service. Names may change, so the id of a
+    /// cluster counts first.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M422))]
+    pub(crate) fn is_of_service(&self, other: &Self) -> bool {
+        let knows = |one: &Self, other: &Self| {
+            other.cluster != 0
+                && ([one.cluster, one.origin].contains(&other.cluster)
+                    || one.predecessors.contains(&other.cluster))
+        };
+        let is_unnamed =
+            other.services.is_empty() || self.services.first().is_none_or(String::is_empty);
+        is_unnamed
+            || knows(self, other)
+            || knows(other, self)
+            || self.services.iter().any(|it| other.services.contains(it))
     }
 
     pub(crate) fn is_voter(&self) -> bool {

@@ -29,6 +29,9 @@ use crate::replica::source::{self, Listing, Source};
 #[must_use]
 pub struct Replicas {
     pub(crate) source: Source,
+    pub(crate) name: Option<String>,
+    pub(crate) former_name: Option<String>,
+    pub(crate) first_ordinal: u32,
     pub(crate) wish: Wish,
     pub(crate) may_create: bool,
     pub(crate) credentials: Option<ClientCredentials>,
@@ -67,6 +70,28 @@ impl Replicas {
     /// ```
     pub fn source(list: impl Fn() -> io::Result<Listing> + Send + Sync + 'static) -> Self {
         Self::of(Source::Custom(Arc::new(list)))
+    }
+
+    /// Sets the name of the service, of 1 to 255 bytes. A replica that knows no cluster yet joins
+    /// only replicas of that name. Default: the full DNS name of [`Self::dns`] or
+    /// [`Self::stateful_set`]; with other sources none, and such a replica joins any that it finds.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Sets a further name that counts as this service, for the rolling update that renames it.
+    /// The empty name stands for replicas without one. Default: none.
+    pub fn former_name(mut self, name: impl Into<String>) -> Self {
+        self.former_name = Some(name.into());
+        self
+    }
+
+    /// Sets the ordinal of the first pod of a [StatefulSet](Self::stateful_set), which is its
+    /// `ordinals.start`. Default: 0.
+    pub fn first_ordinal(mut self, ordinal: u32) -> Self {
+        self.first_ordinal = ordinal;
+        self
     }
 
     /// Sets the number of voters, 1 to 7. Default: 3. So many replicas must run to create the
@@ -131,8 +156,18 @@ impl Replicas {
             leader_zone: None,
             replace_after: Duration::from_secs(30),
             forget_after: Duration::from_secs(600),
+            has_ordinals: false,
         };
-        Self { source, wish, may_create: true, credentials: None, backups: None }
+        Self {
+            source,
+            name: None,
+            former_name: None,
+            first_ordinal: 0,
+            wish,
+            may_create: true,
+            credentials: None,
+            backups: None,
+        }
     }
 
     /// Checks these settings, and those of a member that do not suit a replica.
@@ -145,6 +180,11 @@ impl Replicas {
         within("replace_after", wish.replace_after, second, day)?;
         within("forget_after", wish.forget_after, wish.replace_after, day * 30)?;
         wish.leader_zone.iter().try_for_each(|zone| check_name("leader_zone", zone))?;
+        self.name.iter().try_for_each(|name| check_name("name of the service", name))?;
+        self.former_name
+            .iter()
+            .filter(|it| !it.is_empty())
+            .try_for_each(|name| check_name("former_name", name))?;
         if let Some(plan) = &self.backups {
             within("backups (interval)", plan.interval, second, day * 365)?;
             within("backups (count)", plan.count, 1, 10_000)?;

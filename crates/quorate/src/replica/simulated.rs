@@ -44,8 +44,8 @@ pub trait ReplicaMachine: MemberDevices + Sync {
     /// Replaces the note on its volume.
     fn store_note(&self, note: &ReplicaNote);
 
-    /// Returns the replicas of the platform.
-    fn listing(&self) -> Listing;
+    /// Returns the replicas of the platform; `None` while its DNS is down.
+    fn listing(&self) -> Option<Listing>;
 
     /// Creates a transport.
     fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport>;
@@ -82,7 +82,9 @@ pub(super) fn move_onto(
     config.listen = None;
     config.remote_clients.get_or_insert_with(RemoteClients::insecure);
     replicas.credentials.get_or_insert_with(ClientCredentials::insecure);
-    replicas.source = Source::Custom(Arc::new(|| Ok(machine.listing())));
+    replicas.source = Source::Custom(Arc::new(|| {
+        machine.listing().ok_or_else(|| std::io::Error::other("the DNS is down"))
+    }));
     replicas.backups = None;
     note
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_streams::HttpAddress;
@@ -17,6 +18,7 @@ pub struct Listing {
     pub(crate) addresses: Vec<String>,
     pub(crate) is_ordered: bool,
     pub(crate) wanted: Option<usize>,
+    pub(crate) has_ordinals: bool,
 }
 
 impl Listing {
@@ -26,7 +28,11 @@ impl Listing {
         let mut seen = BTreeSet::new();
         let addresses = addresses.into_iter().map(Into::<String>::into);
         let addresses = addresses.filter(|address| seen.insert(address.clone()));
-        Self { addresses: addresses.take(REPLICAS_MAX).collect(), is_ordered: true, wanted: None }
+        Self {
+            addresses: addresses.take(REPLICAS_MAX).collect(),
+            is_ordered: true,
+            ..Self::default()
+        }
     }
 
     /// Lists the replicas that exist at present. Those with the lowest addresses create the
@@ -34,6 +40,12 @@ impl Listing {
     pub fn unordered(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let sorted: BTreeSet<String> = addresses.into_iter().map(Into::into).collect();
         Self { is_ordered: false, ..Self::ordered(sorted) }
+    }
+
+    /// States that the platform removes the replicas with the last names first. Not for applications.
+    #[doc(hidden)]
+    pub fn with_ordinals(self) -> Self {
+        Self { has_ordinals: true, ..self }
     }
 
     /// States how many replicas the platform wants. If those are fewer than the voters, the largest
@@ -76,16 +88,16 @@ impl Source {
         }
     }
 
-    /// Returns the present replicas; an error is a text for people. It may block.
-    pub(crate) fn list(&self, voters: usize) -> Result<Listing, String> {
+    /// Returns the present replicas; an error is a text for people. It may block. `first` has the
+    /// ordinals of the pods that create the cluster.
+    pub(crate) fn list(&self, first: Range<u64>) -> Result<Listing, String> {
         match self {
             Self::Dns(name) => Ok(Listing::unordered(resolve(name)?)),
             Self::StatefulSet(service) => {
                 let (set, _) = set_and_ordinal(&host_name())?;
-                let pods =
-                    (0..voters).map(|ordinal| pod_address(service, &format!("{set}-{ordinal}")));
+                let pods = first.map(|ordinal| pod_address(service, &format!("{set}-{ordinal}")));
                 let others = resolve(service).unwrap_or_default();
-                Ok(Listing::ordered(pods.chain(others)))
+                Ok(Listing::ordered(pods.chain(others)).with_ordinals())
             }
             Self::List(addresses) => Ok(Listing::ordered(addresses)),
             Self::Custom(list) => {
@@ -95,30 +107,41 @@ impl Source {
     }
 
     /// Returns the address of this replica, which the configuration does not give. It may block.
-    pub(crate) fn own_address(&self, voters: usize) -> Result<String, String> {
+    pub(crate) fn own_address(&self, listing: Result<&Listing, &String>) -> Result<String, String> {
         if let Self::StatefulSet(service) = self {
             return Ok(pod_address(service, &host_name()));
         }
-        let listing = self.list(voters);
+        let interfaces = address::interface_ips();
         let listed = listing.iter().flat_map(|listing| &listing.addresses);
-        let own: Vec<&String> = listed.filter(|address| is_of_this_machine(address)).collect();
+        let own = Vec::from_iter(listed.filter(|it| ips_of(it).any(|ip| is_own(ip, &interfaces))));
         match (&own[..], self) {
             ([own], _) | ([own, ..], Self::Dns(_)) => Ok((*own).clone()),
-            // A service lists only replicas that are ready, unless it is configured otherwise.
+            // A service lists a replica late, or only when that is ready.
             ([], Self::Dns(name)) => {
-                let (_, host_and_port, _) = parts(name);
-                let port = host_and_port.rsplit(':').next().unwrap_or_default();
-                let found = (host_name(), port.parse().unwrap_or(0)).to_socket_addrs();
-                let own = found.into_iter().flatten().find(|own| !own.ip().is_loopback());
-                own.map(|own| with_ip(name, own.ip())).ok_or_else(|| {
-                    listing.err().unwrap_or(format!("{name} does not list this machine; {HINT}"))
+                let named = Vec::from_iter(ips_of(&format!("{}:0", host_name())));
+                let is_v6 = listing.is_ok_and(|it| it.addresses.iter().any(|it| it.contains('[')));
+                let best = interfaces
+                    .into_iter()
+                    .min_by_key(|ip| (ip.is_ipv6() != is_v6, !named.contains(ip)));
+                best.map(|ip| with_ip(name, ip)).ok_or_else(|| {
+                    listing
+                        .err()
+                        .cloned()
+                        .unwrap_or(format!("{name} does not list this machine; {HINT}"))
                 })
             }
-            _ => Err(listing.as_ref().err().cloned().unwrap_or_else(|| {
+            _ => Err(listing.err().cloned().unwrap_or_else(|| {
                 let count = own.len();
                 format!("{count} listed addresses are of this machine: set the replica's address")
             })),
         }
+    }
+
+    /// Returns the default name of the service: its full DNS name, or else an empty one.
+    pub(crate) fn service(&self) -> String {
+        let (Self::Dns(address) | Self::StatefulSet(address)) = self else { return String::new() };
+        let host = parts(address).1.rsplit_once(':').unwrap_or_default().0;
+        full_name(host, &std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default())
     }
 
     /// Returns what may be wrong with the platform if replicas do not find each other.
@@ -169,13 +192,47 @@ fn resolve(address: &str) -> Result<Vec<String>, String> {
     Ok(found.map(|socket| with_ip(address, socket.ip())).collect())
 }
 
-fn is_of_this_machine(address: &str) -> bool {
-    let is_local = |ip: IpAddr| UdpSocket::bind((ip, 0)).is_ok();
-    parts(address).1.to_socket_addrs().into_iter().flatten().any(|socket| is_local(socket.ip()))
+/// Returns the IP addresses of a host, or its last good ones.
+pub(crate) fn ips_of(address: &str) -> impl Iterator<Item = IpAddr> + use<> {
+    quorate_streams::resolver::resolve(parts(address).1)
+        .into_iter()
+        .flatten()
+        .map(|socket| socket.ip())
+}
+
+/// With `ip_nonlocal_bind`, any address can be bound. Some systems forbid listing the interfaces.
+fn is_own(ip: IpAddr, interfaces: &[IpAddr]) -> bool {
+    interfaces.contains(&ip)
+        || (ip.is_loopback() || interfaces.is_empty()) && UdpSocket::bind((ip, 0)).is_ok()
+}
+
+/// Completes a host name with the first search domain, which on Kubernetes has the namespace. That
+/// needs no lookup, so an outage of the DNS changes no name.
+fn full_name(host: &str, resolv_conf: &str) -> String {
+    let value = |keys: &[&str]| {
+        resolv_conf.lines().rev().find_map(|line| {
+            let mut words = line.split_whitespace();
+            words.next().filter(|key| keys.contains(key)).and(words.next())
+        })
+    };
+    // Docker resolves short names itself, and passes on the domains of each machine.
+    let domain =
+        value(&["search", "domain"]).filter(|_| value(&["nameserver"]) != Some("127.0.0.11"));
+    let domain = format!("{}.", domain.unwrap_or_default().trim_end_matches('.')).to_lowercase();
+    let host = host.to_lowercase();
+    let name = match host.split_once('.') {
+        None => format!("{host}.{domain}"),
+        Some((first, rest)) if domain.starts_with(&format!("{rest}.")) => {
+            format!("{first}.{domain}")
+        }
+        Some(_) => host,
+    };
+    name.trim_end_matches('.').to_owned()
 }
 
 const HINT: &str = "on Kubernetes, the headless service needs `publishNotReadyAddresses: true`, \
-                    and a StatefulSet `podManagementPolicy: Parallel`";
+                    and a StatefulSet `podManagementPolicy: Parallel`; with `ordinals.start`, set \
+    `first_ordinal`";
 
 #[cfg(test)]
 mod tests {
@@ -195,9 +252,22 @@ mod tests {
     }
 
     #[test]
+    fn each_spelling_of_a_service_gives_its_full_name() {
+        let pod = "nameserver 10.96.0.10\r\n# search x\nsearch\tprod.svc.cluster.local. svc.cluster.local\n";
+        for host in ["shop", "Shop.prod", "shop.prod.svc", "shop.prod.svc.cluster.local."] {
+            assert_eq!(full_name(host, pod), "shop.prod.svc.cluster.local");
+        }
+        assert_eq!(full_name("shop.pro", pod), "shop.pro");
+        for other in ["", "search .", "search host.example\nnameserver 127.0.0.11"] {
+            assert_eq!(full_name("shop", other), "shop");
+        }
+    }
+
+    #[test]
     fn a_replica_finds_its_own_address_only_if_that_is_unambiguous() {
-        let own =
-            |list: &[&str]| Source::List(list.iter().map(|&it| it.into()).collect()).own_address(3);
+        let own = |list: &[&str]| {
+            Source::List(Vec::new()).own_address(Ok(&Listing::ordered(list.iter().copied())))
+        };
         assert_eq!(own(&["192.0.2.1:1", "127.0.0.1:1"]).as_deref(), Ok("127.0.0.1:1"));
         assert!(own(&["127.0.0.1:1", "127.0.0.1:2"]).unwrap_err().starts_with("2 listed"));
         assert!(own(&["192.0.2.1:1"]).unwrap_err().starts_with("0 listed"));

@@ -30,7 +30,7 @@ use crate::member::roles::Wish;
 use crate::replica::exchange::Exchange;
 use crate::replica::host::{MemberView, ReplicaHost, StoredMember};
 use crate::replica::readiness::Readiness;
-use crate::replica::report::{DataState, KnownMember, ReplicaNote, Report};
+use crate::replica::report::{DataState, KnownMember, NotedAddress, ReplicaNote, Report};
 use crate::replica::source::Listing;
 
 /// The settings of a [`Supervisor`].
@@ -38,6 +38,8 @@ use crate::replica::source::Listing;
 pub(crate) struct SupervisorSettings {
     /// The name of the replica while its folder names no member.
     pub(crate) name: String,
+    /// The name of its service, and former ones.
+    pub(crate) services: Vec<String>,
     /// Its address.
     pub(crate) address: String,
     /// Its zone; empty for none.
@@ -79,6 +81,8 @@ pub(crate) struct Supervisor {
     settings: SupervisorSettings,
     exchange: Arc<Exchange>,
     listing: Listing,
+    /// Why the last call of the source has failed.
+    pub(crate) source_failure: Option<String>,
     directory: Directory,
     /// What the folder has recorded.
     note: ReplicaNote,
@@ -136,6 +140,7 @@ impl Supervisor {
             zone: settings.zone.clone(),
             state: DataState::Closed.into(),
             tip: note.tip,
+            services: settings.services.clone(),
             order: settings.order.iter().map(|path| path.to_string_lossy()).collect(),
             ..Report::default()
         };
@@ -143,6 +148,7 @@ impl Supervisor {
             settings,
             exchange,
             listing: Listing::default(),
+            source_failure: None,
             directory: Directory::default(),
             note,
             own,
@@ -163,6 +169,23 @@ impl Supervisor {
     /// Takes what the source has listed.
     pub(crate) fn set_listing(&mut self, listing: Listing) {
         self.listing = listing;
+    }
+
+    /// Records where the other members are. A failure does no harm while the DNS works.
+    pub(crate) fn note_addresses(
+        &mut self,
+        addresses: Vec<NotedAddress>,
+        host: &mut dyn ReplicaHost,
+    ) {
+        if !addresses.is_empty() && addresses != self.note.addresses {
+            self.note.addresses = addresses;
+            let _failed = host.store_note(&self.note);
+        }
+    }
+
+    /// Returns what the folder has recorded.
+    pub(crate) fn note(&self) -> &ReplicaNote {
+        &self.note
     }
 
     /// Begins the shutdown.
@@ -214,6 +237,7 @@ impl Supervisor {
     fn wish(&self, voters: Option<usize>) -> Wish {
         let mut wish = self.settings.wish.clone();
         wish.voters = voters.unwrap_or(wish.voters);
+        wish.has_ordinals = self.listing.has_ordinals;
         // Two voters tolerate no more failures than one.
         if let Some(count) = self.listing.wanted.filter(|count| *count < wish.voters) {
             wish.voters = count.saturating_sub(1) | 1;

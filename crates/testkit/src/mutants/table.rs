@@ -274,6 +274,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M419, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
     recipe(Mutant::M420, L, "", "raft-node/src/core/history.rs", Platform),
     recipe(Mutant::M421, L, "", "raft-node/src/core/history.rs", Platform),
+    recipe(Mutant::M422, M, "", "quorate/src/replica/report.rs", Platform),
     recipe(Mutant::M430, M, "", "mvcc/src/expiry.rs", Together),
     recipe(Mutant::M431, M, "", "mvcc/src/expiry.rs", Together),
     recipe(Mutant::M432, M, "", "mvcc/src/keys/turns.rs", Together),

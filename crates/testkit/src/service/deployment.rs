@@ -41,6 +41,7 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
         M411 | M416 => "scale",
         M415 => "interrupt a promotion",
         M417 | M418 | M420 | M421 => "set a quorum back",
+        crate::mutants::Mutant::M422 => "meet another service",
         M419 => "slow all down",
         _ => return None,
     })

@@ -20,6 +20,7 @@ use quorate_types::{ClusterId, MemberId};
 
 use super::disk::{MachineDisk, TimedLog};
 use super::executor::current;
+use super::links::LINKS;
 use super::machines::{self, MachineKind, Volume};
 use super::transport::LinkTransport;
 use super::{journal, remote_server};
@@ -103,8 +104,8 @@ impl ReplicaMachine for CurrentMachine {
         with_volume(|volume| volume.note = note.clone());
     }
 
-    fn listing(&self) -> Listing {
-        SOURCE.get()()
+    fn listing(&self) -> Option<Listing> {
+        LINKS.with_borrow(|links| !links.is_source_down).then(SOURCE.get())
     }
 
     fn transport(&self, cluster: ClusterId, member: MemberId) -> Arc<dyn Transport> {

@@ -28,6 +28,8 @@ pub(super) struct Links {
     pub(super) lagging: Vec<usize>,
     /// Whether the name that stands for all replicas fails to resolve.
     pub(super) is_dns_down: bool,
+    /// Whether the source of the replicas fails.
+    pub(super) is_source_down: bool,
     links: BTreeMap<(usize, usize), Link>,
 }
 

@@ -16,14 +16,16 @@ use super::handshakes::HandshakeSlot;
 use super::pace::WaitBudget;
 use super::peer::WORKER_COUNT_MAX;
 use super::security::{PeerClaim, Security};
-use super::tls::explain;
+use super::tls::{CertSource, explain};
 use super::tuning::{PROGRESS_RATE_MIN, PROGRESS_TIMEOUT};
 use super::wire::{
     ContactResponse, FRAME_HEADER_SIZE, FrameKind, HelloReply, REPLY_SIZE, ReplyCode, WireError,
     contact_hello, frame_header, open_frame, payload_size,
 };
 use crate::stop::StopFlag;
-use crate::strangers::{check_request, consider, deadline_after, no_response, not_asked};
+use crate::strangers::{
+    ContactPermit, check_request, consider, deadline_after, no_response, not_asked,
+};
 use crate::{CONTACT_SIZE_MAX, CONTACT_TIMEOUT, Inbox, TransportError};
 
 /// Sends `request` to the member that listens on `address`, `host:port`, and returns the response.
@@ -67,24 +69,97 @@ pub fn contact_with(
     timeout: Duration,
 ) -> Result<Bytes, TransportError> {
     check_request(&request)?;
-    let source = security.open(None)?;
-    let deadline = deadline_after(timeout);
-    let mut connection =
-        dial(dialer, address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new())
-            .and_then(|stream| Arc::<SocketSet>::default().add(stream))
-            .map_err(|error| not_asked(address, error))?;
-    let claim = PeerClaim { ids: None, address: Some(address) };
-    let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
-    connection
-        .secure_call(source.as_ref(), &claim, pace, deadline)
-        .map_err(|error| not_greeted(address, error))?;
-    greet(&connection, address, deadline)?;
-    let result = write_frame(&connection, FrameKind::ContactRequest, &request, deadline)
+    ContactCaller::new(dialer, security)?.send(
+        address,
+        &mut KeptContact::default(),
+        &request,
+        timeout,
+    )
+}
+
+/// Sends requests with the same credentials. Applications must not use it.
+#[doc(hidden)]
+pub struct ContactCaller {
+    dialer: Dialer,
+    source: Option<CertSource>,
+}
+
+/// The connection of the last request to one address. Applications must not use it.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct KeptContact(Option<Connection>);
+
+impl std::fmt::Debug for ContactCaller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ContactCaller").finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for KeptContact {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeptContact").finish_non_exhaustive()
+    }
+}
+
+impl ContactCaller {
+    /// Loads or generates the credentials.
+    ///
+    /// # Errors
+    ///
+    /// [`TransportError::InvalidTls`].
+    pub fn new(dialer: &Dialer, security: &Security) -> Result<Self, TransportError> {
+        Ok(Self { dialer: dialer.clone(), source: security.open(None)? })
+    }
+
+    /// Sends a request on the `kept` connection, and again on a new one if that was closed.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`contact`].
+    pub fn send(
+        &self,
+        address: &str,
+        kept: &mut KeptContact,
+        request: &Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        check_request(request)?;
+        let deadline = deadline_after(timeout);
+        let mut result = kept.0.as_ref().map(|it| exchange(it, address, request, deadline));
+        result.take_if(|it| matches!(it, Err(TransportError::AnswerLost { .. })));
+        let result = result.unwrap_or_else(|| {
+            exchange(kept.0.insert(self.connect(address, deadline)?), address, request, deadline)
+        });
+        result.inspect_err(|_| kept.0 = None)
+    }
+
+    fn connect(&self, address: &str, deadline: Instant) -> Result<Connection, TransportError> {
+        let mut connection =
+            dial(&self.dialer, address.to_owned(), DialTimeout::Until(deadline), &StopFlag::new())
+                .and_then(|stream| Arc::<SocketSet>::default().add(stream))
+                .map_err(|error| not_asked(address, error))?;
+        let claim = PeerClaim { ids: None, address: Some(address) };
+        let pace = WaitBudget::new(PROGRESS_TIMEOUT, PROGRESS_RATE_MIN);
+        connection
+            .secure_call(self.source.as_ref(), &claim, pace, deadline)
+            .map_err(|error| not_greeted(address, error))?;
+        greet(&connection, address, deadline)?;
+        Ok(connection)
+    }
+}
+
+fn exchange(
+    connection: &Connection,
+    address: &str,
+    request: &[u8],
+    deadline: Instant,
+) -> Result<Bytes, TransportError> {
+    let result = write_frame(connection, FrameKind::ContactRequest, request, deadline)
         .map_err(FrameError::Io)
         .and_then(|()| {
             // One byte more, for the kind of the response.
             let size_max = 1 + CONTACT_SIZE_MAX.bytes();
-            read_frame(&connection, FrameKind::ContactResponse, size_max, deadline)
+            read_frame(connection, FrameKind::ContactResponse, size_max, deadline)
         })
         .and_then(|payload| Ok(ContactResponse::decode(payload)?));
     let address = address.to_owned();
@@ -191,14 +266,38 @@ pub(super) fn receive(
     if !shared.readers.leave() {
         return Ok(());
     }
+    respond(shared, connection, audience, request, inbox);
+    let kept = shared.kept_contacts.get().cloned();
+    if kept.as_ref().is_some_and(|kept| Arc::strong_count(kept) <= KEPT_COUNT_MAX) {
+        while let Ok(request) = read_frame(
+            connection,
+            FrameKind::ContactRequest,
+            size_max,
+            Instant::now() + KEPT_IDLE_MAX,
+        ) && !shared.stop.is_set()
+        {
+            match shared.strangers.enter() {
+                Some(audience) => respond(shared, connection, audience, request, inbox),
+                None => reply(shared, connection, &ContactResponse::Busy),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn respond(
+    shared: &Endpoint,
+    connection: &Connection,
+    _audience: ContactPermit,
+    request: Bytes,
+    inbox: &dyn Inbox,
+) {
     shared.counters.contacts.add(1);
     let response = match consider(inbox, request) {
         Ok(response) => ContactResponse::Given(response),
         Err(reason) => ContactResponse::Refused(reason),
     };
     reply(shared, connection, &response);
-    drop(audience);
-    Ok(())
 }
 
 /// Sends the response. A failure means that the requester has disconnected, or that the member
@@ -236,3 +335,8 @@ fn read_frame(
     }
     Ok(frame.payload)
 }
+
+/// Each connection that waits for further requests takes a thread.
+const KEPT_COUNT_MAX: usize = 128;
+/// Longer than a caller keeps an idle one.
+const KEPT_IDLE_MAX: Duration = Duration::from_secs(10);

@@ -60,6 +60,8 @@ pub(super) struct Endpoint {
     pub(super) dialer: Dialer,
     /// Slots for the requests of unknown peers that this member handles.
     pub(super) strangers: Arc<ContactLimit>,
+    /// Set if their connections stay open for further ones, and cloned by each that does.
+    pub(super) kept_contacts: OnceLock<Arc<()>>,
     /// Slots for this member's own requests to members that may not know it.
     pub(super) contacts: Arc<ContactLimit>,
     /// Receives the responses to this member's own requests; set by `start`.
@@ -101,6 +103,7 @@ impl Endpoint {
             workers: ThreadGroup::default(),
             readers: ThreadGroup::default(),
             strangers: Arc::default(),
+            kept_contacts: OnceLock::new(),
             contacts: Arc::default(),
             inbox: OnceLock::new(),
             turns: KeyLocks::new(),

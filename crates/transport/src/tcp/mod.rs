@@ -64,7 +64,7 @@ use quorate_types::MemberId;
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::introduce;
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
-pub use contact::{contact, contact_with};
+pub use contact::{ContactCaller, KeptContact, contact, contact_with};
 pub use presence::{
     Presence, find_presence, find_presence_with, runs_other_cluster, runs_other_cluster_with,
 };
@@ -195,6 +195,12 @@ impl TcpTransport {
     #[doc(hidden)]
     pub fn serve_only_contacts(&self) {
         self.shared.is_vacant.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes further contact requests on the connection of the first. Applications must not use it.
+    #[doc(hidden)]
+    pub fn keep_contacts(&self) {
+        self.shared.kept_contacts.get_or_init(Arc::default);
     }
 
     /// Passes the connections of remote clients to `serve`, in blocking mode and after their

@@ -525,6 +525,8 @@ mutants! {
     M420,
     /// A member appends to the entries of another leader of the same term.
     M421,
+    /// An empty replica joins the cluster of another service.
+    M422,
     /// A timer counts from the tick before its put.
     M430,
     /// A refused command leaves its changes of timers.

@@ -31,8 +31,14 @@ fn decide<T>(voters: usize, text: &str, spare: &str, ask: impl Fn(&Situation<'_>
     };
     let candidates: Vec<Candidate> = spare.chars().zip(11..).map(candidate).collect();
     let leader_zone = Some("9".to_owned());
-    let wish =
-        Wish { voters, standbys: 1, leader_zone, replace_after: MINUTE, forget_after: MINUTE * 9 };
+    let wish = Wish {
+        voters,
+        standbys: 1,
+        leader_zone,
+        replace_after: MINUTE,
+        forget_after: MINUTE * 9,
+        has_ordinals: true,
+    };
     ask(&Situation {
         seats: &seats(text),
         candidates: &candidates,
@@ -67,6 +73,9 @@ fn the_next_change_leads_to_the_wish() {
         (3, "L0 V0 V0 S0d S0", "", Some(Remove(4))),
         (3, "L0 V0 V1 S2", "", Some(Swap { learner: 4, voter: 2 })),
         (3, "L0 V0 V1 S1", "12", Some(Admit(12))),
+        (3, "L0 S0 V0 V0", "", Some(Swap { learner: 2, voter: 4 })),
+        (3, "S1 V1 V0 L2", "", Some(Swap { learner: 1, voter: 2 })),
+        (3, "L0 S0 V1 V2", "", None),
         (3, "L0 V1 V9 S1", "", Some(Transfer(3))),
         (3, "L0 V1 V2 S9", "", Some(Swap { learner: 4, voter: 3 })),
     ] {

@@ -12,6 +12,7 @@ use quorate_types::{MemberId, threads};
 use tracing::warn;
 
 use super::folder::ReplicaFolder;
+use super::reporters::Reporters;
 use super::routes::Routes;
 use super::{Shared, VOTERS_KEY};
 use crate::client::status::Consensus;
@@ -20,7 +21,7 @@ use crate::config::first_start::{MEMBERS_MAX, ReplicaLink};
 use crate::config::memory::MemoryData;
 use crate::config::{Config, Data};
 use crate::data::OpenData;
-use crate::data::contact::ContactSender;
+
 use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::node::{Node, open_transport};
@@ -32,11 +33,11 @@ use crate::tools::repair;
 
 pub(super) struct ProcessHost {
     /// It has the address of the replica.
-    config: Config,
+    pub(super) config: Config,
     /// `None` for data in memory.
     folder: Option<ReplicaFolder>,
     shared: Arc<Shared>,
-    contacts: ContactSender,
+    reporters: Reporters,
     pub(super) routes: Routes,
     pub(super) node: Option<Node>,
     /// The transport that responds to other replicas while no member is open.
@@ -52,12 +53,12 @@ impl ProcessHost {
         shared: Arc<Shared>,
         routes: Routes,
     ) -> Self {
-        let contacts = ContactSender::new(&config);
+        let reporters = Reporters::new(&config, shared.exchange.clone());
         Self {
             config,
             folder,
             shared,
-            contacts,
+            reporters,
             routes,
             node: None,
             listener: None,
@@ -75,6 +76,7 @@ impl ProcessHost {
         let (transport, tcp) =
             open_transport(&self.config, &placeholder.0, &Default::default(), &[])?;
         tcp.iter().for_each(|tcp| tcp.serve_only_contacts());
+        tcp.iter().for_each(|tcp| tcp.keep_contacts());
         let inbox = Arc::new(ReportInbox(self.shared.exchange.clone()));
         transport.start(inbox).map_err(OpenError::Transport)?;
         self.shared.state.lock().tcp = tcp;
@@ -128,6 +130,7 @@ impl ReplicaHost for ProcessHost {
         let node = Node::open(config)?;
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
+        state.tcp.iter().for_each(|tcp| tcp.keep_contacts());
         state.operator = Some(node.operator());
         self.node = Some(node);
         Ok(())
@@ -209,17 +212,7 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn ask(&mut self, address: &str, request: Bytes) {
-        let contacts = self.contacts.clone();
-        let exchange = self.shared.exchange.clone();
-        let to = address.to_owned();
-        let timeout = self.config.election_timeout.max(Duration::from_secs(1)) * ASK_TIMEOUTS;
-        let body = move || {
-            let response = contacts.send(&to, request, timeout);
-            exchange.complete(to, response.map_err(|error| error.to_string()));
-        };
-        if let Err(error) = threads::spawn("quorate-report", body) {
-            self.shared.exchange.complete(address.to_owned(), Err(error.to_string()));
-        }
+        self.reporters.ask(address, request);
     }
 
     fn propose(&mut self, command: Command) {
@@ -257,6 +250,3 @@ impl Inbox for ReportInbox {
         self.0.respond(&request).unwrap_or_else(|| Err("the replica runs no member".to_owned()))
     }
 }
-
-/// A report takes a handshake and a round trip, within so many election timeouts.
-const ASK_TIMEOUTS: u32 = 3;

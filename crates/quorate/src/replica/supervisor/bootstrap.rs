@@ -21,6 +21,12 @@ impl Supervisor {
     /// Takes a step towards a new cluster. The replica is empty, and knows of none or has a pact.
     pub(super) fn bootstrap(&mut self, step: &mut Step<'_>) -> WaitCause {
         let mut cause = self.try_to_create(step);
+        if cause == WaitCause::CreationForbidden
+            && self.source_failure.is_none()
+            && let Some(cause) = self.doubt(&self.first_addresses())
+        {
+            return WaitCause::Unreachable { cause };
+        }
         if let WaitCause::Bootstrap { missing } = &mut cause {
             let own = self.own.voters;
             let others = self.directory.fresh(step.now).filter(|report| report.voters != own);
@@ -70,7 +76,7 @@ impl Supervisor {
         for address in &first {
             match (self.listed_report(address, now), self.directory.outcome(address)) {
                 (Some(report), _) => reports.push(report),
-                (None, Some(Err(cause))) => missing.push(cause.clone()),
+                (None, Some(Err(cause))) => missing.push(cause.text()),
                 (None, _) => missing.push(format!("{address} has not responded")),
             }
         }
@@ -102,7 +108,7 @@ impl Supervisor {
             match self.directory.outcome(address) {
                 None => return Some(format!("{address} has not responded")),
                 // Which replicas are the first ones changes with their addresses.
-                Some(Err(cause)) if !self.listing.is_ordered => return Some(cause.clone()),
+                Some(Err(cause)) if !self.listing.is_ordered => return Some(cause.text()),
                 Some(_) => {}
             }
         }

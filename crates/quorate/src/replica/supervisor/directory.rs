@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
-use crate::replica::exchange::{Arrivals, REPLICAS_MAX};
+use crate::replica::exchange::{Arrivals, AskFailure, REPLICAS_MAX};
 use crate::replica::report::{Report, Verdict};
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ struct Attempt {
     sent: Instant,
     is_in_flight: bool,
     /// The address that the responding replica gave, or the cause of the failure.
-    outcome: Option<Result<String, String>>,
+    outcome: Option<Result<String, AskFailure>>,
     /// When the request with that outcome was sent.
     decided: Instant,
 }
@@ -41,13 +41,20 @@ impl Directory {
     pub(super) fn take(&mut self, arrivals: Arrivals, own: &Report, now: Instant) {
         self.heard.retain(|_, heard| now < heard.at + MEMORY);
         self.attempts.retain(|_, it| it.is_in_flight || now < it.sent + MEMORY);
-        for report in arrivals.requests.into_values().filter(|it| it.address != own.address) {
+        for report in arrivals
+            .requests
+            .into_values()
+            .filter(|it| it.address != own.address && own.is_of_service(it))
+        {
             self.note(report, now, |heard| heard.asked = Some(now));
         }
         for (address, result) in arrivals.results {
             let Some(attempt) = self.attempts.get_mut(&address) else { continue };
             attempt.is_in_flight = false;
-            let given = result.as_ref().map(|it| it.address.clone()).map_err(String::clone);
+            let result = result.and_then(|it| {
+                if own.is_of_service(&it) { Ok(it) } else { Err(of_other_service(&it, own)) }
+            });
+            let given = result.as_ref().map(|it| it.address.clone()).map_err(AskFailure::clone);
             attempt.outcome = Some(given);
             let sent = attempt.sent;
             attempt.decided = sent;
@@ -98,7 +105,7 @@ impl Directory {
 
     /// Returns the address that the replica at `address` gives for itself, or why it is unknown;
     /// `None` until a request has ended.
-    pub(super) fn outcome(&self, address: &str) -> Option<&Result<String, String>> {
+    pub(super) fn outcome(&self, address: &str) -> Option<&Result<String, AskFailure>> {
         self.attempts.get(address)?.outcome.as_ref()
     }
 
@@ -129,6 +136,14 @@ impl Directory {
         attempt.is_in_flight = true;
         true
     }
+}
+
+fn of_other_service(other: &Report, own: &Report) -> AskFailure {
+    let [found, expected] = [other, own].map(|it| it.services.first().cloned().unwrap_or_default());
+    AskFailure::Absent(format!(
+        "{} belongs to the service {found:?}, not to {expected:?}",
+        other.address
+    ))
 }
 
 /// Replicas that wait for each other report at least once a second.

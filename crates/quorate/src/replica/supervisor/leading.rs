@@ -323,7 +323,7 @@ fn name_of<'a>(situation: &Situation<'a>, id: u64) -> &'a str {
 /// How often a replica reports to its leader while nothing changes.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A report costs the leader a connection. Replicas without data share 25 of them a second.
+/// Replicas without data share 25 reports a second.
 pub(super) const PAUSE_PER_REPLICA: Duration = Duration::from_millis(40);
 
 /// A change without effect after so many election timeouts is lost.

@@ -9,6 +9,7 @@ use super::directory::{FRESH, MEMORY};
 use super::leading::{PAUSE_PER_REPLICA, REPORT_INTERVAL};
 use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
+use crate::replica::exchange::AskFailure;
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, Verdict, path_of};
 
@@ -62,6 +63,8 @@ impl Supervisor {
             // Without a leader, the new addresses of members are in their own reports alone.
             let holders = self.of_cluster(MEMORY, now).filter(|report| report.member != 0);
             let addresses = addresses.chain(holders.map(|report| report.address.clone()));
+            let noted = self.note.addresses.iter().filter(|_| self.known.led.is_none());
+            let addresses = addresses.chain(noted.map(|it| it.address.clone()));
             due.extend(addresses.map(|address| (address, interval)));
         }
         if searches
@@ -88,8 +91,8 @@ impl Supervisor {
         }
     }
 
-    /// Returns the shortest interval for a replica that nothing waits for. Each request costs a
-    /// handshake, and a crowd would keep the members from electing a leader.
+    /// Returns the shortest interval for a replica that nothing waits for. A crowd would keep
+    /// the members from electing a leader.
     fn crowd_interval(&self) -> Duration {
         let is_first = self.first_addresses().iter().any(|address| self.is_own(address));
         let crowd = self.listing.addresses.len().saturating_sub(FEW_REPLICAS);
@@ -194,12 +197,38 @@ impl Supervisor {
         if survivor.is_none() && !members.is_empty() && missing().next().is_none() {
             return WaitCause::Joining;
         }
+        let is_lost = lost > 0 && 2 * lost >= voters().count();
+        let sought = if members.is_empty() {
+            self.first_addresses()
+        } else {
+            missing().map(|it| it.address.clone()).collect()
+        };
+        if !is_lost
+            && !sought.is_empty()
+            && let Some(cause) = self.doubt(&sought)
+        {
+            return WaitCause::Unreachable { cause: format!("no leader is reached: {cause}") };
+        }
         WaitCause::NoQuorum {
             missing: missing().map(|voter| voter.name.clone()).collect(),
-            is_lost: lost > 0 && 2 * lost >= voters().count(),
+            is_lost,
             survivor: survivor.map(|report| report.name.clone()),
-            order: path_of(&survivor.unwrap_or(&self.own).order),
+            order: survivor
+                .or(Some(&self.own).filter(|own| !own.is_half_fetched))
+                .and_then(|it| path_of(&it.order)),
         }
+    }
+
+    /// Returns why the replicas at these addresses may run although they do not respond.
+    pub(super) fn doubt(&self, sought: &[String]) -> Option<String> {
+        let failure = |address: &String| self.directory.outcome(address)?.as_ref().err();
+        // They may have moved to any listed address.
+        let mut listed = self.listing.addresses.iter().filter_map(failure);
+        let mut sought = sought.iter().filter_map(failure);
+        let found = listed
+            .find(|it| matches!(it, AskFailure::Refused(_)))
+            .or_else(|| sought.find(|it| !matches!(it, AskFailure::Absent(_))));
+        found.map(AskFailure::text).or(self.source_failure.clone())
     }
 }
 

@@ -134,8 +134,9 @@ impl Supervisor {
             self.fail(cause, step);
             return false;
         }
-        let Report { address, zone, is_leaving, order, .. } = std::mem::take(&mut self.own);
-        self.own = Report { address, zone, is_leaving, order, ..Report::default() };
+        let Report { address, zone, is_leaving, order, services, .. } =
+            std::mem::take(&mut self.own);
+        self.own = Report { address, zone, is_leaving, order, services, ..Report::default() };
         self.turn(FolderState::Empty, step);
         self.stored = None;
         self.histories = Histories::default();

@@ -1,6 +1,7 @@
 //! What a platform does to its replicas. After each episode they must reach their roles.
 
 mod losses;
+mod names;
 mod orderly;
 mod outages;
 mod set_back;
@@ -48,6 +49,9 @@ episodes! {
     StayAway * 2: Outage, outages::stay_away();
     RestartAll * 1: Outage, outages::restart_all();
     HandOverSlowly * 1: Outage, outages::hand_over_slowly();
+    ReturnAfterAPurge * 1: Outage, outages::return_after_purge();
+    MeetAnotherService * 1: Outage, names::meet_another_service();
+    LoseTheDns * 1: Outage, names::lose_dns();
     DisturbTheStart * 0: Loss, losses::disturb_start();
     InterruptAPromotion * 2: Loss, losses::interrupt_promotion();
     CloneAVolume * 2: Loss, losses::clone_volume();

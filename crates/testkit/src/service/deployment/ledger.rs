@@ -167,6 +167,11 @@ pub(super) async fn write(
         Ok(put) => {
             let cluster = put.header.cluster_id;
             ensure(
+                stranger().is_none_or(|it| it.get() != cluster),
+                "no write goes to another service",
+                number,
+            );
+            ensure(
                 !it.former.contains(&cluster),
                 "a cluster that was given up takes no write",
                 number,
@@ -245,6 +250,11 @@ pub(super) fn excuse(pod: usize, exemption: Exemption, is_meant: impl Fn(&u64) -
     ledger(|it| it.acknowledged.retain(|it| held.contains(it) || !exemption.applies(is_meant(it))));
 }
 
+/// Returns the cluster of the second service, while there is one.
+pub(super) fn stranger() -> Option<ClusterId> {
+    Some(machines::volume(pods::STRANGER.get()?).data.owner()?.0)
+}
+
 /// Checks the leaders, and the decisions of the replicas since the last call.
 pub(super) fn observe(ledger: &mut Ledger) {
     let members = pods::members();
@@ -256,6 +266,7 @@ pub(super) fn observe(ledger: &mut Ledger) {
         ledger.roles = (roles, now());
     }
     let mut led = WRITTEN.with_borrow_mut(|it| std::mem::take(&mut it.led));
+    led.retain(|it| Some(*it) != stranger());
     let mut standbys = Vec::new();
     for member in members {
         ledger.members.insert(member.id, now());

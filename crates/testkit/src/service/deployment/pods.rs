@@ -1,6 +1,7 @@
 //! What the platform does to one pod, and what it sees of it. The position of a pod's machine is
 //! its ordinal.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use quorate::monitoring::Consensus;
@@ -20,6 +21,11 @@ pub(super) struct PodMember {
     pub(super) cluster: ClusterId,
     pub(super) id: u64,
     pub(super) consensus: Consensus,
+}
+
+thread_local! {
+    /// The pod of a second service. The source lists its address, as an outdated DNS does.
+    pub(super) static STRANGER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 /// Draws from the random numbers of the present process.
@@ -110,7 +116,11 @@ pub(super) fn member(pod: usize) -> Option<PodMember> {
 }
 
 pub(super) fn members() -> Vec<PodMember> {
-    machines::select(|it| it.process.is_some()).into_iter().filter_map(member).collect()
+    machines::select(|it| it.process.is_some())
+        .into_iter()
+        .filter(|it| STRANGER.get() != Some(*it))
+        .filter_map(member)
+        .collect()
 }
 
 /// Returns the id and the name of the member whose usable data a pod has.
@@ -128,9 +138,14 @@ pub(super) fn pod_of(id: u64) -> Option<usize> {
 pub(super) fn listing() -> Listing {
     let shape = SHAPE.get();
     let count = wanted().len();
+    let outdated = STRANGER.get().map(devices::address);
     let listing = match shape.has_changing_addresses {
-        true => Listing::unordered(wanted().map(devices::address)),
-        false => Listing::ordered((0..count.max(shape.voters)).map(devices::address)),
+        _ if STRANGER.get() == Some(current().machine) => return Listing::ordered(outdated),
+        true => Listing::unordered(wanted().map(devices::address).chain(outdated)),
+        false => {
+            Listing::ordered((0..count.max(shape.voters)).map(devices::address).chain(outdated))
+                .with_ordinals()
+        }
     };
     threads::sleep(up_to(secs(pick(&[0, 0, 2]))));
     listing.wanted(if shape.states_count { count } else { 0 })

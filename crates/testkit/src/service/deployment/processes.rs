@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 
 use quorate::error::RemoteError;
 use quorate::replicas::Readiness;
-use quorate::{Client, ClientCredentials, Connector, Error, Replica};
+use quorate::{Client, ClientCredentials, Connector, Error, Range, Replica};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
@@ -63,9 +63,9 @@ pub(super) async fn worker(env: Env) -> ServiceResult {
     };
     let failure = async {
         loop {
-            match db.get("any").await {
+            match read_twice(&db).await {
                 Err(error) if !error.is_retryable() => return error,
-                _ => sleep(secs(1)).await,
+                _ => sleep(if now() < IDLE_UNTIL.get() { secs(10) } else { millis(250) }).await,
             }
         }
     };
@@ -75,6 +75,14 @@ pub(super) async fn worker(env: Env) -> ServiceResult {
         () = ledger::keep_writing(db.clone(), || true) => {}
         () = work(env, db.clone(), || true) => {}
     }
+    Ok(())
+}
+
+/// Reads at the leader, and then perhaps at a member that lags.
+async fn read_twice(db: &Client) -> Result<(), Error> {
+    let first = db.range(Range::key("any")).await?.header.revision;
+    let second = db.range(Range::key("any").local()).await?.header.revision;
+    ensure(first <= second, "local reads never go back", (first, second));
     Ok(())
 }
 

@@ -122,6 +122,13 @@ pub(super) fn shortfall() -> Option<String> {
     if emptiest.is_some_and(|least| (0..shape.zones).any(|zone| voters_in(zone) > least + 1)) {
         return Some(format!("the voters at {voters:?} are not spread"));
     }
+    let is_passed_over = |pod: &usize| {
+        !voters.contains(&Some(*pod))
+            && voters.iter().flatten().any(|it| it > pod && it % shape.zones == pod % shape.zones)
+    };
+    if let Some(pod) = wanted().find(is_passed_over).filter(|_| !shape.has_changing_addresses) {
+        return Some(format!("{voters:?} vote, but not pod {pod}"));
+    }
     let prefers = shape.has_leader_zone && count > LEADER_ZONE;
     (prefers && leader % shape.zones != LEADER_ZONE).then(|| format!("pod {leader} leads"))
 }

@@ -68,7 +68,7 @@ impl PlatformShape {
 
     pub(super) fn settings(self, env: Env) -> (Config, Replicas) {
         let mut config = env.replica_config();
-        let mut replicas = env.replicas().voters(self.voters).standbys(self.standbys);
+        let mut replicas = env.replicas().name("shop").voters(self.voters).standbys(self.standbys);
         if self.zones > 1 {
             config = config.zone(format!("zone{}", env.number() % self.zones));
         }

@@ -197,6 +197,28 @@ pub(super) async fn hand_over_slowly() {
     );
 }
 
+/// Keeps a voter away until a short log is purged, and makes its snapshot slow.
+pub(super) async fn return_after_purge() {
+    let pod = pick(&redundant_voters().await);
+    pods::signal(pod);
+    roles::await_end(pod).await;
+    let consensus = |pod: Option<usize>| pod.and_then(pods::member).map(|it| it.consensus);
+    let commit = || consensus(leader()).map(|it| it.commit);
+    let left = commit();
+    reaches(secs(30), || consensus(leader()).map(|it| it.log_start.index) > left).await;
+    let due = commit();
+    let usual = LINKS.with_borrow_mut(|links| std::mem::replace(&mut links.bulk_time, millis(200)));
+    pods::start(pod);
+    let has_data = || {
+        matches!(pods::readiness(pod), Readiness::Ready(ReplicaRole::Voter | ReplicaRole::Standby))
+    };
+    if reaches(secs(15), has_data).await {
+        let applied = consensus(Some(pod)).map(|it| it.applied.index);
+        ensure(applied >= due, "a member is ready once it has the data", (applied, due));
+    }
+    LINKS.with_borrow_mut(|links| links.bulk_time = usual);
+}
+
 /// The writes and round trips of an election and of the changes that replace a voter.
 const REPLACEMENT_ROUNDS: u32 = 60;
 

@@ -1,0 +1,87 @@
+//! Names that lead to another service, or nowhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::Replica;
+use quorate::replicas::{Readiness, WaitCause};
+
+use super::{first_pods, redundant_voters};
+use crate::service::deployment::conditions::set_dns_down;
+use crate::service::deployment::ledger::{self, ledger};
+use crate::service::deployment::pods::{self, STRANGER, chance, pick, wanted};
+use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches};
+use crate::service::deployment::shape::PODS_MAX;
+use crate::service::executor::sleep;
+use crate::service::journal::ensure;
+use crate::service::links::{self, LINKS};
+use crate::service::platform::leader;
+use crate::service::{Env, ServiceResult, machines, nemesis};
+use crate::sim::secs;
+
+/// Gives the address of a pod to another service. The pod returns, and reaches that one first.
+pub(super) async fn meet_another_service() {
+    redundant_voters().await;
+    let stranger = PODS_MAX - 1;
+    if wanted().contains(&stranger) {
+        return;
+    }
+    let pod = pick(&first_pods());
+    pick(&[pods::wipe as fn(usize), pods::wipe, pods::kill])(pod);
+    pods::wipe(stranger);
+    let address = machines::with(pod, |it| it.pool_address.clone());
+    let program = machines::with(stranger, |it| {
+        it.pool_address = address;
+        std::mem::replace(&mut it.program, Arc::new(|env| Box::pin(other_service(env))))
+    });
+    STRANGER.set(Some(stranger));
+    machines::start(stranger);
+    machines::with(stranger, |it| it.is_wanted = false);
+    sleep(secs(2)).await;
+    nemesis::cut(&[pod], &Vec::from_iter(wanted()), false, Duration::MAX);
+    pods::start(pod);
+    sleep(secs(8)).await;
+    ensure(!pods::readiness(pod).is_ready(), "a replica joins no other service", pod);
+    links::heal();
+    sleep(secs(5)).await;
+    ledger(ledger::observe);
+    pods::wipe(stranger);
+    STRANGER.set(None);
+    machines::with(stranger, |it| it.program = program);
+}
+
+async fn other_service(env: Env) -> ServiceResult {
+    let replicas = env.replicas().name("cart").voters(1).standbys(pick(&[0, 1]));
+    Ok(Replica::start(env.replica_config(), replicas)?.on_stop().await?)
+}
+
+/// Fails the source, and then restarts the leader and another pod, or takes the quorum away.
+pub(super) async fn lose_dns() {
+    let voters = redundant_voters().await;
+    sleep(secs(6)).await;
+    set_dns_down(true);
+    LINKS.with_borrow_mut(|links| links.is_source_down = true);
+    for pod in [leader().unwrap_or_default(), pick(&first_pods())] {
+        pods::kill(pod);
+        sleep(secs(3)).await;
+        machines::start(pod);
+        let is_ready = || wanted().all(|pod| pods::readiness(pod).is_ready());
+        ensure(
+            reaches(SETTLED_WITHIN, is_ready).await,
+            "replicas need no DNS once they know their cluster",
+            roles::shortfall(),
+        );
+    }
+    if chance(50) {
+        voters[1..].iter().copied().for_each(pods::kill);
+        sleep(secs(12)).await;
+        let said = pods::readiness(voters[0]);
+        ensure(
+            !matches!(said, Readiness::Waiting(WaitCause::NoQuorum { .. })),
+            "no replica advises to continue while names do not resolve",
+            said,
+        );
+    }
+    set_dns_down(false);
+    LINKS.with_borrow_mut(|links| links.is_source_down = false);
+}
