@@ -17,7 +17,10 @@ mod shards;
 mod tenants;
 mod transactions;
 
-use super::caller::{Caller, Tried};
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use super::caller::{Caller, SLACK, Tried};
 use crate::service::executor::LocalFuture;
 
 type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
@@ -47,8 +50,8 @@ macro_rules! workloads {
 
 workloads! {
     keys: read, pipeline, watch;
-    jobs: step_by_step, work, contend => audit;
-    locks: contend, act_late, wait_in_vain, elect;
+    jobs: step_by_step, work, bury, contend => audit;
+    locks: contend, act_late, wait_in_vain, share, elect;
     registries: register, discover;
     caches: follow;
     schedules: step_by_step, contend => audit;
@@ -57,7 +60,7 @@ workloads! {
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, contend => audit;
     indexes: contend, reindex, read_late;
-    queues: take, meet, look_at_once;
+    queues: take, meet, meet_again, close_again, look_at_once;
     tenants: restrict, limit, go_back;
 }
 
@@ -72,4 +75,22 @@ pub(super) fn of(seed: u64) -> impl Iterator<Item = &'static Workload> {
 /// Returns the number in a key; 0 without one.
 fn number_in(found: Option<&quorate::KeyValue>) -> i64 {
     found.and_then(|it| quorate_kv_api::extended::parse_number(&it.value)).unwrap_or(0)
+}
+
+/// Polls a call until it must have begun to wait. Ends the round if the call ends instead.
+async fn keeps_waiting<T>(me: &Caller, call: impl Future<Output = Tried<T>>) -> Tried {
+    let waits = tokio::time::timeout(SLACK, call).await.ok().transpose()?.is_none();
+    me.expect(waits, "a caller waits for its turn", std::any::type_name::<T>());
+    if waits { Ok(()) } else { Err(quorate::Error::TimedOut) }
+}
+
+/// Returns the remaining items of a stream.
+async fn rest_of<T>(
+    mut poll: impl FnMut(&mut Context<'_>) -> Poll<Option<Tried<T>>>,
+) -> Tried<Vec<T>> {
+    let mut items = Vec::new();
+    while let Some(item) = poll_fn(&mut poll).await {
+        items.push(item?);
+    }
+    Ok(items)
 }

@@ -19,18 +19,28 @@ use crate::sim::{millis, secs};
 struct Handled(i64);
 
 /// Runs a consumer until no change waits, and stops it. Returns the counts that its handler got.
-async fn consume(me: &Caller, poison: i64) -> Tried<Vec<i64>> {
+/// With `seek`, it moves the position while the consumer runs.
+async fn consume(me: &Caller, poison: i64, seek: Option<i64>) -> Tried<Vec<i64>> {
     let delivery =
         Delivery::new(&me.own, "delivery", "n/").attempts_max(3).backoff(millis(200), secs(1));
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let noted = calls.clone();
     let running = delivery.run(move |event| {
         noted.lock().push((number_in(Some(&event.kv)), now()));
-        if number_in(Some(&event.kv)) == poison { Err("poison") } else { Ok(()) }
+        match number_in(Some(&event.kv)) == poison {
+            true if chance(30) => std::panic::resume_unwind(Box::new("poison")),
+            true => Err("poison"),
+            false => Ok(()),
+        }
     });
     let is_done = async || Ok(delivery.lag().await?.changes == 0);
     let stopping = async {
-        me.until(secs(2), "a delivery catches up", is_done).await.map(|()| delivery.stop())
+        if let Some(revision) = seek {
+            sleep(up_to(secs(1))).await;
+            delivery.seek(revision).await?;
+        }
+        let limit = secs(if seek.is_some() { 3 } else { 2 });
+        me.until(limit, "a delivery catches up", is_done).await.map(|()| delivery.stop())
     };
     try_join!(running, stopping)?;
     let calls = calls.lock().clone();
@@ -54,10 +64,10 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
     delivery.create().await?;
     let lag = delivery.lag().await?;
     ensure(lag.changes == 4, "a delivery keeps its changes while no consumer runs", lag);
-    let mut calls = consume(me, 3).await?;
+    let mut calls = consume(me, 3, None).await?;
     let failed = delivery.failed().await?;
     ensure(
-        failed.len() == 1 && failed[0].event.kv.value == "3",
+        failed.len() == 1 && failed[0].event.kv.value == "3" && failed[0].error.contains("poison"),
         "a change that keeps failing is moved aside",
         &failed,
     );
@@ -66,9 +76,10 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
         ensure(delivery.failed().await?.is_empty(), "a change can be discarded", &failed);
     }
     write([5, 6]).await?;
-    calls.extend(consume(me, 0).await?);
-    delivery.seek(middle).await?;
-    calls.extend(consume(me, 0).await?);
+    calls.extend(consume(me, 0, None).await?);
+    let seek =
+        if chance(50) { Some(middle) } else { delivery.seek(middle).await.map(|()| None)? };
+    calls.extend(consume(me, 0, seek).await?);
     me.expect(
         calls == [1, 2, 3, 3, 3, 4, 5, 6, 5, 6],
         "a consumer goes on from the stored position",

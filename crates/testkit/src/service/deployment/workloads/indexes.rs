@@ -53,6 +53,14 @@ pub(super) async fn contend(me: &Caller) -> Tried {
 pub(super) async fn reindex(me: &Caller) -> Tried {
     let plain = me.own.typed::<Row>("rows/");
     let row = |name: &str| (pick(&TERMS).to_owned(), Some(name.to_owned()));
+    // Outdated entries neither keep a unique term nor hide the values after them.
+    let moved: Row = ("group".to_owned(), Some("code".to_owned()));
+    rows(&me.own)?.put("a", &moved).await?;
+    plain.put("a", &row("a")).await?;
+    rows(&me.own)?.put("b", &moved).await?;
+    let index = pick(&["group", "code"]);
+    let found = rows(&me.own)?.find_one(index, index).await?.map(|it| it.name);
+    ensure(found.as_deref() == Some("b"), "an outdated entry of an index is ignored", found);
     for name in TERMS {
         rows(&me.own)?.put(name, &row(name)).await?;
     }
@@ -75,6 +83,13 @@ pub(super) async fn reindex(me: &Caller) -> Tried {
 pub(super) async fn read_late(me: &Caller) -> Tried {
     let values = me.own.typed::<i64>("values/");
     let mut changes = values.watch().await?;
+    me.own.put("values/a", "invalid").await?;
+    let next = poll_fn(|context| changes.poll_next(context));
+    let change = me.within(AT_ONCE, "a watch delivers a change at once", next).await.transpose();
+    for result in [change.map(drop), values.list().await.map(drop)] {
+        let is_reported = is_refused(result, |it| matches!(it, Error::Malformed { .. }))?;
+        ensure(is_reported, "a value that cannot be decoded is never skipped", &values);
+    }
     values.put("a", &1).await?;
     let old = values.list().await?.remove(0);
     values.delete("a").await?;

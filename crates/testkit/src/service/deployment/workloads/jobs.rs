@@ -1,10 +1,11 @@
 //! Jobs: each step of one, their workers, and a queue of all processes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use quorate::recipes::{Job, Jobs, RecipeError};
 use quorate::{Client, Error, Range, add, create_revision};
+use quorate_kv_api::KvError;
 use tokio::time::sleep;
 
 use crate::service::deployment::caller::{
@@ -137,6 +138,7 @@ pub(super) async fn work(me: &Caller) -> Tried {
     Jobs::new(&me.own, "jobs").enqueue(&"undecodable".into()).await?;
     let attempts = RefCell::new([0; 3]);
     let done = RefCell::new([false; 3]);
+    let was_refused = Cell::new(false);
     let handler = async |job: &Job<usize>| {
         let number = *job.payload();
         attempts.borrow_mut()[number] += 1;
@@ -153,6 +155,11 @@ pub(super) async fn work(me: &Caller) -> Tried {
             1 if job.attempt() < 3 => std::panic::resume_unwind(Box::new("a bug of the handler")),
             2 if job.attempt() < 3 => {
                 _ = job.acknowledging().when(create_revision("absent").greater(0)).commit().await?
+            }
+            // A refusal by the quota does not count as an attempt.
+            3 if !was_refused.replace(true) => {
+                attempts.borrow_mut()[number] -= 1;
+                return Err(Error::Refused(KvError::NoSpace));
             }
             _ => done.borrow_mut()[number] = true,
         }
@@ -181,6 +188,27 @@ pub(super) async fn work(me: &Caller) -> Tried {
         result = producing => return result,
     };
     ensure(false, "workers finish all jobs", error);
+    Ok(())
+}
+
+/// Buries several jobs, and reads one page of them.
+pub(super) async fn bury(me: &Caller) -> Tried {
+    let jobs = Jobs::<i64>::json(&me.own, "jobs").attempts_max(1);
+    let delayed = jobs.enqueue_after(&9, secs(60)).await?;
+    let ids = [jobs.enqueue(&0).await?, jobs.enqueue(&1).await?, jobs.enqueue(&2).await?];
+    let counts = jobs.counts().await?;
+    me.expect((counts.ready, counts.delayed) == (3, 1), "jobs are counted by their state", counts);
+    let existed = [jobs.cancel(&delayed).await?, jobs.cancel(&delayed).await?];
+    ensure(existed == [true, false], "a job is cancelled once", existed);
+    for id in &ids {
+        let job = jobs.claim_timeout(AT_ONCE).await?.ok_or(Error::TimedOut)?;
+        me.expect(job.id() == id.as_str(), "the oldest job is claimed first", (&job, id));
+        if chance(50) { job.bury("why").await? } else { job.fail("why").await? }
+    }
+    let page = jobs.dead(&ids[0], 1).await?;
+    let is_right =
+        matches!(&page[..], [it] if it.payload == "1" && it.attempts == 1 && it.reason == "why");
+    me.expect(is_right, "a dead job keeps its payload, attempts and reason", page);
     Ok(())
 }
 

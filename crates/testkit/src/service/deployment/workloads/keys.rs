@@ -7,7 +7,7 @@ use quorate::{Error, Range, Watch, add, put};
 use quorate_kv_api::KvError;
 use tokio::time::{sleep, timeout};
 
-use super::number_in;
+use super::{number_in, rest_of};
 use crate::exemptions::Exemption;
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
 use crate::service::deployment::conditions::{IS_COMPACTED, WORKLOAD_TIMEOUT_MAX};
@@ -91,6 +91,13 @@ pub(super) async fn pipeline(me: &Caller) -> Tried {
     }
     let stored = me.own.list(Range::prefix("next/")).await?;
     me.expect(stored.iter().skip(1).map(|it| &it.key).eq(&keys), "writes keep their order", keys);
+    // The first part of a scan has ten keys.
+    let mut scan = me.own.scan(Range::prefix("next/").limit(15));
+    let first = poll_fn(|context| scan.poll_next(context)).await.transpose()?;
+    me.own.delete_prefix("next/").await?;
+    let rest = rest_of(|context| scan.poll_next(context)).await?;
+    let is_right = first.iter().chain(&rest).eq(stored.iter().take(15));
+    me.expect(is_right, "a scan reads one revision, up to its limit", rest);
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::time::Duration;
 
 use quorate::recipes::{Election, Guard, Mutex, RecipeError, RwLock, Semaphore, Session};
@@ -9,6 +10,7 @@ use quorate::{Client, Error, Range, range};
 use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
+use super::keeps_waiting;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, perhaps_dropped, some_time, tolerate,
 };
@@ -165,6 +167,34 @@ pub(super) async fn wait_in_vain(me: &Caller) -> Tried {
     .await
 }
 
+/// Lets a caller wait behind two holders, until it gets its turn or its session ends.
+pub(super) async fn share(me: &Caller) -> Tried {
+    let (holder, waiter) = try_join!(Session::open(&me.own, 10), Session::open(&me.own, 10))?;
+    let [held, wanted] = pick(&[["permit"; 2], ["read", "write"]]);
+    let take = || acquire(&holder, held, Some(AT_ONCE));
+    let mut guards = [take().await?, take().await?];
+    ensure(guards.iter().all(Option::is_some), "a lock admits all holders that it allows", held);
+    let other = Semaphore::new(&waiter, "permits", pick(&[1, 3, 20])).try_acquire().await;
+    let differs =
+        is_refused(other, |it| matches!(it, Error::Recipe(RecipeError::CountsDiffer { .. })))?;
+    me.expect(differs == (held == "permit"), "a semaphore in use keeps its count", held);
+    let mut waiting = pin!(acquire(&waiter, wanted, None));
+    keeps_waiting(me, &mut waiting).await?;
+    if chance(30) {
+        waiter.clone().close().await?;
+        let ended = me.within(AT_ONCE, "a wait ends with its session", waiting).await;
+        me.expect(ended.is_err(), "a wait ends with its session", ended);
+        return Ok(());
+    }
+    drop(guards[pick(&[0_usize, 1])].take());
+    me.expect(take().await?.is_none(), "no caller overtakes a waiter", held);
+    if wanted == "write" {
+        keeps_waiting(me, &mut waiting).await?;
+        drop(guards);
+    }
+    me.within(AT_ONCE, "a free lock is granted", waiting).await.map(drop)
+}
+
 pub(super) async fn elect(me: &Caller) -> Tried {
     let election = Election::new("election");
     let mut observer = election.observe(&me.own);
@@ -181,12 +211,26 @@ pub(super) async fn elect(me: &Caller) -> Tried {
     let (first, rival) = try_join!(session(&me.own), session(&me.own))?;
     let old = election.campaign(&first, "first").await?;
     observe("first").await?;
-    let beaten = election.campaign_timeout(&rival, "rival", up_to(secs(1))).await?;
+    let again = election.campaign_timeout(&first, "again", AT_ONCE).await;
+    let is_held = |it: &Error| matches!(it, Error::Recipe(RecipeError::AlreadyHeld { .. }));
+    ensure(is_refused(again, is_held)?, "a session is a candidate only once", &old);
+    let looking = async {
+        sleep(millis(200)).await;
+        election.leader(&me.own).await
+    };
+    let (beaten, leader) =
+        try_join!(election.campaign_timeout(&rival, "rival", up_to(secs(1))), looking)?;
+    me.expect(
+        leader.as_ref().is_some_and(|it| it.value == "first"),
+        "the oldest candidate leads",
+        leader,
+    );
     ensure(beaten.is_none() || first.is_lost(), "an election has one leader", beaten);
     try_join!(old.proclaim("second"), old.proclaim("third"))?;
     observe("second").await?;
     observe("third").await?;
     let second = depose(me, &first, old.key()).await?;
+    me.within(AT_ONCE, "a holder learns of its loss", old.lost()).await?;
     let new =
         me.within(AT_ONCE, "a free lock is granted", election.campaign(&second, "new")).await?;
     let is_fenced = is_refused(old.proclaim("late").await, |it| {

@@ -2,22 +2,32 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::pin::pin;
 
 use quorate::recipes::{
     Barrier, DoubleBarrier, Election, Jobs, Mutex, PriorityQueue, Queue, Session,
 };
-use tokio::time::sleep;
+use quorate::{Error, Range};
+use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
+use super::keeps_waiting;
 use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, abandon, unique};
-use crate::service::deployment::pods::up_to;
+use crate::service::deployment::pods::{chance, up_to};
 use crate::service::journal::ensure;
 use crate::sim::secs;
 
 pub(super) async fn take(me: &Caller) -> Tried {
     let sorted = PriorityQueue::new(&me.own, "sorted");
-    for (priority, item) in [(10, "b"), (9, "a"), (10, "c"), (u32::MAX, "d")] {
-        sorted.add(priority, item).await?;
+    for (before, (priority, item)) in
+        (0_u64..).zip([(10, "b"), (9, "a"), (10, "c"), (u32::MAX, "d")])
+    {
+        let added = sorted.add(priority, item).await;
+        if matches!(added, Ok(()) | Err(Error::TimedOut)) {
+            let is_right = sorted.count().await? == before + u64::from(added.is_ok());
+            ensure(is_right, "an item is added once, and not after a timeout", &added);
+        }
+        added?;
     }
     let taken =
         [sorted.take().await?, sorted.take().await?, sorted.try_take().await?.unwrap_or_default()];
@@ -74,6 +84,47 @@ pub(super) async fn meet(me: &Caller) -> Tried {
     })
     .await
     .map(drop)
+}
+
+/// Lets a second pair arrive at a double barrier while the first one is inside.
+pub(super) async fn meet_again(me: &Caller) -> Tried {
+    let session = Session::open(&me.own, 10).await?;
+    let barrier = DoubleBarrier::new(&session, "double", 2);
+    let enter = async || try_join!(barrier.enter(), barrier.enter());
+    let (one, other) = me.within(secs(1), "a barrier opens", enter()).await?;
+    let first = [one.round(), other.round()];
+    let (early, late) = if chance(50) { (one, other) } else { (other, one) };
+    drop(early);
+    let mut entering = pin!(enter());
+    keeps_waiting(me, &mut entering).await?;
+    drop(late);
+    let (one, other) = me.within(secs(1), "a barrier opens", entering).await?;
+    let next = [one.round(), other.round()];
+    let is_right = first[0] == first[1] && first[1] < next[0] && next[0] == next[1];
+    ensure(is_right, "each round of a barrier has one number, which grows", (first, next));
+    Ok(())
+}
+
+/// Opens a barrier and closes it again while its waiter is not polled.
+pub(super) async fn close_again(me: &Caller) -> Tried {
+    // Unlike `me.own`, this namespace never has gaps in its watches.
+    let db = me.db.namespaced(format!("{}/", unique()));
+    let barrier = Barrier::new(&db, "barrier");
+    let session = Session::open(&db, 10).await?;
+    let closed = [barrier.hold().await?, barrier.hold_with(&session).await?];
+    session.close().await?;
+    let is_open = barrier.wait_timeout(AT_ONCE).await?;
+    ensure(closed == [true, false] && !is_open, "a closed barrier stays as it is", closed);
+    let before = db.range(Range::key("barrier")).await?.header.revision;
+    let mut waiting = barrier.wait();
+    keeps_waiting(me, &mut waiting).await?;
+    let changed = [barrier.release().await?, barrier.release().await?, barrier.hold().await?];
+    ensure(changed == [true, false, true], "a barrier reports whether it has changed", changed);
+    let passed = timeout(SLACK, waiting).await.ok().transpose()?;
+    // This fails if a compaction may have hidden the opening.
+    db.get(Range::key("barrier").revision(before)).await?;
+    me.expect(passed.is_some(), "a waiter passes a barrier that has closed again", barrier);
+    Ok(())
 }
 
 /// Looks without waiting for what another client has just written, perhaps through another member.

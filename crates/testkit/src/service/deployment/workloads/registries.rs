@@ -69,7 +69,8 @@ pub(super) async fn discover(me: &Caller) -> Tried {
             let former: Option<(_, Registration)> = registered.remove(name);
             if chance(60) {
                 let instance = Instance::new(name, unique().to_string());
-                let registration = match former {
+                // A dropped registration is still being removed when the next one begins.
+                let registration = match former.filter(|_| chance(60)) {
                     Some((_, former)) => former.update(&instance).await.map(|()| former)?,
                     None => registry.register(&session, "web", &instance).await?,
                 };

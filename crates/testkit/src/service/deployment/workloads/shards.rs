@@ -109,7 +109,10 @@ async fn leave_slowly(me: &Caller, shards: Shards) -> Tried {
         }
         Ok(())
     };
-    tokio::try_join!(shards.leave(), working).map(drop)
+    tokio::try_join!(shards.leave(), working)?;
+    let next = me.within(AT_ONCE, "a replica that has left gets no shard", shards.next()).await?;
+    ensure(next.is_none(), "a replica that has left gets no shard", next);
+    Ok(())
 }
 
 pub(super) async fn contend(me: &Caller) -> Tried {

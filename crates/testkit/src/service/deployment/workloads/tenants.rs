@@ -2,11 +2,13 @@
 
 use quorate::auth::{Access, Permission};
 use quorate::history::Keys;
+use quorate::recipes::{Barrier, Mutex, Session};
 use quorate::{Client, Error, Range, Watch, add, delete, put};
 use quorate_kv_api::{KvError, PrefixLimits};
 use tokio::time::sleep;
 use tokio::{join, try_join};
 
+use super::rest_of;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique,
 };
@@ -74,11 +76,18 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
     };
     let first = db.txn().then(put("a", "1")).then(put("b", "2")).commit().await?.header.revision;
     let second = db.txn().then(delete("a")).then(put("b", "3")).commit().await?.header.revision;
-    db.txn().then(put("b", "4")).then(put("c", "5")).commit().await?;
+    let third = db.txn().then(put("b", "4")).then(put("c", "5")).commit().await?.header.revision;
     sleep(some_time()).await;
     let undo = db.undo(Keys::all(), second);
-    let (undo, kept) =
-        if chance(50) { (undo.skip_conflicts(), "4") } else { (undo.overwrite_conflicts(), "2") };
+    let plan = undo.plan().await?;
+    let is_conflict = |it: &Error| matches!(it, Error::Refused(KvError::UndoConflict { .. }));
+    let is_right = is_refused(undo.commit().await, is_conflict)? && plan.conflicts == ["b"];
+    ensure(is_right && (plan.put, plan.deleted) == (1, 0), "an undo names its conflicts", &plan);
+    let (undo, kept) = match me.env.random(0..3) {
+        0 => (undo.skip_conflicts(), "4"),
+        1 => (undo.overwrite(plan.conflicts), "2"),
+        _ => (undo.overwrite_conflicts(), "2"),
+    };
     undo.commit().await?;
     let undone = values().await?;
     let stale = db.restore_if_unchanged(Keys::all(), first, second).await;
@@ -90,5 +99,20 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
         "an undo and a restore bring values back",
         (undone, restored),
     );
+    let history = db.history(Keys::key("b")).after(first).until(third);
+    let (mut history, expected) = if chance(50) {
+        (history, [second, third])
+    } else {
+        (history.newest_first(), [third, second])
+    };
+    let changes = rest_of(|context| history.poll_next(context)).await?;
+    let is_right = changes.iter().map(|it| it.revision).eq(expected);
+    ensure(is_right, "a history has the changes of its period, in order", changes);
+    let session = Session::open(db, 10).await?;
+    let _guard = Mutex::new(&session, "mutex").lock().await?;
+    Barrier::new(db, "barrier").hold().await?;
+    let done = db.restore(Keys::all(), first).await?;
+    let counts = [done.put, done.deleted, done.skipped];
+    me.expect(counts == [0, 0, 2], "a restore leaves locks, barriers and equal values", done);
     Ok(())
 }
