@@ -321,7 +321,8 @@ impl Situation<'_> {
         if let Some((learner, voter)) = pairs.min_by_key(|(it, _)| rank(&it.name)) {
             return Some((exchange(learner, voter), reason));
         }
-        let is_busy = self.learners().any(|it| it.is_good() && !it.is_ready())
+        // A stand-by that is being restarted may take the vote, and then no data have to move.
+        let is_busy = self.learners().any(|it| !self.is_gone(it) && !it.is_ready())
             || self.seats.len() >= Limits::MEMBERS_MAX;
         let free = self
             .candidates

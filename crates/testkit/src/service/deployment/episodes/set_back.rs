@@ -87,7 +87,8 @@ async fn choose(
             if chance(30) {
                 return keep_old_data(old, |write| !copied.contains(write)).await;
             }
-            restart_diverged(pod).await
+            let Some(pod) = restart_diverged(pod).await else { return };
+            pod
         }
         // The members have rejected the copies.
         None if leader().is_none() => expect_advice(advised_pod()),
@@ -109,14 +110,16 @@ async fn start_repeatedly(pod: usize) {
     pods::start(pod);
 }
 
-/// Checks that the others do not serve while that pod is away. Returns the pod that they name.
-async fn restart_diverged(pod: usize) -> usize {
+/// Checks that the others do not serve while that pod is away. Returns the pod that they name,
+/// unless they elect it: a copy whose member was opened often enough is merely behind.
+async fn restart_diverged(pod: usize) -> Option<usize> {
     pods::kill(pod);
     let serving = || wanted().find(|pod| pods::readiness(*pod).is_ready());
     ensure(!reaches(secs(16), || serving().is_some()).await, NOT_SERVED, serving());
     pods::start(pod);
     sleep(secs(5)).await;
-    expect_advice(diverged_pod())
+    reaches(secs(5), || diverged_pod().or(leader()).is_some()).await;
+    (diverged_pod().is_some() || leader().is_none()).then(|| expect_advice(diverged_pod()))
 }
 
 /// Wipes all newer data. The `old` pods go on, even if the others stay away.
