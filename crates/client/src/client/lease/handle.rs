@@ -1,5 +1,7 @@
 //! A handle to a lease.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,8 +36,8 @@ pub struct Lease {
     client: Client,
     id: i64,
     ttl: Duration,
-    /// The time at which it was requested.
-    since: Instant,
+    /// The nanoseconds at which it was requested, or its last renewal through any clone.
+    since: Arc<AtomicU64>,
 }
 
 impl Client {
@@ -55,7 +57,7 @@ impl Client {
     /// As [`Self::lease_grant`].
     pub fn lease(&self, ttl: Duration) -> Pending<Lease> {
         let client = self.clone();
-        let since = self.now();
+        let since = Arc::new(AtomicU64::new(self.now().as_nanos()));
         let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let granted = self.lease_grant(i64::try_from(seconds).unwrap_or(i64::MAX));
         granted.then(move |granted| {
@@ -108,9 +110,14 @@ impl Lease {
     /// request](crate::Client#errors).
     pub fn renew(&self) -> Pending<()> {
         let lease = self.id;
+        let since = self.since.clone();
+        let sent = self.client.now().as_nanos();
         self.client.lease_keep_alive(lease).then(move |renewed| match renewed.ttl {
             ..=0 => Err(Error::Refused(KvError::LeaseNotFound { lease })),
-            _ => Ok(()),
+            _ => {
+                since.fetch_max(sent, Ordering::Relaxed);
+                Ok(())
+            }
         })
     }
 
@@ -126,7 +133,11 @@ impl Lease {
     /// ```
     pub fn keep(&self) -> LeaseKeeper {
         let ttl = i64::try_from(self.ttl.as_secs()).unwrap_or(i64::MAX);
-        self.client.lease_keeper_since(self.id, ttl, self.since)
+        self.client.lease_keeper_since(
+            self.id,
+            ttl,
+            Instant::from_nanos(self.since.load(Ordering::Relaxed)),
+        )
     }
 
     /// Returns the remaining time to live in whole seconds, rounded down; `None` if the lease has

@@ -160,10 +160,13 @@ impl Barrier {
         let barrier = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
             let limit = TimeLimit::new(&barrier.client, timeout);
+            let mut closed = None;
             loop {
                 let key = Range::key(barrier.name.clone()).keys_only();
                 let found = barrier.client.range(key).await?;
-                if found.kvs.is_empty() {
+                // After a gap in the watch, only a new key shows that it was open.
+                let created = found.kvs.first().map(|it| it.create_revision);
+                if created.is_none_or(|created| *closed.get_or_insert(created) != created) {
                     return Ok(true);
                 }
                 let from = found.header.revision + 1;

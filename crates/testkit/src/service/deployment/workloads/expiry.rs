@@ -51,6 +51,10 @@ pub(super) async fn expire(me: &Caller) -> Tried {
 pub(super) async fn keep_lease(me: &Caller) -> Tried {
     let ttl = some_time() + up_to(secs(1));
     let lease = me.own.lease(ttl).await?;
+    for _ in 0..pick(&[0, 0, 3]) {
+        sleep(ttl / 2).await;
+        lease.renew().await?;
+    }
     let keeper = lease.keep();
     me.own.put_with(put("leased", "").lease(&lease)).await?;
     for _ in 0..4 {

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::pin::pin;
 
+use quorate::Error;
 use quorate::recipes::{
     Barrier, DoubleBarrier, Election, Jobs, Mutex, PriorityQueue, Queue, Session,
 };
-use quorate::{Error, Range};
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
@@ -107,22 +107,17 @@ pub(super) async fn meet_again(me: &Caller) -> Tried {
 
 /// Opens a barrier and closes it again while its waiter is not polled.
 pub(super) async fn close_again(me: &Caller) -> Tried {
-    // Unlike `me.own`, this namespace never has gaps in its watches.
-    let db = me.db.namespaced(format!("{}/", unique()));
-    let barrier = Barrier::new(&db, "barrier");
-    let session = Session::open(&db, 10).await?;
+    let barrier = Barrier::new(&me.own, "barrier");
+    let session = Session::open(&me.own, 10).await?;
     let closed = [barrier.hold().await?, barrier.hold_with(&session).await?];
     session.close().await?;
     let is_open = barrier.wait_timeout(AT_ONCE).await?;
     ensure(closed == [true, false] && !is_open, "a closed barrier stays as it is", closed);
-    let before = db.range(Range::key("barrier")).await?.header.revision;
     let mut waiting = barrier.wait();
     keeps_waiting(me, &mut waiting).await?;
     let changed = [barrier.release().await?, barrier.release().await?, barrier.hold().await?];
     ensure(changed == [true, false, true], "a barrier reports whether it has changed", changed);
     let passed = timeout(SLACK, waiting).await.ok().transpose()?;
-    // This fails if a compaction may have hidden the opening.
-    db.get(Range::key("barrier").revision(before)).await?;
     me.expect(passed.is_some(), "a waiter passes a barrier that has closed again", barrier);
     Ok(())
 }
