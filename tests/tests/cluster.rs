@@ -7,6 +7,7 @@ mod cluster {
     mod closing;
     mod damage;
     mod failure;
+    mod forks;
     mod full_disk;
     mod golden;
     mod group;

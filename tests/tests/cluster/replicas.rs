@@ -2,6 +2,7 @@
 
 pub(super) mod fleet;
 mod old_copies;
+mod peers;
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};

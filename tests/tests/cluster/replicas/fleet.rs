@@ -37,8 +37,18 @@ impl Fleet {
     }
 
     pub(super) fn start(&mut self, pod: usize) {
-        let replicas = (self.tune)(Replicas::list(&self.addresses));
-        self.replicas[pod] = Some(Replica::start(self.config(pod), replicas).expect("it starts"));
+        self.start_with(pod, |config, replicas| (config, replicas));
+    }
+
+    /// Starts a pod whose settings differ from those of the others.
+    pub(super) fn start_with(
+        &mut self,
+        pod: usize,
+        change: impl FnOnce(Config, Replicas) -> (Config, Replicas),
+    ) {
+        let (config, replicas) =
+            change(self.config(pod), (self.tune)(Replicas::list(&self.addresses)));
+        self.replicas[pod] = Some(Replica::start(config, replicas).expect("it starts"));
     }
 
     pub(super) fn stop(&mut self, pod: usize) {
@@ -103,5 +113,5 @@ fn addresses() -> [String; PODS] {
 }
 
 const PODS: usize = 6;
-const WAIT_MAX: Duration = Duration::from_secs(90);
-const SECRET: &str = "5f1c9e07b3a84d26c0e7f95a1b3d8642";
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(90);
+pub(super) const SECRET: &str = "5f1c9e07b3a84d26c0e7f95a1b3d8642";

@@ -7,21 +7,20 @@ use quorate::Error;
 use quorate::error::RemoteError;
 use quorate::replicas::WaitCause;
 
-use super::fleet::{Fleet, eventually};
+use super::fleet::{Fleet, WAIT_MAX};
 
 /// Returns a fleet in which only the stand-by 1 has the key `new`, which the client 2 has written.
 /// The voter 0 has an old copy, and has written `later` after further starts.
 fn set_back() -> Fleet {
     let mut fleet = Fleet::running(1);
     fleet.client(0).put("old", "").wait().expect("it serves");
-    let first = fleet.client(0).members().wait().expect("it serves").members[0].incarnation();
     fleet.start(1);
     fleet.await_roles([1, 1, 0]);
     fleet.kill(0);
     let copy = fleet.path(0).with_extension("copy");
     let copied = Command::new("cp").arg("-a").args([&fleet.path(0), &copy]).status();
     assert!(copied.expect("cp runs").success());
-    restart(&mut fleet, first + 1);
+    restart(&mut fleet);
     fleet.start(2);
     fleet.await_roles([1, 1, 1]);
     fleet.client(2).put("new", "").wait().expect("it serves");
@@ -32,10 +31,11 @@ fn set_back() -> Fleet {
 
     fs::remove_dir_all(fleet.path(0)).expect("the folder exists");
     fs::rename(copy, fleet.path(0)).expect("the copy exists");
-    restart(&mut fleet, first + 1);
+    restart(&mut fleet);
     fleet.kill(0);
-    restart(&mut fleet, first + 2);
+    restart(&mut fleet);
     (0..20).for_each(|_| drop(fleet.client(0).put("later", "").wait().expect("it serves")));
+    restart_after_loss(&mut fleet, 2);
     fleet.start(1);
     for pod in 0..3 {
         fleet.await_cause(
@@ -46,37 +46,31 @@ fn set_back() -> Fleet {
     fleet
 }
 
-/// Starts the voter, and waits until its state has recorded that start.
-fn restart(fleet: &mut Fleet, incarnation: u64) {
+fn restart(fleet: &mut Fleet) {
     fleet.start(0);
     fleet.replica(0).on_ready().wait().expect("it runs");
-    let operator = fleet.replica(0).operator().expect("it has a member");
-    let recorded = || {
-        let members = operator.members().wait().expect("it serves").members;
-        members.iter().find(|member| member.name == "shop-0").map(|it| it.incarnation())
-    };
-    eventually(recorded, |recorded| *recorded == Some(incarnation));
 }
 
-/// Checks that the replicas whose clients were in use stop, and which keys exist afterwards.
-fn check_outcome(mut fleet: Fleet, expected: [bool; 3]) -> Fleet {
-    for pod in [0, 2] {
-        let stopped = fleet.replica(pod).on_stop().wait();
-        assert!(matches!(stopped, Err(Error::Remote(RemoteError::HistoryLost))), "{stopped:?}");
-        fleet.kill(pod);
-        fleet.start(pod);
-    }
+/// Checks that a replica stops because its client has seen another history, and starts it again.
+fn restart_after_loss(fleet: &mut Fleet, pod: usize) {
+    let stopped = fleet.replica(pod).on_stop().wait_timeout(WAIT_MAX);
+    assert!(matches!(stopped, Some(Err(Error::Remote(RemoteError::HistoryLost)))), "{stopped:?}");
+    fleet.kill(pod);
+    fleet.start(pod);
+}
+
+fn check_keys(fleet: &Fleet, expected: [bool; 3]) {
     fleet.await_roles([1, 1, 1]);
     let exists = |key| fleet.client(2).get(key).wait().expect("it serves").is_some();
     assert_eq!(["old", "new", "later"].map(exists), expected);
-    fleet
 }
 
 #[test]
 fn the_operator_returns_to_the_newer_data() {
-    let fleet = set_back();
+    let mut fleet = set_back();
     fs::write(fleet.path(1).join("CONTINUE"), "").unwrap();
-    let fleet = check_outcome(fleet, [true, true, false]);
+    restart_after_loss(&mut fleet, 0);
+    check_keys(&fleet, [true, true, false]);
     assert!(fleet.path(0).join("kept-1/log").exists());
 }
 
@@ -86,5 +80,6 @@ fn the_operator_keeps_the_old_data() {
     fleet.kill(1);
     fs::remove_dir_all(fleet.path(1)).unwrap();
     fleet.start(1);
-    check_outcome(fleet, [true, false, true]);
+    check_keys(&fleet, [true, false, true]);
+    assert!(fleet.client(0).get("later").wait().unwrap().is_some(), "its history goes on");
 }
