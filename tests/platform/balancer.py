@@ -7,8 +7,6 @@ from collections.abc import Iterator
 
 from common import TIMEOUT_SECONDS, Failure, request, timeline, until
 
-PROBE_SECONDS = 0.05
-
 
 class Backend:
     """A pod as the balancer sees it, from its start until it is taken out."""
@@ -23,7 +21,8 @@ class Backend:
 
 
 class Balancer:
-    def __init__(self) -> None:
+    def __init__(self, probe_seconds: float) -> None:
+        self.probe_seconds = probe_seconds
         self.backends: list[Backend] = []
         self.changed = threading.Condition()
 
@@ -64,7 +63,7 @@ class Balancer:
         return [backend for backend in self.backends if backend.is_ready]
 
     def probe(self, backend: Backend) -> None:
-        while not backend.removed.wait(PROBE_SECONDS):
+        while not backend.removed.wait(self.probe_seconds):
             response = request(backend.address, "GET", "/ready")
             if response.text() != backend.readiness and not backend.removed.is_set():
                 timeline.info("%s says: %s", backend.name, response.text())

@@ -1,11 +1,13 @@
 """Waiting, HTTP requests, child processes and the timeline of the test."""
 
+import contextlib
 import http.client
 import json
 import logging
+import signal
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -70,11 +72,23 @@ def spawn(
         )
 
 
+@contextlib.contextmanager
+def paused(process: subprocess.Popen[bytes]) -> Iterator[None]:
+    process.send_signal(signal.SIGSTOP)
+    status = Path(f"/proc/{process.pid}/status")
+    until("the process is paused", lambda: "(stopped)" in status.read_text())
+    yield
+    process.send_signal(signal.SIGCONT)
+
+
 def open_timeline(path: Path) -> None:
     """Writes the timeline to a file, with times as in the logs of the pods."""
     formatter = logging.Formatter("%(asctime)s.%(msecs)03dZ %(message)s", "%Y-%m-%dT%H:%M:%S")
     formatter.converter = time.gmtime
     handler = logging.FileHandler(path)
     handler.setFormatter(formatter)
+    for former in list(timeline.handlers):
+        timeline.removeHandler(former)
+        former.close()
     timeline.addHandler(handler)
     timeline.setLevel(logging.INFO)

@@ -40,7 +40,9 @@ class Tally:
 
 
 class Load:
-    def __init__(self, balancer: Balancer, seconds: int) -> None:
+    def __init__(self, balancer: Balancer, seconds: int, prefix: str) -> None:
+        # Each service has its own, so a pod in the wrong cluster lacks the orders.
+        self.prefix = prefix
         self.balancer = balancer
         self.write_pause_seconds = max(PAUSE_SECONDS, seconds * WRITER_COUNT / ORDERS_MAX)
         self.numbers = itertools.count()
@@ -84,6 +86,9 @@ class Load:
     def repeat(self, step: Callable[[Tally], None], pause_seconds: float) -> None:
         while not self.stopped.wait(pause_seconds):
             with self.lock:
+                # Nobody waits for a request that begins after the last tally was taken.
+                if self.stopped.is_set():
+                    return
                 tally = self.tally
                 tally.in_flight_count += 1
             try:
@@ -96,7 +101,7 @@ class Load:
     def write(self, tally: Tally) -> None:
         if len(self.orders) >= ORDERS_MAX:
             return
-        order = f"order-{next(self.numbers)}"
+        order = f"{self.prefix}-{next(self.numbers)}"
         # Each order is sent twice, mostly to different pods, as after a lost response.
         both = [self.send(tally, "PUT", f"/orders/{order}", order_of(order)) for _ in range(2)]
         results = {it.text() for it in both if it.status == 200}

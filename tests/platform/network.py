@@ -1,5 +1,6 @@
-"""The bridge between the pods, and the DNS server of their headless service."""
+"""The bridge between the pods, and the DNS server of their headless services."""
 
+import contextlib
 import ipaddress
 import math
 import os
@@ -8,22 +9,16 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from common import POLL_SECONDS, Failure, spawn, timeline, until
+from common import POLL_SECONDS, Failure, paused, spawn, timeline, until
 
 BRIDGE = "pods"
 SUBNET = ipaddress.IPv4Network("10.77.0.0/16")
 # The address of the bridge, and so of the DNS server and the load.
 BRIDGE_ADDRESS = str(SUBNET[1])
-SERVICE = "shop-peers"
-SERVICE_DOMAIN = f"{SERVICE}.default.svc.cluster.local"
-# As Kubernetes writes it.
-RESOLV_CONF = f"""nameserver {BRIDGE_ADDRESS}
-search default.svc.cluster.local svc.cluster.local cluster.local
-options ndots:5
-"""
 # The ranges of the time from the start of a pod to its records, and from its end to their removal.
 LATE_SECONDS = (0.1, 0.6)
 STALE_SECONDS = (0.5, 2.0)
@@ -43,10 +38,11 @@ def create_bridge() -> None:
 
 @dataclass
 class Record:
-    """The address of a pod, and the times between which the server returns it."""
+    """The addresses of a pod, and the times between which the server returns them."""
 
-    name: str
-    address: str
+    # Its own full name, and those of the services that list it.
+    names: tuple[str, ...]
+    addresses: list[str]
     start: float
     end: float = math.inf
 
@@ -61,7 +57,16 @@ class DnsServer:
         self.records: list[Record] = []
         self.lock = threading.Lock()
         self.closed = threading.Event()
-        self.process = spawn(
+        self.published: dict[tuple[str, ...], list[str]] = {}
+        self.is_frozen = False
+        self.log = log
+        self.process = self.launch()
+        self.thread = threading.Thread(target=self.publish, daemon=True)
+        self.thread.start()
+
+    def launch(self) -> subprocess.Popen[bytes]:
+        self.log.write_text("")
+        process = spawn(
             [
                 "dnsmasq",
                 "--no-daemon",
@@ -73,15 +78,38 @@ class DnsServer:
                 f"--listen-address={BRIDGE_ADDRESS}",
                 f"--addn-hosts={self.hosts}",
             ],
-            log,
+            self.log,
         )
         # SIGHUP would end the server before that.
-        until("dnsmasq has read its records", lambda: f"read {self.hosts}" in log.read_text())
-        self.thread = threading.Thread(target=self.publish, daemon=True)
-        self.thread.start()
+        until("dnsmasq has read its records", lambda: f"read {self.hosts}" in self.log.read_text())
+        return process
 
-    def add(self, name: str, address: str) -> Record:
-        record = Record(name, address, time.monotonic() + self.random.uniform(*LATE_SECONDS))
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Keeps the present records during a block, as a cache does."""
+        self.is_frozen = True
+        yield
+        self.is_frozen = False
+
+    @contextlib.contextmanager
+    def refusing(self) -> Iterator[None]:
+        """Closes the port during a block, so that lookups fail at once."""
+        timeline.info("DNS refuses queries")
+        with self.frozen():
+            self.process.kill()
+            self.process.wait()
+            yield
+            self.process = self.launch()
+
+    @contextlib.contextmanager
+    def dropping(self) -> Iterator[None]:
+        """Responds to no query during a block, so that lookups hang."""
+        timeline.info("DNS drops queries")
+        with self.frozen(), paused(self.process):
+            yield
+
+    def add(self, names: tuple[str, ...], addresses: list[str]) -> Record:
+        record = Record(names, addresses, time.monotonic() + self.random.uniform(*LATE_SECONDS))
         with self.lock:
             self.records.append(record)
         return record
@@ -96,19 +124,19 @@ class DnsServer:
         self.process.wait()
 
     def publish(self) -> None:
-        published: dict[str, str] = {}
         while not self.closed.wait(POLL_SECONDS):
             now = time.monotonic()
             with self.lock:
                 self.records = [it for it in self.records if now < it.end]
                 # A new record of a pod replaces its stale one.
-                due = {it.name: it.address for it in self.records if it.start <= now}
-            if due == published:
+                due = {it.names: it.addresses for it in self.records if it.start <= now}
+            if self.is_frozen or due == self.published:
                 continue
-            lines = [f"{due[name]} {name}.{SERVICE_DOMAIN} {SERVICE_DOMAIN}\n" for name in due]
+            lines = [f"{it} {' '.join(names)}\n" for names in due for it in due[names]]
             draft = self.hosts.with_suffix(".new")
             draft.write_text("".join(lines))
             draft.replace(self.hosts)
             self.process.send_signal(signal.SIGHUP)
-            timeline.info("DNS: %s", " ".join(f"{name}={due[name]}" for name in sorted(due)))
-            published = due
+            listed = [f"{names[0].split('.')[0]}={due[names][0]}" for names in sorted(due)]
+            timeline.info("DNS: %s", " ".join(listed))
+            self.published = due

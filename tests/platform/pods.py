@@ -1,23 +1,23 @@
 """The pods: processes in namespaces of their own, with one configuration."""
 
+import itertools
 import os
-import secrets
 import shutil
 import subprocess
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from balancer import Backend, Balancer
-from common import HTTP_PORT, Failure, request, spawn, timeline, until
-from network import BRIDGE, RESOLV_CONF, SERVICE, SERVICE_DOMAIN, SUBNET, DnsServer, Record
+from common import Failure, request, spawn, timeline, until
+from network import BRIDGE, SUBNET, DnsServer, Record
+from template import Template
 
 VOTER_COUNT = 3
-SOURCES = {
-    "stateful-set": f"stateful-set={SERVICE}:2380",
-    "dns": f"dns={SERVICE}:2380",
-    "one-port": f"dns=http://{SERVICE}:{HTTP_PORT}/quorate",
-}
+DIVERGED = "a quorum was set back"
+# Numbers the addresses and links of all services. The bridge has the first address.
+START_NUMBERS = itertools.count(2)
 ENTER_POD = Path(__file__).with_name("enter_pod.sh")
 
 
@@ -27,6 +27,7 @@ class Pod:
     address: str
     # Its link at the bridge.
     link: str
+    log: Path
     process: subprocess.Popen[bytes]
     record: Record
     backend: Backend
@@ -36,52 +37,47 @@ class Pod:
 class Pods:
     """The running pods by their ordinals. Only the main thread uses them."""
 
-    def __init__(self, folder: Path, logs: Path, source: str, dns: DnsServer) -> None:
+    def __init__(self, folder: Path, logs: Path, template: Template, dns: DnsServer) -> None:
+        self.template = template
         self.folder = folder
         self.logs = logs
         self.dns = dns
-        self.balancer = Balancer()
+        self.balancer = Balancer(template.probe_seconds)
         self.running: dict[int, Pod] = {}
-        self.start_count = 0
+        # What the readiness of no pod may contain.
+        self.forbidden = {DIVERGED}
+        # The error with which a pod may end. It is started again then.
+        self.restarts_after: str | None = None
         # Every wait calls it, so that a failure ends the test while its cause is in the tails.
         self.check: Callable[[], None] = lambda: None
-        self.environment = {
-            "PATH": os.environ["PATH"],
-            "NO_COLOR": "1",
-            "RUST_BACKTRACE": "1",
-            "SHOP_REPLICAS": SOURCES[source],
-            "SHOP_SECRET": secrets.token_hex(32),
-            "SHOP_REPORT_CRON": "*/2 * * * * *",
-            "SHOP_HTTP": f"0.0.0.0:{HTTP_PORT}",
-        }
 
-    def start(self, ordinal: int) -> None:
-        """Starts a pod at an address that no pod has had, and does not wait for it."""
-        self.start_count += 1
+    def start(self, ordinal: int, address: str | None = None) -> None:
+        """Starts a pod, by default at an address that no pod has had, and does not wait for it."""
+        number = next(START_NUMBERS)
         name = f"shop-{ordinal}"
-        address = str(SUBNET[1 + self.start_count])
-        link = f"pod{self.start_count}"
-        files = {
-            "hosts": f"127.0.0.1 localhost\n{address} {name}.{SERVICE_DOMAIN} {name}\n",
-            "resolv.conf": RESOLV_CONF,
-            "nsswitch.conf": "hosts: files dns\n",
-        }
+        label = f"{name}.{self.folder.name}"
+        address = address or str(SUBNET[number])
+        link = f"pod{number}"
         command = ["unshare", "--net", "--uts", "--mount", "sh", str(ENTER_POD)]
         command += [name, f"{address}/{SUBNET.prefixlen}", link, BRIDGE]
-        for file, text in files.items():
+        for file, text in self.template.files(name, address).items():
             path = self.folder / f"{name}.{file}"
             path.write_text(text)
             command.append(str(path))
         command.append(os.environ["SHOP"])
-        log = self.logs / f"{name}.log"
+        log = self.logs / f"{label}.log"
         with log.open("a") as output:
             print(f"-- start at {address}", file=output)
-        timeline.info("start %s at %s", name, address)
+        timeline.info("start %s at %s", label, address)
         self.volume(ordinal).mkdir(exist_ok=True)
-        process = spawn(command, log, self.environment | {"SHOP_DATA": str(self.volume(ordinal))})
-        record = self.dns.add(name, address)
-        backend = self.balancer.add(name, address)
-        self.running[ordinal] = Pod(name, address, link, process, record, backend)
+        process = spawn(command, log, self.template.environment(self.volume(ordinal)))
+        record = self.dns.add(self.template.names(name), self.template.addresses(address))
+        backend = self.balancer.add(label, address)
+        self.running[ordinal] = Pod(label, address, link, log, process, record, backend)
+
+    def start_all(self, ordinals: Iterable[int]) -> None:
+        for ordinal in ordinals:
+            self.start(ordinal)
 
     def stop(self, *ordinals: int) -> None:
         """Takes pods out of the balancer, sends SIGTERM to all, and waits until they have ended."""
@@ -116,9 +112,38 @@ class Pods:
         timeline.info("wipe the volume of shop-%d", ordinal)
         shutil.rmtree(self.volume(ordinal))
 
-    def await_ready(self, ordinal: int) -> None:
+    def await_ready(self, *ordinals: int) -> None:
+        backends = [self.running[ordinal].backend for ordinal in ordinals]
+        self.until(f"the pods {ordinals} are ready", lambda: all(it.is_ready for it in backends))
+
+    def await_saying(self, ordinal: int, words: str) -> None:
         pod = self.running[ordinal]
-        self.until(f"{pod.name} is ready", lambda: pod.backend.is_ready)
+        self.until(f"{pod.name} says {words!r}", lambda: words in pod.backend.readiness)
+
+    def having(self, role: str) -> list[int]:
+        pods = sorted(self.running.items())
+        return [ordinal for ordinal, pod in pods if pod.backend.readiness == f"ready: {role}"]
+
+    def find(self, role: str) -> int:
+        """Waits for a pod that is a voter, a stand-by, a client or the leader."""
+        found: list[int] = []
+
+        def is_found() -> bool:
+            is_leader = role == "leader"
+            found[:] = filter(self.leads, self.having("voter")) if is_leader else self.having(role)
+            return bool(found)
+
+        self.until(f"there is a {role}", is_found)
+        return found[-1]
+
+    def leads(self, ordinal: int) -> bool:
+        lines = request(self.running[ordinal].address, "GET", "/metrics").text().splitlines()
+        return any(it.startswith("etcd_server_is_leader") and it.endswith(" 1") for it in lines)
+
+    def watch(self, seconds: float) -> None:
+        """Lets a fault last, with the checks of every wait."""
+        end = time.monotonic() + seconds
+        self.until(f"{seconds} s have passed", lambda: time.monotonic() >= end)
 
     def await_roles(self) -> None:
         """Waits until all pods are ready, and exactly three of them vote."""
@@ -134,12 +159,19 @@ class Pods:
         self.until(f"all pods are ready, and {VOTER_COUNT} vote", have_roles)
 
     def until(self, what: str, condition: Callable[[], bool]) -> None:
-        """Waits for a condition. Fails if a pod ends by itself, or if `check` fails."""
+        """Waits for a condition. Fails if a pod ends or says forbidden words, or `check` does."""
 
         def holds() -> bool:
-            for pod in self.running.values():
+            for ordinal, pod in list(self.running.items()):
                 if not pod.is_stopping and pod.process.poll() is not None:
-                    raise Failure(f"{pod.name} ended by itself with {pod.process.returncode}")
+                    error = pod.log.read_text().splitlines()[-1]
+                    if self.restarts_after is None or self.restarts_after not in error:
+                        raise Failure(f"{pod.name} ended with {pod.process.returncode}: {error}")
+                    self.kill(ordinal)
+                    self.start(ordinal)
+                readiness = pod.backend.readiness
+                if any(words in readiness for words in self.forbidden):
+                    raise Failure(f"{pod.name} says: {readiness}")
             self.check()
             return condition()
 
@@ -150,6 +182,8 @@ class Pods:
             pod.backend.removed.set()
             pod.process.kill()
             pod.process.wait()
+        for ordinal in list(self.running):
+            self.release(ordinal)
 
     def release(self, ordinal: int) -> None:
         pod = self.running.pop(ordinal)

@@ -1,0 +1,79 @@
+"""The configuration that a service gives to each pod at its start."""
+
+import ipaddress
+import os
+import secrets
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from common import HTTP_PORT
+from network import BRIDGE_ADDRESS
+
+PEER_PORT = 2380
+SOURCES = {
+    "stateful-set": f"stateful-set={{}}:{PEER_PORT}",
+    "dns": f"dns={{}}:{PEER_PORT}",
+    "one-port": f"dns=http://{{}}:{HTTP_PORT}/quorate",
+}
+# All services share it, so it does not keep them apart.
+SECRET = secrets.token_hex(32)
+
+
+@dataclass
+class Template:
+    source: str = "stateful-set"
+    service: str = "shop-peers"
+    namespace: str = "default"
+    # Further headless services that list the pods.
+    aliases: tuple[str, ...] = ()
+    first_ordinal: int = 0
+    variables: dict[str, str] = field(default_factory=dict)
+    probe_seconds: float = 0.05
+    is_dual_stack: bool = False
+    # Whether the hosts file maps the pod's name to 127.0.1.1, as on Debian.
+    has_loopback_name: bool = False
+    has_nonlocal_bind: bool = False
+
+    def full_name(self, name: str) -> str:
+        return f"{name}.{self.namespace}.svc.cluster.local"
+
+    def names(self, pod: str) -> tuple[str, ...]:
+        return tuple(map(self.full_name, [f"{pod}.{self.service}", self.service, *self.aliases]))
+
+    def addresses(self, address: str) -> list[str]:
+        return [address, f"fd77::{address.replace('.', ':')}"] if self.is_dual_stack else [address]
+
+    def files(self, pod: str, address: str) -> dict[str, str]:
+        """Returns the files for `enter_pod.sh`, in the order of its arguments."""
+        own = ["127.0.1.1"] if self.has_loopback_name else self.addresses(address)
+        hosts = [f"{it} {self.names(pod)[0]} {pod}" for it in own]
+        # An address that is used again keeps its hardware address, so it is reached at once.
+        setup = [f"ip link set eth0 address 02:00:{ipaddress.ip_address(address).packed.hex(':')}"]
+        setup += [f"ip address add {it}/64 dev eth0 nodad" for it in self.addresses(address)[1:]]
+        if self.has_nonlocal_bind:
+            setup.append("echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind")
+        files = {
+            "hosts": ["127.0.0.1 localhost", *hosts],
+            # As Kubernetes writes it.
+            "resolv.conf": [
+                f"nameserver {BRIDGE_ADDRESS}",
+                f"search {self.namespace}.svc.cluster.local svc.cluster.local cluster.local",
+                "options ndots:5",
+            ],
+            "nsswitch.conf": ["hosts: files dns"],
+            "setup": setup,
+        }
+        return {name: "\n".join(lines) + "\n" for name, lines in files.items()}
+
+    def environment(self, volume: Path) -> dict[str, str]:
+        return {
+            "PATH": os.environ["PATH"],
+            "NO_COLOR": "1",
+            "RUST_BACKTRACE": "1",
+            "SHOP_REPLICAS": SOURCES[self.source].format(self.service),
+            "SHOP_FIRST_ORDINAL": str(self.first_ordinal),
+            "SHOP_SECRET": SECRET,
+            "SHOP_REPORT_CRON": "*/2 * * * * *",
+            "SHOP_HTTP": f"0.0.0.0:{HTTP_PORT}",
+            "SHOP_DATA": str(volume),
+        } | self.variables
