@@ -99,7 +99,8 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
-    /// Returns the eras up to the applied entry, once all members keep them. By default they do not.
+    /// Returns the eras up to the applied entry, once all members keep them. By default they do
+    /// not.
     #[doc(hidden)]
     fn lineage(&self) -> Option<Lineage> {
         None

@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -98,6 +99,17 @@ impl Era {
     /// Returns whether it has the last entry of `tip`.
     pub fn contains(&self, tip: &Self) -> bool {
         self.is_same(tip) && tip.last <= self.last
+    }
+
+    /// Returns whether its history cannot have an entry at `position`. A closed era is one that a
+    /// later one follows.
+    pub fn excludes(&self, position: LogPosition, is_closed: bool) -> bool {
+        let (term, index) = (position.term.get(), position.index.get());
+        match term.cmp(&self.term) {
+            Ordering::Less => term > 0 && index >= self.first,
+            Ordering::Equal => is_closed && index > self.last,
+            Ordering::Greater => index <= self.last,
+        }
     }
 
     /// Returns the term and the index of its last entry, which order the tips of one history.
@@ -195,7 +207,8 @@ impl Lineage {
         }
     }
 
-    fn eras(&self) -> impl DoubleEndedIterator<Item = Era> + '_ {
+    /// Returns the eras from the oldest.
+    pub fn eras(&self) -> impl DoubleEndedIterator<Item = Era> + '_ {
         self.earlier.iter().copied().chain(self.tip)
     }
 }

@@ -33,6 +33,8 @@ fuzz_target!(|input: &[u8]| {
             Err(
                 CoreError::LogLost { .. }
                 | CoreError::HistoryContradicted { .. }
+                | CoreError::HistoryForked { .. }
+                | CoreError::HistoryUnproven { .. }
                 | CoreError::HistoryLost { .. },
             ) if members.contains(&from) => return,
             Err(error) => panic!("stopped: {error}"),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate::error::{RemoteError, StopCause};
+use quorate::monitoring::Problem;
 use quorate::{
     ByteSize, ClientCredentials, Cluster, Config, Connector, Dialer, Error, MemoryData, Node,
     Range, RemoteClients, Security,
@@ -82,12 +83,15 @@ fn a_member_keeps_its_side_of_a_fork_although_the_other_side_has_purged_its_log(
 }
 
 #[test]
-fn old_copies_elect_the_member_with_the_newer_data() {
+fn both_sides_report_a_fork_while_neither_has_a_leader() {
     let (mut trio, nodes) = Trio::start();
     trio.set_back(nodes, |node| write(node, "alice", 5));
-    let nodes = [2, 0, 1].map(|slot| trio.open(slot));
-    for node in &nodes {
-        assert_eq!(node.get("owner").wait().unwrap().unwrap().value, "alice");
+    let old = [0, 1].map(|slot| trio.open(slot));
+    write(&old[0], "bob", 5);
+    old.into_iter().for_each(Node::kill);
+    for node in &[0, 2].map(|slot| trio.open(slot)) {
+        let is_fork = |it: &Problem| matches!(it, Problem::HistoryForked { .. });
+        eventually(|| node.problems(), |problems| problems.iter().any(is_fork));
     }
 }
 

@@ -304,8 +304,8 @@ impl Situation<'_> {
         Some((RoleChange::Transfer(best.id), "the leader is not in the preferred zone"))
     }
 
-    /// Moves a vote to a lower ordinal, unless that is worse for the zones. A platform that scales to
-    /// zero and back with fewer replicas then still has the voters.
+    /// Moves a vote to a lower ordinal, unless that is worse for the zones. A platform that scales
+    /// to zero and back with fewer replicas then still has the voters.
     fn return_vote(&self) -> Option<Decision> {
         let reason = "a lower ordinal should vote";
         let gives_way = |name: &str, zone: &str| {

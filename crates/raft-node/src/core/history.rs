@@ -8,6 +8,7 @@ use quorate_types::lineage::{ERAS_MAX, Era, Lineage, Relation};
 use quorate_types::{Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
+use super::membership::rivals::RivalClaim;
 use super::{Core, CoreError};
 use crate::wire::{
     CommandBatch, LineageNotice, PeerBody, PeerMessage, RaftMessage, WireCommand, visit_commands,
@@ -183,7 +184,8 @@ impl<T, R> Core<T, R> {
     ///
     /// # Errors
     ///
-    /// [`CoreError::HistoryForked`] or [`CoreError::HistoryUnproven`] if only the peer has a quorum.
+    /// [`CoreError::HistoryForked`] or [`CoreError::HistoryUnproven`] if only the peer has a
+    /// quorum.
     pub(super) fn on_lineage(
         &mut self,
         from: MemberId,
@@ -192,6 +194,9 @@ impl<T, R> Core<T, R> {
     ) -> Result<(), CoreError> {
         let other = notice.lineage.unwrap_or_default().into();
         let Some(conflict) = self.lineage().conflict_with(&other) else { return Ok(()) };
+        if let CoreError::HistoryForked { first, .. } = conflict {
+            self.rivals.note(RivalClaim::Fork { member: from, first }, now);
+        }
         let is_led = self.leads() || self.leader() != Some(from) && self.follows_live_leader(now);
         if notice.leads && !is_led {
             return Err(conflict);
@@ -253,18 +258,42 @@ impl<T, R> Core<T, R> {
         Ok(())
     }
 
+    /// Returns the eras by which a peer checks a snapshot.
+    pub(super) fn eras_for(&self, peer: MemberId) -> Vec<Era> {
+        match self.peers.tip_of(peer) {
+            Some(tip) => self.lineage().era_of(tip.term).into_iter().collect(),
+            None => self.lineage().eras().rev().take(HEAD_ERAS_MAX).collect(),
+        }
+    }
+
     /// Returns whether the header of a snapshot shows that one history begins with the other.
-    pub(super) fn is_of_same_history(&self, head: &Bytes) -> bool {
-        let Some(own) = self.lineage().tip() else { return true };
+    ///
+    /// # Errors
+    ///
+    /// [`CoreError::HistoryContradicted`] if this member has lost its eras with its state, and
+    /// those of its leader have no room for its last committed entry.
+    pub(super) fn is_of_same_history(
+        &self,
+        from: MemberId,
+        head: &Bytes,
+    ) -> Result<bool, CoreError> {
         let Ok((PeerBody::Raft(head), sender)) = PeerMessage::from_bytes(head.clone()) else {
-            return false;
+            return Ok(false);
         };
         let tip = sender.and_then(|sender| sender.tip);
-        let is_within =
-            head.snapshot.is_some_and(|it| it.index <= self.lineage().end().index.get());
-        head.eras.iter().chain(&tip).any(|era| era.contains(&own))
-            || is_within
-                && tip.is_none_or(|tip| self.lineage().relation_of(&tip) != Relation::Forked)
+        let end = self.lineage().end();
+        let mut eras = head.eras.iter().chain(&tip);
+        let Some(own) = self.lineage().tip() else {
+            let is_closed = |era: &Era| tip.is_some_and(|tip| tip.term > era.term);
+            return match eras.any(|era| era.excludes(end, is_closed(era))) {
+                true if self.leader() == Some(from) => {
+                    Err(CoreError::HistoryContradicted { index: end.index })
+                }
+                differs => Ok(!differs),
+            };
+        };
+        let is_within = head.snapshot.as_ref().is_some_and(|it| it.index <= end.index.get());
+        Ok(eras.any(|era| era.contains(&own)) || is_within && !self.has_forked(tip))
     }
 }
 
@@ -287,3 +316,5 @@ fn position(term: u64, index: u64) -> LogPosition {
 const TIMEOUTS_OF_TIP: u32 = 4;
 /// The first entry of an era has no room for a second command.
 const FIRST_ENTRY_SIZE_MAX: usize = 40;
+/// They take about 2 KB of the header of a snapshot.
+const HEAD_ERAS_MAX: usize = 64;

@@ -40,8 +40,8 @@ impl<T, R> Core<T, R> {
         // A member that has lost its whole folder has nothing to keep, and is refused as such.
         let is_compared = !sender.is_some_and(|it| self.peers.is_other_folder(from, it.data));
         let agrees = !is_compared || self.agrees_with(from, tip, now);
-        // Notices are handled before the sender is checked: two members that reject each other would
-        // otherwise exchange them forever.
+        // Notices are handled before the sender is checked: two members that reject each other
+        // would otherwise exchange them forever.
         match body {
             PeerBody::RemovalNotice(notice)
                 if agrees || notice.reason != RemovalReason::Removed as u32 =>

@@ -142,7 +142,7 @@ impl<T, R> Core<T, R> {
         if let Some(snapshot) = &mut head.snapshot {
             snapshot.after = Some(after);
         }
-        head.eras.extend(self.peers.tip_of(to).and_then(|tip| self.lineage().era_of(tip.term)));
+        head.eras = self.eras_for(to);
         let head = PeerBody::Raft(head).into_bytes(self.peers.sender());
         let after = after.part();
         self.outputs.snapshots.push(SnapshotOrder::Send { to, head, after });
@@ -188,7 +188,7 @@ impl<T, R> Core<T, R> {
         head: Bytes,
         now: Instant,
     ) -> Result<OfferReply, CoreError> {
-        if !self.is_of_same_history(&head) {
+        if !self.is_of_same_history(from, &head)? {
             self.refuse("snapshot that is not known to continue the history of this member");
             return Ok(OfferReply::Refuse);
         }

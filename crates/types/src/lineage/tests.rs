@@ -81,3 +81,16 @@ fn a_history_before_the_kept_eras_is_neither_a_prefix_nor_a_fork() {
         assert!(matches!(conflict, Some(CoreError::HistoryUnproven { .. })), "{conflict:?}");
     }
 }
+
+#[test]
+fn an_era_excludes_positions_that_its_history_cannot_have() {
+    let era = Era { term: 5, first: 10, last: 20, ..Era::default() };
+    let excludes = |(term, index, is_closed)| {
+        era.excludes(LogPosition::new(Term::new(term), LogIndex::new(index)), is_closed)
+    };
+    assert_eq!([(4, 10, false), (5, 21, true), (6, 20, false)].map(excludes), [true; 3]);
+    assert_eq!(
+        [(4, 9, true), (5, 9, true), (5, 20, true), (5, 21, false), (6, 21, true)].map(excludes),
+        [false; 5]
+    );
+}

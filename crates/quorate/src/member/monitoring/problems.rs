@@ -92,6 +92,13 @@ pub enum Problem {
     },
     /// The member needs a snapshot, which does not fit on its disk even without its own state.
     NoRoomForSnapshot,
+    /// Another member has committed other entries, because a quorum has run on old copies.
+    HistoryForked {
+        /// The other member.
+        member: MemberId,
+        /// The first index that may differ.
+        first: quorate_types::LogIndex,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -99,19 +106,7 @@ impl fmt::Display for Problem {
         match self {
             Self::Stopped(cause) => write!(f, "the member has stopped: {cause}"),
             Self::NoLeader => f.write_str("no leader is known; writes and linearizable reads wait"),
-            Self::Alarm(AlarmMember { member_id, alarm }) => {
-                let what = match AlarmType::try_from(*alarm) {
-                    Ok(AlarmType::NoSpace) => "has no space left",
-                    Ok(AlarmType::Corrupt) => {
-                        "has different data than the other members, or damage"
-                    }
-                    _ => "has an unknown alarm",
-                };
-                match MemberId::from_u64(*member_id) {
-                    Some(member) => write!(f, "member {member} {what}; writes are rejected"),
-                    None => write!(f, "an unknown member {what}; writes are rejected"),
-                }
-            }
+            Self::Alarm(alarm) => describe_alarm(alarm, f),
             Self::Damage(error @ StoreError::Repairing { .. }) => write!(f, "{error}"),
             Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
             Self::NeedsBackup { newest } => {
@@ -152,6 +147,11 @@ impl fmt::Display for Problem {
                 "a copy of the data folder of member {member} was opened and refused; detach \
                  copies before they start"
             ),
+            Self::HistoryForked { member, first } => write!(
+                f,
+                "member {member} has other entries from index {first} on; keep the folders of \
+                 both sides, and go on with one"
+            ),
             Self::OtherCluster { cluster } => write!(
                 f,
                 "cluster {cluster} uses an address of this cluster's members; if both should be \
@@ -164,6 +164,18 @@ impl fmt::Display for Problem {
                 if *is_ahead { "ahead of" } else { "behind" }
             ),
         }
+    }
+}
+
+fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let what = match AlarmType::try_from(alarm.alarm) {
+        Ok(AlarmType::NoSpace) => "has no space left",
+        Ok(AlarmType::Corrupt) => "has different data than the other members, or damage",
+        _ => "has an unknown alarm",
+    };
+    match MemberId::from_u64(alarm.member_id) {
+        Some(member) => write!(f, "member {member} {what}; writes are rejected"),
+        None => write!(f, "an unknown member {what}; writes are rejected"),
     }
 }
 
@@ -202,6 +214,7 @@ impl Member {
         let conflicts = self.driver.observations().conflicts.into_iter();
         let conflicts = conflicts.map(|conflict| match conflict {
             RivalClaim::LostData { member } => Problem::MemberLostData { member },
+            RivalClaim::Fork { member, first } => Problem::HistoryForked { member, first },
             RivalClaim::Copy { member } => Problem::MemberCopied { member },
             RivalClaim::OtherCluster { cluster } => Problem::OtherCluster { cluster },
         });

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{ClusterId, Instant, MemberId};
+use quorate_types::{ClusterId, Instant, LogIndex, MemberId};
 
 use super::peers::RemovalReason;
 use crate::core::health::report::MEMBERS_MAX;
@@ -33,6 +33,13 @@ pub enum RivalClaim {
     Copy {
         /// The member.
         member: MemberId,
+    },
+    /// A member has committed other entries than this one.
+    Fork {
+        /// The member.
+        member: MemberId,
+        /// The first index that may differ.
+        first: LogIndex,
     },
     /// Another cluster runs at the address of a member, or expects a member at this one's.
     OtherCluster {

@@ -118,8 +118,8 @@ impl Peers {
 }
 
 impl<T, R> Core<T, R> {
-    /// Adds this member's IP addresses to its entry once it has been without a leader for longer than
-    /// an election takes. Its name may resolve only after it has become ready.
+    /// Adds this member's IP addresses to its entry once it has been without a leader for longer
+    /// than an election takes. Its name may resolve only after it has become ready.
     pub(super) fn add_direct_address(&self, contacts: &mut Contacts, now: Instant) {
         let direct = &self.peers.direct;
         if direct.is_empty() || now < self.peers.led + self.tuning.election_timeout * 2 {
