@@ -86,7 +86,7 @@ class Load:
     def repeat(self, step: Callable[[Tally], None], pause_seconds: float) -> None:
         while not self.stopped.wait(pause_seconds):
             with self.lock:
-                # Nobody waits for a request that begins after the last tally was taken.
+                # No client waits for a request that begins after the last tally was taken.
                 if self.stopped.is_set():
                     return
                 tally = self.tally

@@ -1,7 +1,7 @@
 //! Name lookups that outlast an outage of the DNS. Applications must not use this module.
 //!
-//! The last good records of a name count only while its lookup fails or hangs. An outdated one is
-//! harmless, because each handshake checks the identity of the other side.
+//! The last good records of a name count only while its lookup fails or hangs. They may
+//! lead to another process, so each caller checks the identity of the other side.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -36,7 +36,7 @@ pub fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     if last_good(name).is_empty() {
         return look_up(name);
     }
-    let _slow = start_lookup(name).map(|ended| ended.recv_timeout(LOOKUP_PATIENCE));
+    let _slow = start_lookup(name).map(|ended| ended.recv_timeout(LOOKUP_TIMEOUT));
     Ok(last_good(name))
 }
 
@@ -60,10 +60,15 @@ pub fn recall(address: &str, records: Vec<SocketAddr>) {
 /// Returns why the name of an address does not resolve at present.
 pub fn failure(address: &str) -> Option<String> {
     let hangs =
-        |it: &KnownName| it.looked_up_since.is_some_and(|since| since.elapsed() > LOOKUP_PATIENCE);
+        |it: &KnownName| it.looked_up_since.is_some_and(|since| since.elapsed() > LOOKUP_TIMEOUT);
     with(&name_in(address)?, |it| {
         it.failure.clone().or_else(|| hangs(it).then(|| "the DNS does not respond".to_owned()))
     })
+}
+
+/// Returns whether connections to an address use records that the DNS does not confirm.
+pub fn is_unconfirmed(address: &str) -> bool {
+    !last_good(address).is_empty() && failure(address).is_some()
 }
 
 /// Returns the `host:port` of an address, unless that host is an IP address.
@@ -113,7 +118,7 @@ fn with<T>(name: &str, work: impl FnOnce(&mut KnownName) -> T) -> T {
 }
 
 /// A working DNS responds sooner, and a broken one may take half a minute to fail.
-const LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(200);
 /// How many records of one name are used: as many as a cluster has members.
 const RECORD_COUNT_MAX: usize = 64;
 /// Twice as many as a service has replicas.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Limits, RangeRequest};
+use quorate_streams::resolver;
 use quorate_types::Instant;
 use quorate_types::lineage::Era;
 
@@ -247,9 +248,11 @@ impl Session {
         let is_other =
             *self.cluster.get_or_insert(self.expected_cluster.unwrap_or(welcome.cluster))
                 != welcome.cluster;
-        let is_given = self.router.addresses.is_given(&self.router.links[&id].address);
+        let address = &self.router.links[&id].address;
+        let is_given =
+            || self.router.addresses.is_given(address) && !resolver::is_unconfirmed(address);
         if is_other
-            && (!is_given || self.expected_cluster.is_some() || self.router.primary.is_some())
+            && (!is_given() || self.expected_cluster.is_some() || self.router.primary.is_some())
         {
             return Err(LinkFailure::Broken("the member belongs to another cluster".to_owned()));
         }
@@ -257,7 +260,6 @@ impl Session {
             member.data_id != 0
                 && self.data_ids.get(&member.id).is_some_and(|it| *it != member.data_id)
         });
-
         if !is_other
             && !has_other_folders
             && welcome.confirmed_revision.is_none_or(|revision| revision >= seen)

@@ -31,8 +31,10 @@ pub(crate) struct Arrivals {
 /// Why no report has come from an address, for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum AskFailure {
-    /// No replica of this service responds there.
+    /// No replica responds there.
     Absent(String),
+    /// A replica with another name responds. It may be of this service before a renaming.
+    OtherService(String),
     /// A process runs there, but one side does not trust the other.
     Refused(String),
     /// The request was not sent, for example because the name does not resolve.
@@ -41,7 +43,10 @@ pub(crate) enum AskFailure {
 
 impl AskFailure {
     pub(crate) fn text(&self) -> String {
-        let (Self::Absent(text) | Self::Refused(text) | Self::Blocked(text)) = self;
+        let (Self::Absent(text)
+        | Self::OtherService(text)
+        | Self::Refused(text)
+        | Self::Blocked(text)) = self;
         text.clone()
     }
 }
@@ -68,6 +73,12 @@ impl Exchange {
         let result =
             result.and_then(|response| Report::from_bytes(&response).map_err(AskFailure::Absent));
         self.0.lock().arrivals.results.push((address, result));
+    }
+
+    /// Returns whether a response comes from the replica of this service that has `address`.
+    pub(crate) fn is_from(&self, address: &str, response: &[u8]) -> bool {
+        let report = Report::from_bytes(response).ok().filter(|it| it.address == address);
+        self.0.lock().own.as_ref().zip(report).is_some_and(|(own, it)| own.is_of_service(&it))
     }
 
     pub(crate) fn take_arrivals(&self) -> Arrivals {

@@ -243,7 +243,8 @@ impl Runner {
                 *node.member().inquiries.outlook.lock() = Some(outlook);
             }
             shared.set_readiness(readiness);
-            if let Some(addresses) = self.addresses.look(|| supervisor.other_members(), clock.now())
+            if let Some(addresses) =
+                self.addresses.look(|| supervisor.needed_addresses(), clock.now())
             {
                 supervisor.note_addresses(addresses, &mut host);
             }

@@ -56,8 +56,8 @@ pub enum WaitCause {
         /// The file whose creation lets the cluster continue from that replica; `None` in memory.
         order: Option<PathBuf>,
     },
-    /// Other replicas may run, but they refuse this one, their names do not resolve, or its requests
-    /// do not reach them.
+    /// Other replicas may run, but they refuse this one, their names do not resolve, or its
+    /// requests do not reach them.
     #[non_exhaustive]
     Unreachable {
         /// The cause, for people.

@@ -208,7 +208,7 @@ pub struct ReplicaNote {
     /// The tip of diverged or rejected data.
     #[prost(message, optional, tag = "8")]
     pub(crate) tip: Option<Era>,
-    /// The other members, for a start during an outage of the DNS.
+    /// The members and this replica, for a start during an outage of the DNS.
     #[prost(message, repeated, tag = "9")]
     pub(crate) addresses: Vec<NotedAddress>,
 }
@@ -252,19 +252,13 @@ impl Report {
     }
 
     /// Returns whether `other` is a replica of the same service. Names may change, so the id of a
-    /// cluster counts first.
+    /// cluster counts first. That of a predecessor does not: a clone for staging has it too.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M422))]
     pub(crate) fn is_of_service(&self, other: &Self) -> bool {
-        let knows = |one: &Self, other: &Self| {
-            other.cluster != 0
-                && ([one.cluster, one.origin].contains(&other.cluster)
-                    || one.predecessors.contains(&other.cluster))
-        };
         let is_unnamed =
             other.services.is_empty() || self.services.first().is_none_or(String::is_empty);
         is_unnamed
-            || knows(self, other)
-            || knows(other, self)
+            || self.cluster != 0 && self.cluster == other.cluster
             || self.services.iter().any(|it| other.services.contains(it))
     }
 

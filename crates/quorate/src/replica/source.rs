@@ -42,7 +42,8 @@ impl Listing {
         Self { is_ordered: false, ..Self::ordered(sorted) }
     }
 
-    /// States that the platform removes the replicas with the last names first. Not for applications.
+    /// States that the platform removes the replicas with the last names first. Not for
+    /// applications.
     #[doc(hidden)]
     pub fn with_ordinals(self) -> Self {
         Self { has_ordinals: true, ..self }
@@ -253,7 +254,8 @@ mod tests {
 
     #[test]
     fn each_spelling_of_a_service_gives_its_full_name() {
-        let pod = "nameserver 10.96.0.10\r\n# search x\nsearch\tprod.svc.cluster.local. svc.cluster.local\n";
+        let pod = "nameserver 10.96.0.10\r\n# search x\n\
+                   search\tprod.svc.cluster.local. svc.cluster.local\n";
         for host in ["shop", "Shop.prod", "shop.prod.svc", "shop.prod.svc.cluster.local."] {
             assert_eq!(full_name(host, pod), "shop.prod.svc.cluster.local");
         }

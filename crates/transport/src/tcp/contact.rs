@@ -275,6 +275,7 @@ pub(super) fn receive(
             size_max,
             Instant::now() + KEPT_IDLE_MAX,
         ) && !shared.stop.is_set()
+            && Instant::now() < deadline + KEPT_AGE_MAX
         {
             match shared.strangers.enter() {
                 Some(audience) => respond(shared, connection, audience, request, inbox),
@@ -340,3 +341,5 @@ fn read_frame(
 const KEPT_COUNT_MAX: usize = 128;
 /// Longer than a caller keeps an idle one.
 const KEPT_IDLE_MAX: Duration = Duration::from_secs(10);
+/// After this time a caller has to show its certificate again.
+const KEPT_AGE_MAX: Duration = Duration::from_secs(120);

@@ -1,4 +1,4 @@
-//! Keeps the addresses of the other members known, also through a restart, for an outage of the DNS.
+//! Keeps the addresses of the members known, also through a restart, for an outage of the DNS.
 
 use std::time::Duration;
 

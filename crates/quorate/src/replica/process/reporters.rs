@@ -79,12 +79,20 @@ impl ReportSender {
     fn run(&self, to: &str, first: Bytes) {
         let parker = Parker::new();
         let mut kept = KeptContact::default();
+        let mut renewed = Instant::now();
+        let is_name = resolver::name_in(to).is_some();
         let mut next = Some(first);
         while let Some(request) = next {
             let response = match &self.tcp {
                 Some(tcp) => tcp.send(&address::for_tcp(to), &mut kept, &request, self.timeout),
                 None => self.contacts.send(to, request, self.timeout),
             };
+            // An outdated record leads to another process, so the name is looked up again.
+            let is_misled =
+                is_name && !response.as_ref().is_ok_and(|it| self.exchange.is_from(to, it));
+            if is_misled || renewed.elapsed() > CONNECTION_AGE_MAX {
+                (kept, renewed) = (KeptContact::default(), Instant::now());
+            }
             let mut guard = self.idle.lock();
             let idle =
                 guard.as_mut().filter(|idle| idle.len() < IDLE_COUNT_MAX && !idle.contains_key(to));
@@ -143,3 +151,5 @@ const ASK_TIMEOUTS: u32 = 3;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(6);
 /// As many as a cluster has members.
 const IDLE_COUNT_MAX: usize = 32;
+/// Only a handshake shows that a certificate has expired or was revoked.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60);

@@ -13,6 +13,7 @@ use tracing::info;
 use super::directory::{FRESH, MEMORY};
 use super::{Step, Supervisor};
 use crate::config::identity::Identity;
+use crate::replica::exchange::AskFailure;
 use crate::replica::host::{MemberView, StoredMember};
 use crate::replica::readiness::WaitCause;
 use crate::replica::report::{DataState, KnownMember, Report, cluster_of};
@@ -107,6 +108,7 @@ impl Supervisor {
         for address in listed.iter().filter(|address| **address != self.own.address) {
             match self.directory.outcome(address) {
                 None => return Some(format!("{address} has not responded")),
+                Some(Err(cause @ AskFailure::OtherService(_))) => return Some(cause.text()),
                 // Which replicas are the first ones changes with their addresses.
                 Some(Err(cause)) if !self.listing.is_ordered => return Some(cause.text()),
                 Some(_) => {}

@@ -140,8 +140,8 @@ impl Directory {
 
 fn of_other_service(other: &Report, own: &Report) -> AskFailure {
     let [found, expected] = [other, own].map(|it| it.services.first().cloned().unwrap_or_default());
-    AskFailure::Absent(format!(
-        "{} belongs to the service {found:?}, not to {expected:?}",
+    AskFailure::OtherService(format!(
+        "{} belongs to the service {found:?}, not to {expected:?}; see former_name",
         other.address
     ))
 }

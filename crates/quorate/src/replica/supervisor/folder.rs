@@ -249,9 +249,7 @@ impl Supervisor {
             _ if self.is_led(step.now) => Some("the cluster has a leader".to_owned()),
             Some(survivor) => Some(format!("{} has newer data", survivor.name)),
             None if state == DataState::Rejected => Some("its data are of no use".to_owned()),
-            None if self.own.is_half_fetched && self.own.index > 0 => {
-                Some("it has only a part of the data".to_owned())
-            }
+            None if self.own.is_half_fetched => Some("it has only a part of the data".to_owned()),
             None => None,
         };
         if let Some(cause) = refusal {

@@ -57,10 +57,12 @@ impl Supervisor {
         let is_removed =
             |id| view.is_some_and(|it| it.members.removed().iter().any(|it| it.id == id));
         let counts = |it: &Report| {
-            it.cluster == self.own.cluster && matches!(it.state(), DataState::Running | DataState::Diverged)
-&& (histories.is_diverged(it) || view.is_some() && histories.relation_of(it) == Some(Relation::Ahead))
-// The cluster has gone on without it, and its replica keeps the data.
-&& !is_removed(it.member)
+            let is_ahead = view.is_some() && histories.relation_of(it) == Some(Relation::Ahead);
+            // The cluster has gone on without a removed one, whose replica keeps the data.
+            it.cluster == self.own.cluster
+                && matches!(it.state(), DataState::Running | DataState::Diverged)
+                && (histories.is_diverged(it) || is_ahead)
+                && !is_removed(it.member)
         };
         for heard in self.directory.within(FRESH, now) {
             let report = &heard.report;

@@ -99,7 +99,10 @@ impl Supervisor {
             };
             state.plans = situation.plans();
             let is_free = is_settled(view) || is_stalled(view, &seats);
-            if state.awaited.is_none() && is_free && self.diverged(now).is_none() {
+            // If all pods stop, a vote must not move to a high ordinal, which may never return.
+            let is_early =
+                is_pressed && self.listing.has_ordinals && now < pressed_since + SIGNALS_WITHIN;
+            if state.awaited.is_none() && is_free && !is_early && self.diverged(now).is_none() {
                 self.decide(&situation, view, &mut state, step);
             }
             verdicts = self.verdicts(view, &state, situation.is_rebuilding(), now);
@@ -340,3 +343,6 @@ const LISTING_WITHIN: Duration = Duration::from_secs(5);
 
 /// Keeps the response to an inquiry short.
 const NAMED_CLIENTS_MAX: usize = 20;
+
+/// Pods that are deleted together report their signals within this time.
+const SIGNALS_WITHIN: Duration = Duration::from_millis(500);

@@ -71,7 +71,7 @@ impl Supervisor {
         report: Option<&HealthReport>,
         now: Instant,
     ) {
-        let patience = self.election_time();
+        let timeout = self.election_time();
         let Some(member) = self.state.running_mut() else { return };
         if !self.own.leader.is_empty() {
             member.led = now;
@@ -84,7 +84,7 @@ impl Supervisor {
         let last = report.map_or(u64::MAX, |report| report.last.get());
         member.progress = match member.progress {
             CatchUp::Current(_) if is_close => CatchUp::Current(now),
-            CatchUp::Current(at) if now < at + patience => CatchUp::Current(at),
+            CatchUp::Current(at) if now < at + timeout => CatchUp::Current(at),
             CatchUp::Behind(due)
                 if is_close && view.consensus.applied.index.get() >= due.min(last) =>
             {

@@ -226,8 +226,10 @@ impl Supervisor {
         let mut listed = self.listing.addresses.iter().filter_map(failure);
         let mut sought = sought.iter().filter_map(failure);
         let found = listed
-            .find(|it| matches!(it, AskFailure::Refused(_)))
-            .or_else(|| sought.find(|it| !matches!(it, AskFailure::Absent(_))));
+            .find(|it| matches!(it, AskFailure::Refused(_) | AskFailure::OtherService(_)))
+            .or_else(|| {
+                sought.find(|it| matches!(it, AskFailure::Refused(_) | AskFailure::Blocked(_)))
+            });
         found.map(AskFailure::text).or(self.source_failure.clone())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_types::lineage::Relation;
 use quorate_types::{ClusterId, Instant};
 use tracing::warn;
 
@@ -52,15 +53,15 @@ impl Supervisor {
             RouteChoice::Local => self.can_serve().then_some(Ok(())),
             RouteChoice::Nowhere => None,
         };
-        let is_patient = now < served.unwrap_or(self.started) + self.election_time();
+        let is_early = now < served.unwrap_or(self.started) + self.election_time();
         let cause = match path {
             Some(Ok(())) => {
                 self.stage = Stage::Serving(now);
                 return Readiness::Ready(role);
             }
             // Requests wait while the route changes, or while the client finds another member.
-            _ if is_patient && served.is_some() => return Readiness::Ready(role),
-            Some(Err(Error::Remote(RemoteError::Unreachable { .. }))) if is_patient => {
+            _ if is_early && served.is_some() => return Readiness::Ready(role),
+            Some(Err(Error::Remote(RemoteError::Unreachable { .. }))) if is_early => {
                 WaitCause::Joining
             }
             Some(Err(error)) => WaitCause::Unreachable { cause: error.to_string() },
@@ -157,15 +158,30 @@ impl Supervisor {
             false => has_data && !is_served_elsewhere,
         };
         let cluster = ClusterId::from_u64(self.own.cluster).filter(|_| self.known.led.is_some());
-        match cluster.filter(|_| self.settings.has_remote_access && !is_local) {
+        // The other side of a fork would end the client before the operator has chosen.
+        let may_have_forked = self.own.leader.is_empty()
+            && match self.relation_to_leader(now) {
+                Some(Relation::Prefix) => false,
+                Some(Relation::Forked) => true,
+                _ => self.own.tip.is_some() && matches!(self.stage, Stage::Starting),
+            };
+        match cluster.filter(|_| self.settings.has_remote_access && !is_local && !may_have_forked) {
             Some(cluster) => RouteChoice::Remote(cluster, self.other_members()),
             None if has_data => RouteChoice::Local,
             None => RouteChoice::Nowhere,
         }
     }
 
+    /// Returns the addresses that a restart needs; none until it knows another member.
+    pub(crate) fn needed_addresses(&self) -> Vec<String> {
+        let mut addresses = self.other_members();
+        // It finds itself in a list of names by their records.
+        addresses.extend((!addresses.is_empty()).then(|| self.own.address.clone()));
+        addresses
+    }
+
     /// Returns the addresses of the other members.
-    pub(crate) fn other_members(&self) -> Vec<String> {
+    fn other_members(&self) -> Vec<String> {
         let addresses = self.known.members.iter().map(|member| member.address.clone());
         addresses.filter(|address| !address.is_empty() && *address != self.own.address).collect()
     }

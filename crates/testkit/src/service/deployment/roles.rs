@@ -244,10 +244,12 @@ fn named_pod(name_in: fn(WaitCause) -> Option<Option<String>>) -> Option<usize> 
     let advice =
         |pod| if let Readiness::Waiting(cause) = readiness(pod) { name_in(cause) } else { None };
     let first = advice(0).filter(|_| wanted().all(|pod| advice(pod) == advice(0)))?;
-    wanted().find(|pod| match &first {
+    let named = wanted().filter(|pod| match &first {
         Some(name) => pods::owner(*pod).is_some_and(|it| it.1 == *name),
         None => !machines::volume(*pod).data.is_refused(),
-    })
+    });
+    // Without a survivor, a folder with a member has at most a part of the data.
+    named.min_by_key(|pod| pods::owner(*pod).is_some())
 }
 
 /// The time within which the wanted roles are reached, once absent members are replaced.
