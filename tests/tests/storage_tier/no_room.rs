@@ -256,6 +256,7 @@ fn check_one_state_fits(engine: Engine, change: fn(&Path)) -> Option<Vec<Problem
     until("the snapshot", || {
         assert!(put(&first, "last", 8, 0), "{engine}: the others refuse a write");
         assert!(!has(&late, |it| matches!(it, Problem::NeedsBackup { .. })), "{engine}");
+        late.metrics().status.consensus.expect("it runs");
         let keys = late.range(Range::all().count_only().local());
         late.metrics().status.damage.is_none() && keys.wait().is_ok_and(|it| it.count == 2_501)
     });

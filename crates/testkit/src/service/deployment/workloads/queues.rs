@@ -15,6 +15,7 @@ use super::keeps_waiting;
 use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, abandon, unique};
 use crate::service::deployment::pods::{chance, up_to};
 use crate::service::journal::ensure;
+use crate::service::links::LINKS;
 use crate::sim::secs;
 
 pub(super) async fn take(me: &Caller) -> Tried {
@@ -126,7 +127,13 @@ pub(super) async fn close_again(me: &Caller) -> Tried {
 pub(super) async fn look_at_once(me: &Caller) -> Tried {
     let name = unique().to_string();
     let own = me.db.namespaced(name.clone());
-    let other = me.env.connect().await?.namespaced(format!("queues/{name}"));
+    // A new client knows no address but the name.
+    let resolves = || LINKS.with_borrow(|links| !links.is_dns_down);
+    let (has_resolved, other) = (resolves(), me.env.connect().await);
+    if !(has_resolved && resolves()) {
+        return Ok(());
+    }
+    let other = other?.namespaced(format!("queues/{name}"));
     let (session, rival) = try_join!(Session::open(&own, 60), Session::open(&other, 60))?;
     let election = Election::new("election");
     for _ in 0..4 {
