@@ -206,6 +206,34 @@ def dns_drops(platform: Platform) -> None:
         pods.watch(FAULT_SECONDS)
 
 
+def roll_without_dns(platform: Platform) -> None:
+    trial, pods = platform.deploy(Template())
+    await_noted_addresses(pods)
+    with platform.dns.refusing(), trial.checked("roll onto new addresses", is_orderly=True):
+        for ordinal in FIRST_PODS:
+            pods.stop(ordinal)
+            pods.start(ordinal)
+            pods.await_saying(ordinal, "ready: voter")
+
+
+def cloned_volumes(platform: Platform) -> None:
+    """Starts a service in another namespace on copies of all volumes."""
+    trial, pods = platform.deploy(Template())
+    await_noted_addresses(pods)
+    clones = platform.add(Template(namespace="staging")).pods
+    with trial.checked("cloning", is_orderly=False):
+        for ordinal in FIRST_PODS:
+            with paused(pods.running[ordinal].process):
+                shutil.copytree(pods.volume(ordinal), clones.volume(ordinal))
+        clones.start_all(FIRST_PODS)
+        clones.await_ready(*FIRST_PODS)
+        original, clone = (it.running[0].address for it in (pods, clones))
+        before = request(original, "GET", "/stock/rye")
+        clones.until("it writes", lambda: request(clone, "POST", "/stock/rye", 1).status == 200)
+        assert request(original, "GET", "/stock/rye") == before, "a clone writes to the original"
+        clones.stop(*FIRST_PODS)
+
+
 def listed_when_ready(platform: Platform) -> None:
     """Rolls pods whose names resolve only once they are ready, as by default on Kubernetes."""
     trial, pods = platform.deploy(Template())
@@ -276,7 +304,9 @@ def await_lowest_voters(pods: Pods) -> None:
 def await_noted_addresses(pods: Pods) -> None:
     """Waits until each pod has written down the addresses of the other members."""
     await_lowest_voters(pods)
-    members = {*FIRST_PODS, pods.find("stand-by")}
+    members = set(FIRST_PODS)
+    if len(pods.running) > VOTER_COUNT:
+        members.add(pods.find("stand-by"))
 
     def has_noted(ordinal: int) -> bool:
         note = (pods.volume(ordinal) / "replica").read_bytes()
@@ -294,9 +324,10 @@ SITUATIONS: dict[str, Callable[[Platform], None]] = {
     it.__name__.replace("_", "-"): it
     for group in [
         [other_service, other_namespace, rename, rename_empty],
-        [pause, old_copies],
+        [pause, old_copies, cloned_volumes],
         [wrong_secret, change_secret, stop_leader, zero_and_back, first_ordinal],
-        [dns_refuses, dns_drops, listed_when_ready, dual_stack, loopback_name, nonlocal_bind],
+        [dns_refuses, dns_drops, roll_without_dns, listed_when_ready],
+        [dual_stack, loopback_name, nonlocal_bind],
         [crowd],
     ]
     for it in group

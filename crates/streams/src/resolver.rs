@@ -50,9 +50,11 @@ pub fn last_good(address: &str) -> Vec<SocketAddr> {
     name_in(address).map(|name| with(&name, |it| it.records.clone())).unwrap_or_default()
 }
 
-/// Takes the records that an earlier process has known, unless there are newer ones.
-pub fn recall(address: &str, records: Vec<SocketAddr>) {
-    if let Some(name) = name_in(address).filter(|name| last_good(name).is_empty()) {
+/// Takes the records that another process has known, unless the DNS gives some.
+pub fn recall(address: &str, mut records: Vec<SocketAddr>) {
+    records.truncate(RECORD_COUNT_MAX);
+    let is_needed = |name: &String| last_good(name).is_empty() || failure(name).is_some();
+    if let Some(name) = name_in(address).filter(|name| !records.is_empty() && is_needed(name)) {
         with(&name, |it| it.records = records);
     }
 }

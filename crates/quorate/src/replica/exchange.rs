@@ -78,7 +78,7 @@ impl Exchange {
     /// Returns whether a response comes from the replica of this service that has `address`.
     pub(crate) fn is_from(&self, address: &str, response: &[u8]) -> bool {
         let report = Report::from_bytes(response).ok().filter(|it| it.address == address);
-        self.0.lock().own.as_ref().zip(report).is_some_and(|(own, it)| own.is_of_service(&it))
+        self.0.lock().own.as_ref().zip(report).is_some_and(|(own, it)| own.is_of_service(&it, &[]))
     }
 
     pub(crate) fn take_arrivals(&self) -> Arrivals {

@@ -94,12 +94,19 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     if let Some(folder) = &folder {
         config.data = folder.path().into();
     }
-    let note = folder.as_ref().map(ReplicaFolder::note).transpose()?.or(note).unwrap_or_default();
+    let mut note =
+        folder.as_ref().map(ReplicaFolder::note).transpose()?.or(note).unwrap_or_default();
+    // The addresses on a cloned volume lead to the service of the original.
+    if *replicas.name.get_or_insert_with(|| replicas.source.service()) != note.service {
+        note.addresses.clear();
+    }
     let failed = |error| StartError::Thread { thread: THREAD, cause: Arc::new(error) };
     let switch = Switch::start(config.effective_limits()).map_err(failed)?;
     let is_named = matches!(config.network, Network::Hub(_) | Network::Custom(_));
     let address = config.address.clone().or_else(|| is_named.then(|| config.name.clone()));
     let lister = Lister::new(replicas.clone(), address.is_none());
+    let former = note.addresses.last().filter(|it| replicas.source.could_list(&it.address));
+    let address = address.or(former.map(|it| it.address.clone()));
     let state = SharedState {
         readiness: Readiness::Waiting(WaitCause::Joining),
         operator: None,
@@ -111,7 +118,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         outcome: None,
         awaiting_ready: Vec::new(),
         awaiting_end: Vec::new(),
-        location: address.map(|address| Location { address, listens_anywhere: false }),
+        location: address.map(|address| Location { address, listens_anywhere: false, ip: None }),
         listing: None,
         source_failure: None,
     };
@@ -243,11 +250,7 @@ impl Runner {
                 *node.member().inquiries.outlook.lock() = Some(outlook);
             }
             shared.set_readiness(readiness);
-            if let Some(addresses) =
-                self.addresses.look(|| supervisor.needed_addresses(), clock.now())
-            {
-                supervisor.note_addresses(addresses, &mut host);
-            }
+            self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
             let leader = host.node.as_ref().filter(|node| node.member().driver.leadership().leads);
             if let Some((backups, leader)) = backups.as_mut().zip(leader) {
                 backups.look(&leader.operator);
@@ -310,7 +313,7 @@ impl Runner {
         {
             self.shared.state.lock().exposure = config.route_exposure(&address);
         }
-        let service = self.replicas.name.clone().unwrap_or_else(|| self.replicas.source.service());
+        let service = self.replicas.name.clone().unwrap_or_default();
         let settings = SupervisorSettings {
             services: [service].into_iter().chain(self.replicas.former_name.clone()).collect(),
             name: config.name.clone(),

@@ -97,6 +97,9 @@ pub(crate) struct Report {
     /// The name of its service, which may be empty, and former ones. Release 0.1.2 sends none.
     #[prost(string, repeated, tag = "32")]
     pub(crate) services: Vec<String>,
+    /// While a name does not resolve: what it knows of the members and of itself.
+    #[prost(message, repeated, tag = "33")]
+    pub(crate) records: Vec<NotedAddress>,
 }
 
 /// A replica with newer data.
@@ -208,9 +211,12 @@ pub struct ReplicaNote {
     /// The tip of diverged or rejected data.
     #[prost(message, optional, tag = "8")]
     pub(crate) tip: Option<Era>,
-    /// The members and this replica, for a start during an outage of the DNS.
+    /// The members and then this replica, for a start during an outage of the DNS.
     #[prost(message, repeated, tag = "9")]
     pub(crate) addresses: Vec<NotedAddress>,
+    /// The service that has these addresses.
+    #[prost(string, tag = "10")]
+    pub(crate) service: String,
 }
 
 /// An address, with the last good records of its name.
@@ -251,15 +257,19 @@ impl Report {
         report.ok_or_else(|| "malformed report of a replica".to_owned())
     }
 
-    /// Returns whether `other` is a replica of the same service. Names may change, so the id of a
-    /// cluster counts first. That of a predecessor does not: a clone for staging has it too.
+    /// Returns whether `other` is a replica of the same service. A renamed one has the id of the
+    /// cluster. So has a clone, but that is not `listed`, and the leader refuses its member.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M422))]
-    pub(crate) fn is_of_service(&self, other: &Self) -> bool {
+    pub(crate) fn is_of_service(&self, other: &Self, listed: &[String]) -> bool {
+        let is_close = || {
+            !self.leader.is_empty() && self.leader == other.leader
+                || listed.contains(&other.address)
+        };
         let is_unnamed =
             other.services.is_empty() || self.services.first().is_none_or(String::is_empty);
         is_unnamed
-            || self.cluster != 0 && self.cluster == other.cluster
             || self.services.iter().any(|it| other.services.contains(it))
+            || self.cluster != 0 && self.cluster == other.cluster && is_close()
     }
 
     pub(crate) fn is_voter(&self) -> bool {

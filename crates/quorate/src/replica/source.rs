@@ -138,6 +138,12 @@ impl Source {
         }
     }
 
+    /// Returns whether the DNS could list this machine as `address`. It does not block.
+    pub(crate) fn could_list(&self, address: &str) -> bool {
+        let Self::Dns(name) = self else { return false };
+        address::interface_ips().into_iter().any(|ip| with_ip(name, ip) == address)
+    }
+
     /// Returns the default name of the service: its full DNS name, or else an empty one.
     pub(crate) fn service(&self) -> String {
         let (Self::Dns(address) | Self::StatefulSet(address)) = self else { return String::new() };
@@ -166,8 +172,11 @@ pub(crate) fn set_and_ordinal(pod: &str) -> Result<(String, u32), String> {
 /// Returns the address that stands for all of this machine. That of IPv6 includes those of IPv4,
 /// unless the machine is configured otherwise.
 pub(crate) fn any_address(port: &str) -> String {
-    let own = (host_name(), 0).to_socket_addrs().into_iter().flatten();
-    let has_v6 = own.into_iter().any(|own| own.is_ipv6() && !own.ip().is_loopback());
+    let ips = address::interface_ips();
+    let is_v6_only =
+        std::fs::read("/proc/sys/net/ipv6/bindv6only").is_ok_and(|it| it.starts_with(b"1"));
+    let has_v6 =
+        ips.iter().any(IpAddr::is_ipv6) && !(is_v6_only && ips.iter().any(IpAddr::is_ipv4));
     if has_v6 { format!("[::]:{port}") } else { format!("0.0.0.0:{port}") }
 }
 

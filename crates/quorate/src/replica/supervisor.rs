@@ -171,14 +171,18 @@ impl Supervisor {
         self.listing = listing;
     }
 
-    /// Records where the other members are. A failure does no harm while the DNS works.
+    /// Records where the members are, and reports that during an outage of the DNS. Without one,
+    /// a failure does no harm.
     pub(crate) fn note_addresses(
         &mut self,
         addresses: Vec<NotedAddress>,
+        is_outage: bool,
         host: &mut dyn ReplicaHost,
     ) {
+        self.own.records = if is_outage { addresses.clone() } else { Vec::new() };
         if !addresses.is_empty() && addresses != self.note.addresses {
             self.note.addresses = addresses;
+            self.note.service = self.settings.services.first().cloned().unwrap_or_default();
             let _failed = host.store_note(&self.note);
         }
     }
@@ -201,7 +205,7 @@ impl Supervisor {
         if now >= std::mem::replace(&mut self.last_step, now) + FRESH {
             self.started = now;
         }
-        self.directory.take(self.exchange.take_arrivals(), &self.own, now);
+        self.directory.take(self.exchange.take_arrivals(), &self.own, &self.listing.addresses, now);
 
         let wait = self.tend_folder(step);
         let view = self.look_at_member(step);

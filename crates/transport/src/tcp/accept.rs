@@ -31,6 +31,7 @@ pub(super) fn run(shared: &Arc<Endpoint>, listener: &TcpListener, inbox: &Arc<dy
     while !shared.stop.is_set() {
         match listener.accept() {
             Ok((stream, _)) => take(shared, stream.into(), inbox),
+            Err(_) if shared.stop.is_set() => {}
             // Out of file descriptors, or the caller closed the connection already: an immediate
             // retry would not help.
             Err(error) => {

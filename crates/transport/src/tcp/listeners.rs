@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver, RecvTimeoutError};
+use quorate_streams::resolver;
 
 use super::accept;
 use super::endpoint::Endpoint;
@@ -22,6 +23,8 @@ pub(super) struct AcceptThread {
     address: SocketAddr,
     /// Disconnects when the thread has closed the listener.
     ended: Receiver<()>,
+    #[cfg(target_os = "linux")]
+    listener: std::sync::Weak<TcpListener>,
 }
 
 impl PeerListener {
@@ -29,7 +32,8 @@ impl PeerListener {
     pub(super) fn bind_all(listen: &str) -> Result<Vec<Self>, TransportError> {
         let bind = |address: &str| {
             let failed = |error| accept::listen_error(address, error);
-            let listener = TcpListener::bind(address).map_err(failed)?;
+            let records = resolver::resolve(address).map_err(failed)?;
+            let listener = TcpListener::bind(&records[..]).map_err(failed)?;
             #[cfg(target_os = "linux")]
             socket2::SockRef::from(&listener).listen(BACKLOG_COUNT).map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?;
@@ -46,6 +50,13 @@ impl PeerListener {
     ) -> Result<AcceptThread, TransportError> {
         let Self { listener, address } = self;
         let (set, ended) = channel::bounded(0);
+        let listener = Arc::new(listener);
+        let accepting = AcceptThread {
+            address,
+            ended,
+            #[cfg(target_os = "linux")]
+            listener: Arc::downgrade(&listener),
+        };
         let shared = Arc::clone(shared);
         let inbox = Arc::clone(inbox);
         let name = format!("quorate-tcp-{}-accept", shared.config.member);
@@ -57,13 +68,13 @@ impl PeerListener {
         };
         let spawned = thread::Builder::new().name(name).spawn(body);
         spawned.map_err(|error| accept::listen_error(&address.to_string(), error))?;
-        Ok(AcceptThread { address, ended })
+        Ok(accepting)
     }
 }
 
 impl AcceptThread {
-    /// Wakes the thread with a connection, since nothing else ends a blocking `accept`, and waits
-    /// until it has ended. It must have been asked to stop before.
+    /// Wakes the thread with a connection, which ends a blocking `accept` on every system, and
+    /// waits until it has ended. It must have been asked to stop before.
     pub(super) fn end(&self) {
         let mut addresses = vec![self.address];
         if self.address.ip().is_unspecified() {
@@ -78,6 +89,11 @@ impl AcceptThread {
             drop(addresses.iter().find_map(|it| TcpStream::connect_timeout(it, WAKE_TIMEOUT).ok()));
             if self.ended.recv_timeout(WAKE_PAUSE) == Err(RecvTimeoutError::Disconnected) {
                 return;
+            }
+            // The machine may have lost that address.
+            #[cfg(target_os = "linux")]
+            if let Some(listener) = self.listener.upgrade() {
+                let _closed = socket2::SockRef::from(&*listener).shutdown(std::net::Shutdown::Read);
             }
         }
     }

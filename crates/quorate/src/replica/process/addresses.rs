@@ -1,12 +1,17 @@
 //! Keeps the addresses of the members known, also through a restart, for an outage of the DNS.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use quorate_streams::resolver;
 use quorate_types::Instant;
 
+use super::host::ProcessHost;
+use super::lister::Location;
+use crate::address;
 use crate::config::{Config, Network};
 use crate::replica::report::{NotedAddress, ReplicaNote};
+use crate::replica::supervisor::Supervisor;
 
 pub(super) struct AddressKeeper {
     /// Whether the replica resolves names itself.
@@ -17,10 +22,7 @@ pub(super) struct AddressKeeper {
 impl AddressKeeper {
     pub(super) fn new(config: &Config, note: &ReplicaNote) -> Self {
         for noted in note.addresses.iter().filter(|it| !it.records.is_empty()) {
-            resolver::recall(
-                &noted.address,
-                noted.records.iter().flat_map(|it| it.parse()).collect(),
-            );
+            resolver::recall(&noted.address, records_of(noted));
         }
         Self {
             has_dns: matches!(config.network, Network::Tcp(_)) && !config.dialer.is_custom(),
@@ -28,26 +30,52 @@ impl AddressKeeper {
         }
     }
 
-    /// Returns what the note should have, if a look is due.
+    /// Renews the records of the members, and notes them.
     pub(super) fn look(
         &mut self,
-        members: impl FnOnce() -> Vec<String>,
+        own: &Location,
+        supervisor: &mut Supervisor,
+        host: &mut ProcessHost,
         now: Instant,
-    ) -> Option<Vec<NotedAddress>> {
-        let members =
-            (now >= self.next_look).then(members).filter(|members| !members.is_empty())?;
-        self.next_look = now + LOOK_INTERVAL;
-        let noted = |address: String| {
-            let mut records = Vec::new();
-            if self.has_dns {
-                records.extend(resolver::last_good(&address).iter().map(ToString::to_string));
-                records.sort();
-                resolver::refresh(&address);
+    ) {
+        let members = supervisor.needed_addresses();
+        let is_due = now >= self.next_look && !members.is_empty();
+        if is_due {
+            self.next_look = now + LOOK_INTERVAL;
+            members.iter().filter(|_| self.has_dns).for_each(|it| resolver::refresh(it));
+        }
+        let is_outage = self.has_dns && members.iter().any(|it| resolver::failure(it).is_some());
+        if is_outage {
+            let heard = supervisor.heard_records(now).into_iter();
+            for noted in
+                heard.filter(|it| it.address != own.address && members.contains(&it.address))
+            {
+                resolver::recall(&noted.address, records_of(noted));
             }
-            NotedAddress { address, records }
-        };
-        Some(members.into_iter().map(noted).collect())
+            if own.listens_anywhere {
+                let direct = address::without_name(&own.address, Ipv4Addr::UNSPECIFIED.into());
+                let records = address::each(&direct).flat_map(|it| address::parts(it).1.parse());
+                resolver::recall(&own.address, records.collect());
+            }
+        }
+        if is_due || is_outage {
+            let noted = members.into_iter().map(|address| self.describe(address));
+            supervisor.note_addresses(noted.collect(), is_outage, host);
+        }
     }
+
+    fn describe(&self, address: String) -> NotedAddress {
+        let mut records = Vec::new();
+        if self.has_dns {
+            records.extend(resolver::last_good(&address).iter().map(ToString::to_string));
+            records.sort();
+        }
+        NotedAddress { address, records }
+    }
+}
+
+fn records_of(noted: &NotedAddress) -> Vec<SocketAddr> {
+    noted.records.iter().flat_map(|it| it.parse()).collect()
 }
 
 /// Each look costs a lookup for each member.

@@ -1,5 +1,6 @@
 //! The thread that calls the source of a replica, which may block for long.
 
+use std::net::IpAddr;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use quorate_raft_node::driver::contain;
 use quorate_types::threads;
 
 use super::Shared;
+use crate::address::interface_ips;
 use crate::replica::settings::Replicas;
 use crate::replica::source::{Listing, Source, ips_of};
 
@@ -16,6 +18,8 @@ pub(super) struct Location {
     pub(super) address: String,
     /// Whether that name may resolve to something else here than for the others.
     pub(super) listens_anywhere: bool,
+    /// The IP address that the listener has got from that name.
+    pub(super) ip: Option<IpAddr>,
 }
 
 pub(super) struct Lister {
@@ -51,7 +55,8 @@ impl Lister {
         // The name of a pod may resolve late, or to its former address.
         if matches!(source, Source::StatefulSet(_)) && std::mem::take(&mut self.finds_address) {
             let address = source.own_address(Ok(&Listing::default()))?;
-            shared.state.lock().location = Some(Location { address, listens_anywhere: true });
+            shared.state.lock().location =
+                Some(Location { address, listens_anywhere: true, ip: None });
         }
         let first = u64::from(self.replicas.first_ordinal);
         let listing = source.list(first..first + self.replicas.wish.voters as u64);
@@ -68,6 +73,9 @@ impl Lister {
                     .ok()
                     .filter(|found| listed().any(|it| it == found))
             }
+            Some(Location { address, ip: Some(ip), .. }) if !interface_ips().contains(&ip) => {
+                own_ip(&address).map(|_| address)
+            }
             Some(_) => None,
         };
         if let Some(address) = address {
@@ -75,10 +83,16 @@ impl Lister {
             let is_named = quorate_streams::resolver::name_in(&address).is_some();
             let is_local = |address: &String| ips_of(address).any(|ip| ip.is_loopback());
             let listens_anywhere = is_named && is_local(&address) && !listed().all(is_local);
-            shared.state.lock().location = Some(Location { address, listens_anywhere });
+            let ip = (is_named && !listens_anywhere).then(|| own_ip(&address)).flatten();
+            shared.state.lock().location = Some(Location { address, listens_anywhere, ip });
         }
         listing
     }
+}
+
+fn own_ip(address: &str) -> Option<IpAddr> {
+    let interfaces = interface_ips();
+    ips_of(address).find(|ip| interfaces.contains(ip))
 }
 
 const LIST_INTERVAL: Duration = Duration::from_secs(1);

@@ -38,13 +38,19 @@ struct Attempt {
 
 impl Directory {
     /// Takes what has arrived. `own` is the replica's own report.
-    pub(super) fn take(&mut self, arrivals: Arrivals, own: &Report, now: Instant) {
+    pub(super) fn take(
+        &mut self,
+        arrivals: Arrivals,
+        own: &Report,
+        listed: &[String],
+        now: Instant,
+    ) {
         self.heard.retain(|_, heard| now < heard.at + MEMORY);
         self.attempts.retain(|_, it| it.is_in_flight || now < it.sent + MEMORY);
         for report in arrivals
             .requests
             .into_values()
-            .filter(|it| it.address != own.address && own.is_of_service(it))
+            .filter(|it| it.address != own.address && own.is_of_service(it, listed))
         {
             self.note(report, now, |heard| heard.asked = Some(now));
         }
@@ -52,7 +58,11 @@ impl Directory {
             let Some(attempt) = self.attempts.get_mut(&address) else { continue };
             attempt.is_in_flight = false;
             let result = result.and_then(|it| {
-                if own.is_of_service(&it) { Ok(it) } else { Err(of_other_service(&it, own)) }
+                if own.is_of_service(&it, listed) {
+                    Ok(it)
+                } else {
+                    Err(of_other_service(&it, own))
+                }
             });
             let given = result.as_ref().map(|it| it.address.clone()).map_err(AskFailure::clone);
             attempt.outcome = Some(given);

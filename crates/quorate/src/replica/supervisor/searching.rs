@@ -11,7 +11,7 @@ use super::{Step, Supervisor};
 use crate::config::cluster::Cluster;
 use crate::replica::exchange::AskFailure;
 use crate::replica::readiness::WaitCause;
-use crate::replica::report::{DataState, KnownMember, Report, Verdict, path_of};
+use crate::replica::report::{DataState, KnownMember, NotedAddress, Report, Verdict, path_of};
 
 /// When a replica asks others.
 pub(super) struct SearchTimers {
@@ -177,6 +177,18 @@ impl Supervisor {
         moved.into_iter().fold(Cluster::new(""), |all, (name, address)| all.member(name, address))
     }
 
+    /// Returns the records that others report. What a replica says of itself counts first, and
+    /// then what the leader says, which hears all.
+    pub(crate) fn heard_records(&self, now: Instant) -> Vec<&NotedAddress> {
+        let others = self.directory.fresh(now).filter(|it| it.cluster == self.own.cluster);
+        let mut all =
+            Vec::from_iter(others.flat_map(|from| from.records.iter().map(move |it| (from, it))));
+        all.retain(|(_, it)| !it.records.is_empty());
+        all.sort_by_key(|&(from, it)| (&it.address, from.address != it.address, !from.leads()));
+        all.dedup_by(|one, other| one.1.address == other.1.address);
+        all.into_iter().map(|(_, it)| it).collect()
+    }
+
     /// Returns the name of the replica with the newest usable data.
     pub(super) fn survivor(&self, now: Instant) -> Option<&Report> {
         self.of_cluster(FRESH, now).filter(|it| it.has_usable_data()).max_by_key(|it| it.recency())
@@ -184,6 +196,13 @@ impl Supervisor {
 
     /// Describes a cluster without a leader.
     pub(super) fn no_quorum(&self, now: Instant) -> WaitCause {
+        if let Some(other) = self.led(now).find(|it| it.cluster != self.own.cluster) {
+            let cause = format!(
+                "{} serves another cluster; wipe this replica if its data are of a former one",
+                other.name
+            );
+            return WaitCause::Unreachable { cause };
+        }
         let members = self.known_members(now);
         let voters = || members.iter().filter(|member| member.is_voter);
         let all = || self.directory.fresh(now).chain([&self.own]);
