@@ -150,7 +150,10 @@ impl Directory {
 
 fn of_other_service(other: &Report, own: &Report) -> AskFailure {
     let [found, expected] = [other, own].map(|it| it.services.first().cloned().unwrap_or_default());
-    AskFailure::OtherService(format!(
+    // It may be a missing member, which runs.
+    let is_related = own.cluster != 0 && own.cluster == other.cluster;
+    let failure = if is_related { AskFailure::Refused } else { AskFailure::OtherService };
+    failure(format!(
         "{} belongs to the service {found:?}, not to {expected:?}; see former_name",
         other.address
     ))

@@ -198,7 +198,7 @@ impl Supervisor {
     pub(super) fn no_quorum(&self, now: Instant) -> WaitCause {
         if let Some(other) = self.led(now).find(|it| it.cluster != self.own.cluster) {
             let cause = format!(
-                "{} serves another cluster; wipe this replica if its data are of a former one",
+                "{} serves another cluster; wipe the replicas of the one that you give up",
                 other.name
             );
             return WaitCause::Unreachable { cause };

@@ -100,7 +100,9 @@ impl Peers {
         let Some(Contact { address, .. }) = own else { return };
         // The vote of a removed member may be needed until the membership without it is in effect.
         let known = self.target.as_ref().and_then(|target| target.address(from));
-        let is_news = self.moved.get(&from) != Some(address) && !is_among(address, known);
+        // Only some messages have its IP addresses, and each change restarts the dialing.
+        let moved = self.moved.get(&from).map(String::as_str);
+        let is_news = !is_among(address, moved) && !is_among(address, known);
         if is_news && known.is_some() && address.len() <= ADDRESS_SIZE_MAX {
             self.moved.insert(from, address.clone());
             self.has_changed = true;
@@ -202,8 +204,13 @@ mod tests {
         assert_eq!(served(&mut peers).as_deref(), Some("old,new"));
         peers.take_contacts(moved, note_reported(2, "new"));
         assert_eq!(served(&mut peers), None, "it is known");
-        peers.update(target(6, "new"));
-        assert_eq!(served(&mut peers).as_deref(), Some("new"));
+        peers.take_contacts(moved, note_reported(2, "new,direct"));
+        assert_eq!(served(&mut peers).as_deref(), Some("old,new,direct"));
+        peers.take_contacts(moved, note_reported(2, "new"));
+        assert_eq!(served(&mut peers), None, "a part is no news");
+        peers.take_contacts(moved, note_reported(2, "newer"));
+        peers.update(target(6, "newer"));
+        assert_eq!(served(&mut peers).as_deref(), Some("newer"));
     }
 
     /// Its vote may be needed until the membership without it is in effect.
