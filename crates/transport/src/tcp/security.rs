@@ -54,7 +54,7 @@ impl Security {
     #[cfg(feature = "tls-no-provider")]
     pub fn shared_secrets(own: impl Into<Vec<u8>>, accepted: impl Into<Vec<u8>>) -> Self {
         let mut secret = SharedSecret::new(own);
-        secret.accepted = Some(accepted.into());
+        secret.accept(accepted.into());
         Self::SharedSecret(secret)
     }
 

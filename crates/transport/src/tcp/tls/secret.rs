@@ -31,45 +31,52 @@ use crate::TransportError;
 /// documentation that it was copied from. A member logs a warning when it is opened with a secret
 /// that is easy to guess.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SharedSecret {
+pub struct SharedSecret(SecretPair);
+
+#[derive(Clone, PartialEq, Eq)]
+struct SecretPair {
     own: Vec<u8>,
     /// A further one that peers may use.
-    pub(in crate::tcp) accepted: Option<Vec<u8>>,
+    accepted: Option<Vec<u8>>,
 }
 
 impl SharedSecret {
     /// Creates a secret from these bytes. Short ones are refused when a member is opened.
     pub fn new(secret: impl Into<Vec<u8>>) -> Self {
-        Self { own: secret.into(), accepted: None }
+        Self(SecretPair { own: secret.into(), accepted: None })
+    }
+
+    pub(in crate::tcp) fn accept(&mut self, further: Vec<u8>) {
+        self.0.accepted = Some(further);
     }
 
     /// Returns the client secret of replicas without data. It does not reveal this one.
     /// Applications must not use it.
     #[doc(hidden)]
     pub fn for_replicas(&self) -> Vec<u8> {
-        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.own);
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.0.own);
         ring::hmac::sign(&key, b"clients among replicas, version 1").as_ref().to_vec()
     }
 
     /// Returns the secret, for comparing it with that of clients. Applications must not use it.
     #[doc(hidden)]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.own
+        &self.0.own
     }
 
     /// Returns the further secret that peers may use. Applications must not use it.
     #[doc(hidden)]
     pub fn accepted(&self) -> Option<Self> {
-        self.accepted.clone().map(Self::new)
+        self.0.accepted.clone().map(Self::new)
     }
 
     /// Returns the key of the authority that all members share.
     fn authority_key(&self) -> Result<KeyPair, String> {
-        check_secret(&self.own)
+        check_secret(&self.0.own)
             .map_err(|(found, expected)| format!("found {found}, expected {expected}"))?;
         let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
         Salt::new(HKDF_SHA256, b"quorate")
-            .extract(&self.own)
+            .extract(&self.0.own)
             .expand(&[b"authority of members, version 1"], HKDF_SHA256)
             .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
             .map_err(|_| "cannot derive a key from it".to_owned())?;
@@ -80,7 +87,7 @@ impl SharedSecret {
 
 impl fmt::Debug for SharedSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SharedSecret of {} bytes", self.own.len())
+        write!(f, "SharedSecret of {} bytes", self.0.own.len())
     }
 }
 
@@ -103,7 +110,7 @@ impl Issuer {
         member: Option<(ClusterId, MemberId)>,
     ) -> Result<Self, TransportError> {
         let issued = Mutex::new(issue(&secret, member)?);
-        if let (Some((_, member)), Some(weakness)) = (member, weakness(&secret.own)) {
+        if let (Some((_, member)), Some(weakness)) = (member, weakness(&secret.0.own)) {
             warn!(
                 %member,
                 "the shared secret is easy to guess, because {weakness}: an attacker could join \
@@ -111,7 +118,7 @@ impl Issuer {
                  of `openssl rand -hex 32` as their secret"
             );
         }
-        if member.is_some() && ends_with_newline(&secret.own) {
+        if member.is_some() && ends_with_newline(&secret.0.own) {
             warn!("the shared secret {NEWLINE_HINT}: all members need the same bytes");
         }
         Ok(Self { secret, member, issued })
