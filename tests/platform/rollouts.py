@@ -3,6 +3,7 @@
 import statistics
 from collections.abc import Callable
 
+from common import Failure
 from service import Service, with_archive
 from trial import Platform
 
@@ -13,6 +14,9 @@ STRATEGIES = ((1, 0), (2, 0), (0, 1), (1, 1), (2, 1), (0, 2))
 BACKUP_SECONDS = 60
 # The other versions have names as on ECS, which say nothing.
 KUBERNETES_SHARE = 0.75
+# The limit of a pod's peak resident size, and the most data for which it holds.
+RESIDENT_MIB_MAX = 256
+LIMITED_MEGABYTES_MAX = 100
 
 
 def rolling(service: Service, title: str) -> None:
@@ -76,7 +80,7 @@ KINDS: dict[str, Callable[[Service, str], None]] = {
 
 
 def run_deployments(platform: Platform, count: int, megabytes: int, kinds: list[str]) -> None:
-    """Runs shuffled rounds of the kinds, and prints the figures."""
+    """Runs shuffled rounds of the kinds, prints the figures, and checks the peak memory."""
     service, _ = with_archive(platform, megabytes, BACKUP_SECONDS)
     due: list[str] = []
     for number in range(1, count + 1):
@@ -94,3 +98,6 @@ def run_deployments(platform: Platform, count: int, megabytes: int, kinds: list[
                 f" median {statistics.median(seconds):.1f} s, at most {max(seconds):.1f} s"
             )
     print(f"peak resident memory of a pod: {service.pods.resident_bytes_max / 1e6:.0f} MB")
+    peak_mib = service.pods.resident_bytes_max / 2**20
+    if megabytes <= LIMITED_MEGABYTES_MAX and peak_mib > RESIDENT_MIB_MAX:
+        raise Failure(f"a pod took {peak_mib:.1f} MiB; the limit is {RESIDENT_MIB_MAX} MiB")
