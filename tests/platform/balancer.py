@@ -21,7 +21,8 @@ class Backend:
 
 
 class Balancer:
-    def __init__(self, probe_seconds: float) -> None:
+    def __init__(self, probe_seconds: float, probe_path: str) -> None:
+        self.probe_path = probe_path
         self.probe_seconds = probe_seconds
         self.backends: list[Backend] = []
         self.changed = threading.Condition()
@@ -64,7 +65,7 @@ class Balancer:
 
     def probe(self, backend: Backend) -> None:
         while not backend.removed.wait(self.probe_seconds):
-            response = request(backend.address, "GET", "/ready")
+            response = request(backend.address, "GET", self.probe_path)
             if response.text() != backend.readiness and not backend.removed.is_set():
                 timeline.info("%s says: %s", backend.name, response.text())
             with self.changed:

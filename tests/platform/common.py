@@ -35,10 +35,12 @@ class Response:
         return self.body.decode(errors="replace").strip()
 
 
-def request(address: str, method: str, path: str, body: object = None) -> Response:
+def request(
+    address: str, method: str, path: str, body: object = None, seconds: float = TIMEOUT_SECONDS
+) -> Response:
     """Sends a body as JSON. The path is the idempotency key, so each is written once."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": path}
-    connection = http.client.HTTPConnection(address, HTTP_PORT, timeout=TIMEOUT_SECONDS)
+    connection = http.client.HTTPConnection(address, HTTP_PORT, timeout=seconds)
     try:
         connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()

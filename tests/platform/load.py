@@ -74,8 +74,8 @@ class Load:
 
     def store(self, megabytes: int) -> None:
         """Stores data that cannot be compressed."""
-        for number in range(megabytes * 1_000_000 // BULK_ORDER_SIZE):
-            order = f"bulk-{number}"
+        for _ in range(megabytes * 1_000_000 // BULK_ORDER_SIZE):
+            order = f"bulk-{len(self.bulk_orders)}"
             note = base64.b64encode(random.randbytes(BULK_ORDER_SIZE * 3 // 4)).decode()
             value = order_of(order) | {"note": note}
             with self.balancer.choose() as backend:

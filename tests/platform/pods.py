@@ -15,6 +15,9 @@ from network import BRIDGE, SUBNET, DnsServer, Record
 from template import Template
 
 VOTER_COUNT = 3
+# The file that makes a replica continue alone, and give up the data of the others.
+CONTINUE = "CONTINUE"
+FIRST_PODS = range(VOTER_COUNT)
 DIVERGED = "a quorum was set back"
 # Numbers the addresses and links of all services. The bridge has the first address.
 START_NUMBERS = itertools.count(2)
@@ -42,7 +45,7 @@ class Pods:
         self.folder = folder
         self.logs = logs
         self.dns = dns
-        self.balancer = Balancer(template.probe_seconds)
+        self.balancer = Balancer(template.probe_seconds, template.probe_path)
         self.running: dict[int, Pod] = {}
         # What the readiness of no pod may contain.
         self.forbidden = {DIVERGED}
@@ -64,13 +67,13 @@ class Pods:
             path = self.folder / f"{name}.{file}"
             path.write_text(text)
             command.append(str(path))
-        command.append(os.environ["SHOP"])
+        command.append(os.environ[self.template.program_variable])
         log = self.logs / f"{label}.log"
         with log.open("a") as output:
             print(f"-- start at {address}", file=output)
         timeline.info("start %s at %s", label, address)
         self.volume(ordinal).mkdir(exist_ok=True)
-        process = spawn(command, log, self.template.environment(self.volume(ordinal)))
+        process = spawn(command, log, self.template.environment(name, self.volume(ordinal)))
         record = self.dns.add(self.template.names(name), self.template.addresses(address))
         backend = self.balancer.add(label, address)
         self.running[ordinal] = Pod(label, address, link, log, process, record, backend)
@@ -139,6 +142,13 @@ class Pods:
     def leads(self, ordinal: int) -> bool:
         lines = request(self.running[ordinal].address, "GET", "/metrics").text().splitlines()
         return any(it.startswith("etcd_server_is_leader") and it.endswith(" 1") for it in lines)
+
+    def metric(self, ordinal: int, name: str) -> int:
+        pod = self.running[ordinal]
+        for line in request(pod.address, "GET", "/metrics").text().splitlines():
+            if line.startswith((f"{name} ", f"{name}{{")):
+                return int(line.split()[-1])
+        raise Failure(f"{pod.name} has no metric {name}, and says: {pod.backend.readiness}")
 
     def watch(self, seconds: float) -> None:
         """Lets a fault last, with the checks of every wait."""

@@ -1,21 +1,21 @@
 """Episodes that begin with an empty platform. It checks the orders of their services at the end."""
 
+import json
 import os
 import secrets
 import shutil
+import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 from common import Failure, paused, request
 from episodes import restart, roll, roll_onto_empty_volumes
-from pods import DIVERGED, VOTER_COUNT, Pods
+from histories import old_copies, old_copies_after_purge, roll_after_purge, two_histories
+from pods import CONTINUE, FIRST_PODS, VOTER_COUNT, Pods
 from template import PEER_PORT, SECRET, Template
 from trial import Platform
 
-# The file that makes a replica continue alone, and give up the data of the others.
-CONTINUE = "CONTINUE"
-FIRST_PODS = range(VOTER_COUNT)
 PAUSE_SECONDS = 6
 # Longer than a replica waits for a leader before it gives advice.
 FAULT_SECONDS = 10
@@ -91,38 +91,32 @@ def pause(platform: Platform) -> None:
             pod.backend = pods.balancer.add(pod.name, pod.address)
 
 
-def old_copies(platform: Platform) -> None:
-    """Sets two volumes back. The third pod returns later, with the only copy of some orders."""
-    trial, pods = platform.deploy(Template())
-    copies = {ordinal: pods.folder / f"copy-{ordinal}" for ordinal in (0, 1)}
-    with trial.checked("copying two volumes", is_orderly=False):
-        for ordinal, copy in copies.items():
-            with paused(pods.running[ordinal].process):
-                shutil.copytree(pods.volume(ordinal), copy)
-    trial.check_orders()
-    for ordinal in FIRST_PODS:
-        pods.kill(ordinal)
-    for ordinal, copy in copies.items():
-        pods.wipe(ordinal)
-        copy.rename(pods.volume(ordinal))
-        pods.start(ordinal)
-    pods.await_ready(0)
-    address = pods.running[0].address
-    pods.until("the copies write", lambda: request(address, "POST", "/stock/rye", 1).status == 200)
-    pods.forbidden.remove(DIVERGED)
-    pods.start(2)
-    for ordinal in FIRST_PODS:
-        pods.await_saying(ordinal, DIVERGED)
-        pods.await_saying(ordinal, str(pods.volume(2) / CONTINUE))
-    log = pods.running[2].log
-    pods.until("the fork is logged", lambda: "has forked at log entry" in log.read_text())
-    # After the choice, a replica whose client was in use ends, and the platform restarts it.
-    pods.restarts_after = "HistoryLost"
-    (pods.volume(2) / CONTINUE).touch()
-    pods.await_roles()
-    for ordinal in copies:
-        if not any(pods.volume(ordinal).glob("kept-*/*")):
-            raise Failure(f"shop-{ordinal} has erased its side of the fork")
+def blocked_client(platform: Platform) -> None:
+    """Starts a pod without data whose reports reach the members, but whose requests do not."""
+    trial, pods = platform.deploy(Template(), 4)
+    pods.find("stand-by")
+    pods.forbidden.add(CONTINUE)
+    with trial.checked("one pod without client connections", is_orderly=True):
+        pods.template.blocks_client_connections = True
+        pods.start(4)
+        pod = pods.running[4]
+        control = ["nsenter", f"--net=/proc/{pod.process.pid}/ns/net", "tc", "-s", "-j", "qdisc"]
+
+        def is_blocked() -> bool:
+            queues = json.loads(subprocess.check_output(control))
+            return any(it["kind"] == "pfifo" and it["drops"] for it in queues)
+
+        pods.forbidden.add("ready: client")
+        pods.await_saying(4, "waiting")
+        pods.until("a client connection is blocked", is_blocked)
+        pods.watch(FAULT_SECONDS)
+        if request(pod.address, "GET", "/stock/rye").status == 200:
+            raise Failure(f"{pod.name} serves a request, so it is not blocked")
+        pods.await_saying(4, "waiting")
+        print(f"-- {pod.name} says: {pod.backend.readiness}")
+        pods.forbidden.remove("ready: client")
+        subprocess.run([*control, "delete", "dev", "eth0", "root"], check=True)
+        pods.await_saying(4, "ready: client")
 
 
 def wrong_secret(platform: Platform) -> None:
@@ -324,7 +318,8 @@ SITUATIONS: dict[str, Callable[[Platform], None]] = {
     it.__name__.replace("_", "-"): it
     for group in [
         [other_service, other_namespace, rename, rename_empty],
-        [pause, old_copies, cloned_volumes],
+        [pause, old_copies, old_copies_after_purge, two_histories, cloned_volumes],
+        [roll_after_purge, blocked_client],
         [wrong_secret, change_secret, stop_leader, zero_and_back, first_ordinal],
         [dns_refuses, dns_drops, roll_without_dns, listed_when_ready],
         [dual_stack, loopback_name, nonlocal_bind],

@@ -5,6 +5,7 @@ import os
 import secrets
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import ClassVar
 
 from common import HTTP_PORT
 from network import BRIDGE_ADDRESS
@@ -17,10 +18,24 @@ SOURCES = {
 }
 # All services share it, so it does not keep them apart.
 SECRET = secrets.token_hex(32)
+# Gives a queue without room to packets that have the preface of remote clients after the 52 bytes
+# of IP and TCP. Reports use the same port with another preface.
+BLOCK_CLIENT_CONNECTIONS = [
+    "tc qdisc add dev eth0 root handle 1: htb",
+    "tc class add dev eth0 parent 1: classid 1:1 htb rate 1mbit",
+    "tc qdisc add dev eth0 parent 1:1 pfifo limit 0",
+    "tc filter add dev eth0 parent 1: protocol ip u32"
+    f" match u32 0x{b'QRTC'.hex()} 0xffffffff at 52"
+    f" match u32 0x{b'LNT'.hex()}00 0xffffff00 at 56 flowid 1:1",
+]
 
 
 @dataclass
 class Template:
+    # The environment variable that names the program.
+    program_variable: ClassVar[str] = "SHOP"
+    probe_path: ClassVar[str] = "/ready"
+
     source: str = "stateful-set"
     service: str = "shop-peers"
     namespace: str = "default"
@@ -35,6 +50,7 @@ class Template:
     has_nonlocal_bind: bool = False
     # The limit of the traffic to a pod, as `tc` takes it.
     inbound_rate: str | None = None
+    blocks_client_connections: bool = False
 
     def full_name(self, name: str) -> str:
         return f"{name}.{self.namespace}.svc.cluster.local"
@@ -57,6 +73,8 @@ class Template:
         if self.inbound_rate:
             limit = f"root tbf rate {self.inbound_rate} burst 32k latency 50ms"
             setup.append(f'nsenter --net="/proc/$PPID/ns/net" tc qdisc add dev "$link" {limit}')
+        if self.blocks_client_connections:
+            setup += BLOCK_CLIENT_CONNECTIONS
         files = {
             "hosts": ["127.0.0.1 localhost", *hosts],
             # As Kubernetes writes it.
@@ -70,7 +88,7 @@ class Template:
         }
         return {name: "\n".join(lines) + "\n" for name, lines in files.items()}
 
-    def environment(self, volume: Path) -> dict[str, str]:
+    def environment(self, pod: str, volume: Path) -> dict[str, str]:
         return {
             "PATH": os.environ["PATH"],
             "NO_COLOR": "1",
