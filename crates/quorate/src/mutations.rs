@@ -87,7 +87,7 @@ seed! { in feasible_wish: mutant!(M472, holders > 0, false) }
 seed! { in is_complete: mutant!(M473, it.ends_with(&last), last.revision > 0) }
 
 // replica/supervisor/generations.rs
-seed! { in next_step:
+seed! { in step_while_claiming:
     mutant!(M474, Run(self.claim(own.number + 1, own)),
         Enter(Generation { number: own.number + 1, ..own }.in_phase(Phase::Open)))
 }
@@ -96,4 +96,4 @@ seed! { in next_step:
 seed! { in bump: mutant!(M475, LOST_REVISIONS_MAX, 0) }
 
 // replica/supervisor/generations.rs
-seed! { in next_step: mutant!(M476, self.archive.is_complete(), true) }
+seed! { in step_while_frozen: mutant!(M476, self.archive.is_complete(), true) }

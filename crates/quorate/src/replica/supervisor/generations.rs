@@ -6,7 +6,9 @@ use quorate_kv_api::protocol::CommandRow as _;
 use quorate_types::Instant;
 use tracing::{error, info};
 
+use self::GenerationStep::{Enter, Release, Run};
 use super::directory::FRESH;
+use super::leading::Leadership;
 use super::stopping::LATE_PERCENT;
 use super::{Step, Supervisor};
 use crate::member::roles::final_stops::Remainder;
@@ -21,6 +23,16 @@ enum GenerationStep {
     Release,
 }
 
+/// What the leader decides from.
+struct GenerationFacts<'a> {
+    own: Generation,
+    view: &'a MemberView,
+    leadership: &'a Leadership,
+    rest: Remainder,
+    catalog: &'a Catalog,
+    now: Instant,
+}
+
 impl Supervisor {
     /// Takes the leader's next step. It has read the archive in its term.
     pub(super) fn lead_generation(&mut self, view: &MemberView, step: &mut Step<'_>) {
@@ -28,14 +40,14 @@ impl Supervisor {
         let from = view.members.generation();
         let next = self.next_step(view, now);
         if let Some(state) = self.state.running_mut().and_then(|it| it.leadership.as_mut()) {
-            let is_released = matches!(next, Some(GenerationStep::Release));
+            let is_released = matches!(next, Some(Release));
             state.archived_since = state.archived_since.or(is_released.then_some(now));
             // A restarted replica has kept the quorum.
             state.archived_since.take_if(|since| now >= *since + FRESH && !is_released);
         }
         match next {
-            Some(GenerationStep::Run(task)) => self.archive.offer(task, step),
-            Some(GenerationStep::Enter(to)) => {
+            Some(Run(task)) => self.archive.offer(task, step),
+            Some(Enter(to)) => {
                 let timeout = self.settings.election_timeout;
                 let is_awaited =
                     self.archive.proposed.is_some_and(|(it, at)| it == to && now < at + timeout);
@@ -51,80 +63,96 @@ impl Supervisor {
                 self.archive.proposed = Some((to, now));
                 step.host.propose(GenerationRequest { from, to }.into());
             }
-            Some(GenerationStep::Release) | None => {}
+            Some(Release) | None => {}
         }
     }
 
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M474, M476))]
     fn next_step(&self, view: &MemberView, now: Instant) -> Option<GenerationStep> {
-        use GenerationStep::{Enter, Release, Run};
         let own = view.members.generation();
-        let state = self.state.running()?.leadership.as_ref()?;
-        let rest =
-            state.remainder.filter(|_| view.consensus.applied.term == view.consensus.term)?;
-        let catalog = self
-            .archive
-            .catalog()
-            .filter(|_| self.archive_conflict(self.own.cluster, own).is_none())?;
-        let claim = catalog.claim.as_ref().filter(|claim| claim.cluster == self.own.cluster);
-        let claimed = |number| claim.filter(|claim| claim.generation == number);
-        let backup =
-            |is_final| Run(ArchiveTask::Backup { generation: own.number.max(1), is_final });
-        let can_freeze = view.members.version() >= GenerationRequest::SINCE;
-        let may_be_claiming = self
-            .archive
-            .proposed
-            .is_some_and(|it| it.0 == own.in_phase(Phase::Claiming) && it.1 >= state.since);
-        Some(match own.phase() {
-            Phase::Superseded => return None,
-            // It has lost the claim, and its replicas leave.
-            _ if !own.is_open() && self.is_replaced(&self.own, now) => return None,
+        let leadership = self.state.running()?.leadership.as_ref()?;
+        let catalog = self.archive.catalog()?;
+        let facts =
+            GenerationFacts { own, view, leadership, rest: leadership.remainder?, catalog, now };
+        // A cluster that has lost the claim does nothing more, and its replicas leave.
+        if view.consensus.applied.term != view.consensus.term
+            || self.archive_conflict(self.own.cluster, own).is_some()
+            || !own.is_open() && self.is_replaced(&self.own, now)
+        {
+            return None;
+        }
+        match own.phase() {
+            Phase::Superseded => None,
             _ if has_ended(catalog, self.own.cluster, own) => {
-                Enter(own.in_phase(Phase::Superseded))
+                Some(Enter(own.in_phase(Phase::Superseded)))
             }
-            Phase::Open => match claimed(own.number.max(1)) {
-                None => Run(self.claim(own.number.max(1), own)),
-                Some(claim) if own.number == 0 && can_freeze => Enter(opened_by(claim)),
-                // The claim exists, so this only adds the new name of the service.
-                Some(_)
-                    if !self.own.is_leaving && !catalog.has_name(&self.settings.services[0]) =>
-                {
-                    Run(self.claim(own.number.max(1), own))
-                }
-                // A side of a fork must not pass for the whole.
-                Some(_) if self.diverged(now).is_some() => return None,
-                Some(_) if can_freeze && self.is_last(rest, FREEZING_PERCENT, now) => {
-                    Enter(own.in_phase(Phase::Frozen))
-                }
-                Some(_)
-                    if self
-                        .archive_age(now)
-                        .is_some_and(|age| Some(age) < self.settings.archive_interval) =>
-                {
-                    return None;
-                }
-                Some(_) => backup(false),
-            },
-            Phase::Frozen
-                if may_be_claiming
-                    || rest.is_complete
-                        && !self.awaits_others(view, state.since, now)
-                        && state.archived_since.is_none() =>
-            {
-                Enter(own.in_phase(Phase::Claiming))
-            }
-            Phase::Frozen if self.archive.is_complete() && catalog.generation() == own.number => {
-                return self.is_last(rest, LATE_PERCENT, now).then_some(Release);
-            }
-            Phase::Frozen if rest.has_holder => return None,
-            Phase::Frozen if claimed(own.number).is_some() => backup(true),
+            Phase::Open => self.step_while_open(&facts),
+            Phase::Frozen => self.step_while_frozen(&facts),
+            Phase::Claiming => Some(self.step_while_claiming(&facts)),
+        }
+    }
+
+    fn step_while_open(&self, facts: &GenerationFacts<'_>) -> Option<GenerationStep> {
+        let GenerationFacts { own, view, rest, catalog, now, .. } = *facts;
+        let generation = own.number.max(1);
+        let can_freeze = view.members.version() >= GenerationRequest::SINCE;
+        let Some(claim) = self.own_claim(catalog, generation) else {
+            return Some(Run(self.claim(generation, own)));
+        };
+        if own.number == 0 && can_freeze {
+            return Some(Enter(opened_by(claim)));
+        }
+        // The claim exists, so this only adds the new name of the service.
+        if !self.own.is_leaving && !catalog.has_name(&self.settings.services[0]) {
+            return Some(Run(self.claim(generation, own)));
+        }
+        // A side of a fork must not pass for the whole.
+        if self.diverged(now).is_some() {
+            return None;
+        }
+        if can_freeze && self.is_last(rest, FREEZING_PERCENT, now) {
+            return Some(Enter(own.in_phase(Phase::Frozen)));
+        }
+        let interval = self.settings.archive_interval?;
+        let is_due = self.archive_age(now).is_none_or(|age| age >= interval);
+        is_due.then_some(Run(ArchiveTask::Backup { generation, is_final: false }))
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M476))]
+    fn step_while_frozen(&self, facts: &GenerationFacts<'_>) -> Option<GenerationStep> {
+        let GenerationFacts { own, view, leadership, rest, catalog, now } = *facts;
+        let claiming = own.in_phase(Phase::Claiming);
+        let may_be_claiming =
+            self.archive.proposed.is_some_and(|(to, at)| to == claiming && at >= leadership.since);
+        let can_go_on = rest.is_complete
+            && !self.awaits_others(view, leadership.since, now)
+            && leadership.archived_since.is_none();
+        if may_be_claiming || can_go_on {
+            return Some(Enter(claiming));
+        }
+        if self.archive.is_complete() && catalog.generation() == own.number {
+            return self.is_last(rest, LATE_PERCENT, now).then_some(Release);
+        }
+        match self.own_claim(catalog, own.number) {
+            _ if rest.has_holder => None,
+            Some(_) => Some(Run(ArchiveTask::Backup { generation: own.number, is_final: true })),
             // It has continued a generation of another cluster, and needs one of its own.
-            Phase::Frozen => Enter(own.in_phase(Phase::Claiming)),
-            Phase::Claiming => match claimed(own.number + 1) {
-                Some(claim) => Enter(opened_by(claim)),
-                None => Run(self.claim(own.number + 1, own)),
-            },
-        })
+            None => Some(Enter(claiming)),
+        }
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M474))]
+    fn step_while_claiming(&self, facts: &GenerationFacts<'_>) -> GenerationStep {
+        let own = facts.own;
+        match self.own_claim(facts.catalog, own.number + 1) {
+            Some(claim) => Enter(opened_by(claim)),
+            None => Run(self.claim(own.number + 1, own)),
+        }
+    }
+
+    /// Returns the last claim, if this cluster has made it for that generation.
+    fn own_claim<'a>(&self, catalog: &'a Catalog, generation: u64) -> Option<&'a Claim> {
+        let claim = catalog.claim.as_ref()?;
+        (claim.cluster == self.own.cluster && claim.generation == generation).then_some(claim)
     }
 
     /// Returns whether no replica that stays has the data, or can get them before the voters have
