@@ -70,7 +70,7 @@ Exit status:
   2  a flag, variable or file is invalid
   3  the data folder is in use, damaged, or belongs to another member
   4  an address cannot be used, or no member accepted the join request
-  5  the cluster removed this member, or detected that its data was lost
+  5  the cluster removed this member, or detected that its data was lost or has forked
   6  the disk failed
   1  anything else
   A second signal ends the program at once, as if it had been killed.

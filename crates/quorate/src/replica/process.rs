@@ -295,6 +295,10 @@ impl Runner {
                 break (is_last, cause.map(Error::Stopped));
             }
             host.routes.follow(output.route, host.node.as_ref());
+            // The new route may have ended the client, and the replica is then not ready.
+            if shared.switch.failure().is_some() {
+                continue;
+            }
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
             if let Some(node) = &host.node {
@@ -309,15 +313,7 @@ impl Runner {
         if supervisor.note().is_restoring {
             host.end_restore(DRAIN_TIMEOUT);
         }
-        let node = host.take_node(if is_killed { Duration::ZERO } else { DRAIN_TIMEOUT });
-        host.stop_listening();
-        let closed = match node {
-            Some(node) if !is_killed => node.close().wait(),
-            node => {
-                node.into_iter().for_each(Node::kill);
-                Ok(())
-            }
-        };
+        let closed = end_member(&mut host, is_killed);
         failure.map_or(closed, Err)
     }
 
@@ -421,6 +417,19 @@ impl Runner {
             }
             (cause, ..) => cause,
         })
+    }
+}
+
+/// Closes the member after its requests, or kills it.
+fn end_member(host: &mut ProcessHost, is_killed: bool) -> Result<(), Error> {
+    let node = host.take_node(if is_killed { Duration::ZERO } else { DRAIN_TIMEOUT });
+    host.stop_listening();
+    match node {
+        Some(node) if !is_killed => node.close().wait(),
+        node => {
+            node.into_iter().for_each(Node::kill);
+            Ok(())
+        }
     }
 }
 

@@ -199,7 +199,10 @@ impl Peer {
     /// Records why the peer cannot be reached. Failures 1, 2, 4, 8 and so on are logged.
     pub(super) fn note_failure(&self, shared: &Endpoint, error: TransportError) {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        if failures.is_power_of_two() {
+        // A replica has no cluster until it has joined, and its readiness names a wrong one.
+        let is_expected = shared.kept_contacts.get().is_some()
+            && matches!(error, TransportError::ForeignCluster { .. });
+        if failures.is_power_of_two() && !is_expected {
             shared.counters.note(error);
         } else {
             shared.counters.remember(error);

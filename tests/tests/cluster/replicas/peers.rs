@@ -51,6 +51,13 @@ fn a_replica_with_another_secret_says_so_and_does_not_offer_to_continue() {
 }
 
 #[test]
+fn an_empty_replica_does_not_take_a_refusal_for_the_absence_of_a_cluster() {
+    let mut fleet = lone_voter();
+    fleet.start_with(1, |config, all| (config.over_tcp(Security::shared_secret(NEW)), all));
+    await_unreachable(&fleet, 1);
+}
+
+#[test]
 fn three_rolling_updates_change_the_secret() {
     let mut fleet = lone_voter();
     fleet.start(1);

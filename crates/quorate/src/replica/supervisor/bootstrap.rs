@@ -29,6 +29,10 @@ impl Supervisor {
             return WaitCause::Unreachable { cause };
         }
         if let WaitCause::Bootstrap { missing } = &mut cause {
+            // A replica that refuses this one may well have a cluster.
+            if let Some(refusal) = self.refusal() {
+                return refusal;
+            }
             let own = self.own.voters;
             let others = self.directory.fresh(step.now).filter(|report| report.voters != own);
             let describe =
@@ -36,6 +40,16 @@ impl Supervisor {
             missing.extend(others.take(1).map(describe));
         }
         cause
+    }
+
+    /// Describes the refusal of a listed replica, if there is one.
+    pub(super) fn refusal(&self) -> Option<WaitCause> {
+        self.listing.addresses.iter().find_map(|address| match self.directory.outcome(address)? {
+            Err(AskFailure::Refused(cause)) => {
+                Some(WaitCause::Unreachable { cause: cause.clone() })
+            }
+            _ => None,
+        })
     }
 
     fn try_to_create(&mut self, step: &mut Step<'_>) -> WaitCause {

@@ -235,7 +235,7 @@ impl Supervisor {
             true => needed.iter().filter(|it| !self.is_own(it)).find_map(objection)?,
             false => "this replica is not listed yet".to_owned(),
         };
-        Some(WaitCause::Bootstrap { missing: vec![missing] })
+        self.refusal().or(Some(WaitCause::Bootstrap { missing: vec![missing] }))
     }
 }
 
