@@ -29,6 +29,7 @@ pub use crate::member::space_quota::SpaceQuota;
 pub mod machine {
     pub use quorate_archive::{ArchiveStore, BackupName, ObjectContent};
     pub use quorate_client::remote::simulated::{OwnedRuntime, set_driver};
+    pub use quorate_client::remote::switch::{Route, Switch};
 
     pub use crate::member::client_server::{Phase, ServerControl};
     pub use crate::member::simulated::MemberDevices;

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 
-use quorate::{ByteSize, Config, MemoryData, Node, Replica, Replicas, Security};
+use quorate::{Archive, ByteSize, Config, MemoryData, Node, Replica, Replicas, Security};
 use quorate_testkit::{FaultClass, Faults, Sim, millis, secs};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::{assert_found, calm, only, store};
@@ -51,6 +52,30 @@ fn a_pause_stops_the_tasks_and_the_member_together() {
         Ok(())
     });
     sim.faults(only(FaultClass::Pauses)).seeds(0..3).must_reach("both stand still").run();
+}
+
+#[test]
+fn a_handler_that_hangs_leaves_time_for_the_final_backup() {
+    let sim = Sim::new("hanging").replicas(1, async |env| {
+        let replicas =
+            env.replicas().without_volumes().grace_period(secs(6)).archive(Archive::folder("a"));
+        let replica = Replica::start(env.replica_config(), replicas.clone())?;
+        let entered = Arc::new(Notify::new());
+        let signal = entered.clone();
+        let app = axum::Router::new().fallback(move || {
+            entered.notify_one();
+            pending::<()>()
+        });
+        replica.serve(env.listener(80), app, signal.notified()).await.expect("it has the time");
+        env.reached("the data are saved");
+        let _next = Replica::start(env.replica_config(), replicas)?;
+        pending().await
+    });
+    let sim = sim.clients(1, async |env| {
+        let _timed_out = env.request("GET", "http://hanging/").await;
+        Ok(())
+    });
+    sim.faults(Faults::none()).run_for(secs(20)).seeds(0..1).must_reach("the data are saved").run();
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::sim::{millis, secs};
 pub(super) struct Bucket {
     pub(super) objects: BTreeMap<String, Vec<u8>>,
     pub(super) is_down: bool,
+    /// The machines whose requests all fail.
+    pub(super) denied: Vec<usize>,
     /// The chance that a request or its response is lost.
     pub(super) failure_ppm: u64,
     /// The further time of a backup, in each direction.
@@ -92,7 +94,8 @@ fn call<T>(work: impl FnOnce(&mut Bucket) -> T) -> io::Result<T> {
 fn travel() -> io::Result<()> {
     bucket(|it| it.callers.push(current().machine));
     threads::sleep(millis(2) + up_to(millis(30)));
-    let is_lost = !machines::is_running(current()) || bucket(|it| it.is_down) || fails();
+    let is_down = bucket(|it| it.is_down || it.denied.contains(&current().machine));
+    let is_lost = !machines::is_running(current()) || is_down || fails();
     if is_lost { Err(ErrorKind::ConnectionReset.into()) } else { Ok(()) }
 }
 

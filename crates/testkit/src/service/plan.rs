@@ -103,6 +103,8 @@ pub(super) enum Episode {
     ImpairADisk,
     SlowAllDown,
     LoseAZone,
+    LoseTheLeader,
+    RestartTheMembers,
     StayAway,
     RestartAll,
     HandOverSlowly,
@@ -119,6 +121,7 @@ pub(super) enum Episode {
     MixFaults,
     LoseDisksEarly,
     DeployWithoutVolumes,
+    RecoverWithoutVolumes,
 }
 
 /// A replica or a worker.

@@ -2,13 +2,20 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
-use quorate::error::{KvError, StopCause};
+use quorate::auth::{Access, Permission};
+use quorate::error::{KvError, RemoteError, StopCause};
+use quorate::limits::PrefixLimits;
 use quorate::monitoring::Problem;
-use quorate::recipes::Jobs;
+use quorate::recipes::{Delivery, Jobs};
 use quorate::replicas::WaitCause;
-use quorate::{Archive, Error, Range, Replica, add};
+use quorate::{
+    Archive, ClientCredentials, Config, Connector, Error, Event, Range, RemoteClients, Replica,
+    add, put,
+};
 use tempfile::tempdir;
 
 use super::fleet::{Fleet, WAIT_MAX, eventually};
@@ -66,6 +73,68 @@ fn revisions_jobs_and_results_outlast_all_replicas() {
     fleet.await_roles([3, 0, 0]);
     assert_eq!(fleet.client(0).get("k").wait().unwrap().unwrap().value, "w");
     assert!(fleet.path(0).join("aside-1").exists());
+}
+
+#[test]
+fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects_again() {
+    let archive = tempdir().unwrap();
+    let mut fleet = fleet_at(archive.path(), 1);
+    let secret = "0d6b1f5e9a27c4380d6b1f5e9a27c438";
+    let with_workers =
+        |config: Config, it| (config.remote_clients(RemoteClients::secret(secret)), it);
+    let connect = |fleet: &Fleet| {
+        fleet.await_roles([1, 0, 0]);
+        let connector = Connector::new([fleet.address(0)], ClientCredentials::secret(secret));
+        connector.connect().wait().unwrap().with_timeout(WAIT_MAX)
+    };
+    fleet.start_with(0, with_workers);
+    let former = connect(&fleet);
+    let db = fleet.client(0);
+    db.auth().add_role("reader").wait().unwrap();
+    db.auth().grant("reader", Permission::prefix("orders/", Access::Read)).wait().unwrap();
+    db.auth().add_user("reports", None).wait().unwrap();
+    db.auth().grant_role("reports", "reader").wait().unwrap();
+    db.set_limits("orders/", PrefixLimits::default().keys(1)).wait().unwrap();
+    Delivery::new(&db, "billing", "orders/").create().wait().unwrap();
+    let lease = db.lease_grant(600).wait().unwrap().id;
+    former.put("orders/1", "placed").wait().unwrap();
+    former.put_with(put("orders/1", "paid").lease(lease)).wait().unwrap();
+    fleet.stop(0);
+    fs::remove_dir_all(fleet.path(0)).unwrap();
+
+    fleet.start_with(0, with_workers);
+    let worker = connect(&fleet);
+    let ended = former.get("orders/1").wait();
+    assert!(matches!(ended, Err(Error::Remote(RemoteError::HistoryLost))), "{ended:?}");
+    let reports = fleet.client(0).as_user("reports");
+    assert_eq!(reports.get("orders/1").wait().unwrap().unwrap().lease, lease);
+    assert!(reports.put("orders/1", "").wait().unwrap_err().is_permission_denied());
+    let second = worker.put("orders/2", "").wait();
+    assert!(matches!(second, Err(Error::Refused(KvError::LimitExceeded { .. }))), "{second:?}");
+    let delivery = Delivery::new(&worker, "billing", "orders/");
+    let (sender, values) = mpsc::channel();
+    thread::scope(|scope| {
+        let running = delivery.run(move |event: &Event| sender.send(event.kv.value.clone()));
+        scope.spawn(|| running.wait());
+        let delivered = [(); 2].map(|()| values.recv_timeout(WAIT_MAX));
+        delivery.stop();
+        assert_eq!(delivered, [Ok("placed".into()), Ok("paid".into())]);
+    });
+}
+
+#[test]
+fn a_held_cluster_version_does_not_stop_the_backups() {
+    let archive = tempdir().unwrap();
+    let mut fleet = Fleet::with(|replicas| replicas.voters(1));
+    fleet.start_with(0, |config, it| (config.hold_cluster_version(6), it));
+    fleet.client(0).put("k", "v").wait().unwrap();
+    fleet.stop(0);
+    fleet.start_with(0, |config, it| {
+        (config.hold_cluster_version(6), it.archive(Archive::folder(archive.path())))
+    });
+    eventually(|| files(archive.path(), ".backup"), |all| !all.is_empty());
+    assert_eq!(fleet.client(0).members().wait().unwrap().version, 6);
+    fleet.kill(0);
 }
 
 #[test]

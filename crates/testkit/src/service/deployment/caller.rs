@@ -33,8 +33,9 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn new(env: Env, db: &Client, workload: &str, round: &str) -> Self {
-        let needs_events =
-            ["deliveries", "indexes", "::elect", "::register"].iter().any(|it| round.contains(it));
+        let needs_events = ["deliveries", "indexes", "::elect", "::register", "::resume"]
+            .iter()
+            .any(|it| round.contains(it));
         let prefix = if !needs_events && chance(50) { WITH_GAPS } else { "own/" };
         let own = db.namespaced(prefix).namespaced(format!("{}/", unique()));
         Self { env, db: db.namespaced(format!("{workload}/")), own, begun: now() }

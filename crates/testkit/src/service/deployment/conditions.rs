@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::service::executor::now;
 use crate::service::links::LINKS;
-use crate::sim::secs;
+use crate::sim::{millis, secs};
 
 /// How much an episode may harm callers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,8 @@ pub(super) enum Harm {
 thread_local! {
     /// Since when only orderly changes have happened.
     pub(super) static CALM_SINCE: Cell<Duration> = const { Cell::new(Duration::MAX) };
+    /// Until when a replica that has been ready must stay so.
+    pub(super) static READY_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// Until when nothing will happen at all. Callers take their time then.
     pub(super) static IDLE_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// Whether callers begin further rounds.
@@ -34,6 +36,7 @@ pub(super) fn is_calm_since(time: Duration) -> bool {
 
 pub(super) fn disturb() {
     CALM_SINCE.set(Duration::MAX);
+    READY_UNTIL.set(READY_UNTIL.get().min(now() + READY_FOR));
     set_dns_down(false);
 }
 
@@ -43,8 +46,12 @@ pub(super) fn set_dns_down(is_down: bool) {
 
 /// Notes that the faults are over, and the roles have settled.
 pub(super) fn calm_down() {
+    READY_UNTIL.set(Duration::MAX);
     CALM_SINCE.set(CALM_SINCE.get().min(now() + REQUEST_TIME_MAX));
 }
+
+/// The time for which a replica stays ready without a leader, less the age of its knowledge.
+const READY_FOR: Duration = millis(3_500);
 
 /// The default timeout, and the second in which a remote client awaits the last reply.
 pub(super) const REQUEST_TIME_MAX: Duration = secs(8);

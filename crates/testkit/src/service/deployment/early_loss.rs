@@ -58,7 +58,9 @@ pub(super) async fn play() {
         PODS.into_iter().filter(|pod| *pod != leader).for_each(pods::kill);
         sleep(millis(100)).await;
         // A quorum without data may outvote the member that has kept them.
-        ledger::excuse(leader, Exemption::EarlyLoss, |it| blank > 1 || earlier.contains(it));
+        ledger::excuse(leader, Exemption::EarlyLoss, |it| {
+            blank > 1 || !devices::REGISTERS.get() && earlier.contains(it)
+        });
         ledger::check_writes(leader).await;
     }
 }

@@ -46,6 +46,8 @@ episodes! {
     ImpairADisk * 1: Outage, outages::impair_disk();
     SlowAllDown * 1: Outage, outages::slow_all_down();
     LoseAZone * 1: Outage, outages::lose_zone();
+    LoseTheLeader * 1: Outage, outages::lose_leader();
+    RestartTheMembers * 1: Outage, outages::restart_members();
     StayAway * 2: Outage, outages::stay_away();
     RestartAll * 1: Outage, outages::restart_all();
     HandOverSlowly * 1: Outage, outages::hand_over_slowly();
@@ -62,8 +64,9 @@ episodes! {
     MixFaults * 3: Loss, losses::mix_faults();
     // It has fixed members, and so replaces the whole run.
     LoseDisksEarly * 0: Loss, async {};
-    // It has a platform of its own.
+    // They have a platform of their own.
     DeployWithoutVolumes * 0: Loss, async {};
+    RecoverWithoutVolumes * 0: Loss, async {};
 }
 
 impl Episode {

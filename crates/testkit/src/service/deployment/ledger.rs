@@ -38,8 +38,10 @@ pub(super) struct Ledger {
     write_count: u64,
     /// The revision of each acknowledged write, and the highest one.
     pub(super) revisions: BTreeMap<u64, i64>,
-    revision: i64,
+    pub(super) revision: i64,
     pub(super) was_set_back: bool,
+    /// Whether old copies may serve, because no replica with newer data runs.
+    pub(super) is_forked: bool,
     /// The terms and the voters of all members, and when they last changed.
     roles: (Vec<(u64, u64, usize)>, Duration),
     /// Since when each pod has had a member without a vote. Its route changes soon after that.
@@ -65,6 +67,7 @@ pub(super) fn ledger<T>(work: impl FnOnce(&mut Ledger) -> T) -> T {
 pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
     let is_eager = random(|it| it.index(pods::wanted().len().max(3))) == 0;
     let mut cluster = None;
+    let mut previous = None;
     let mut due = Duration::ZERO;
     loop {
         let since = ledger(|it| it.standby_since.get(&executor::current().machine).copied());
@@ -87,6 +90,9 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
                 write_some(&db, size, is_promised).await
         {
             ensure(*cluster.get_or_insert(own) == own, "a client belongs to one cluster", own);
+            if let Some(previous) = previous.replace(number) {
+                check_history(&db, previous).await;
+            }
             read(&db, number, Range::local, "a client reads its own writes").await;
             if is_due
                 && is_promised
@@ -96,6 +102,15 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
             }
         }
         pause.await;
+    }
+}
+
+/// Looks for an earlier write of the client, if the cluster may have lost some.
+async fn check_history(db: &Client, number: u64) {
+    if ledger(|it| it.was_set_back)
+        && let Ok(found) = db.get(format!("write/{number}")).await
+    {
+        ensure(found.is_some(), "a client does not go on without a write that it has seen", number);
     }
 }
 
@@ -125,7 +140,12 @@ async fn write_some(db: &Client, size: usize, is_serving: bool) -> Option<(Respo
     let (first, second) = tokio::join!(write(db, size, is_serving), second);
     if let Some((first, second)) = first.zip(second) {
         let is_lossy = LINKS.with_borrow(|links| links.last_loss >= begun);
-        let was_repeated = is_lossy || !is_calm_since(begun) && now() > ended + millis(100);
+        let undelivered =
+            LINKS.with_borrow(|it| it.last_undelivered.get(&first.0.member_id).copied());
+        // A follower repeats a short write sooner than a long one.
+        let is_backed_off = size > 0 && undelivered > Some(begun + secs(1));
+        let was_repeated =
+            is_lossy || !is_calm_since(begun) && (is_backed_off || now() > ended + millis(100));
         ensure(
             first.0.revision < second.0.revision || Exemption::Repeated.applies(was_repeated),
             "writes keep their order",
@@ -213,7 +233,7 @@ async fn read(db: &Client, number: u64, mode: fn(Range) -> Range, promise: &'sta
         WRITTEN.with_borrow(|it| it.set_back.iter().any(|it| it.get() == header.cluster_id));
     let holds = exists
         || ledger(|it| !it.acknowledged.contains(&number))
-        || Exemption::SecondHistory.applies(is_set_back);
+        || Exemption::SecondHistory.applies(is_set_back && ledger(|it| it.is_forked));
     ensure(holds, promise, number);
 }
 

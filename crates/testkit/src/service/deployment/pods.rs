@@ -56,7 +56,8 @@ pub(super) fn start(pod: usize) {
         return;
     }
     if SHAPE.get().has_changing_addresses {
-        let pool = (0..).map(|number| format!("{POOL}{number}"));
+        let first = if SHAPE.get().reuses_addresses { 0 } else { executor::now().as_millis() };
+        let pool = (first..).map(|number| format!("{POOL}{number}"));
         let skipped = random(|it| it.index(wanted().len().max(4)));
         let address = pool.filter(|it| machines::find(it).is_none()).nth(skipped);
         machines::with(pod, |machine| machine.pool_address = address);

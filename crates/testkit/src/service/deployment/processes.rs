@@ -1,6 +1,6 @@
 //! The programs of the replicas, the worker and the auditor.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::{Rc, Weak};
 
@@ -11,7 +11,7 @@ use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::caller::{Caller, perhaps_dropped, tolerate};
-use super::conditions::{IDLE_UNTIL, IS_WORKING};
+use super::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
 use super::ledger::{self, ledger};
 use super::pods::{pick, up_to, wanted};
 use super::roles::{ARE_VOTERS_DUE, VOTERS};
@@ -25,6 +25,8 @@ use crate::service::{Env, ServiceResult, machines};
 use crate::sim::{millis, secs};
 
 thread_local! {
+    /// Whether a process drops its replica at the signal, instead of shutting it down.
+    pub(super) static DROPS_REPLICA: Cell<bool> = const { Cell::new(false) };
     static CALLERS: RefCell<Vec<Weak<String>>> = RefCell::default();
 }
 
@@ -40,19 +42,23 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     let serving = async {
         tokio::select! {
             biased;
-            stopped = replica.on_stop() => return stopped,
+            stopped = replica.on_stop() => return Some(stopped),
             () = signal => {}
             () = administer(&replica) => {}
             () = work(env, replica.client(), || replica.readiness().is_ready()) => {}
         }
-        replica.shutdown().await
+        if DROPS_REPLICA.get() { None } else { Some(replica.shutdown().await) }
     };
     let is_serving = || matches!(replica.readiness(), Readiness::Ready(_) | Readiness::Stopping);
-    tokio::select! {
+    let stopped = tokio::select! {
         biased;
-        stopped = serving => stopped.unwrap_or_else(check_end),
-        () = ledger::keep_writing(replica.client(), is_serving) => {}
-    }
+        stopped = serving => stopped,
+        () = ledger::keep_writing(replica.client(), is_serving) => None,
+    };
+    // A real destructor waits.
+    let ending = replica.on_stop();
+    drop(replica);
+    stopped.unwrap_or(ending.await).unwrap_or_else(check_end);
     Ok(())
 }
 
@@ -105,6 +111,11 @@ fn check_end(error: Error) {
 
 /// Reports the readiness, and stores the number of voters when the operator wants that.
 async fn administer(replica: &Replica) {
+    if replica.on_ready().await.is_ok() {
+        let said = replica.readiness();
+        let waits = matches!(said, Readiness::Waiting(_)) && is_calm_since(now());
+        ensure(!waits, "on_ready completes when the replica is ready", said);
+    }
     loop {
         let is_ready = replica.readiness().is_ready();
         machines::with_process(executor::current(), |process| process.is_ready = is_ready);

@@ -8,7 +8,7 @@ use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 use quorate_kv_api::Member;
 use quorate_types::MemberId;
 
-use super::conditions::is_calm_since;
+use super::conditions::{READY_UNTIL, is_calm_since};
 use super::ledger::{self, ledger, writes_at};
 use super::pods::{self, PodMember, readiness, wanted};
 use super::shape::{LEADER_ZONE, SHAPE};
@@ -77,6 +77,20 @@ pub(super) fn check_new_replicas(have_served: &mut BTreeSet<Option<ProcessId>>) 
             let has_data = readiness(pod) != Readiness::Ready(ReplicaRole::Client);
             ensure(has_data, "a replica that is needed is ready once it has the data", pod);
         }
+    }
+}
+
+/// Checks the processes that have been ready.
+pub(super) fn check_serving_replicas(have_served: &mut BTreeSet<Option<ProcessId>>) {
+    for pod in wanted().take_while(|_| now() < READY_UNTIL.get()) {
+        let said = readiness(pod);
+        // The failure of its own disk shows at once, and it then starts again.
+        if matches!(said, Readiness::Waiting(WaitCause::Folder { .. })) && !is_calm_since(now()) {
+            have_served.remove(&machines::process(pod));
+        }
+        let waits =
+            matches!(said, Readiness::Waiting(_)) && have_served.contains(&machines::process(pod));
+        ensure(!waits, "a replica stays ready through orderly changes and elections", (pod, said));
     }
 }
 

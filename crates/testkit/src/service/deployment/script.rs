@@ -74,9 +74,10 @@ impl Script for Deployments {
             Some(FaultAction::Episode { name: Episode::LoseDisksEarly, .. }) => {
                 Box::pin(early_loss::play())
             }
-            Some(FaultAction::Episode { name: Episode::DeployWithoutVolumes, .. }) => {
-                Box::pin(super::stateless::play(plan))
-            }
+            Some(FaultAction::Episode {
+                name: Episode::DeployWithoutVolumes | Episode::RecoverWithoutVolumes,
+                ..
+            }) => Box::pin(super::stateless::play(plan)),
             _ => Box::pin(play(plan)),
         }
     }
@@ -84,13 +85,19 @@ impl Script for Deployments {
 
 impl Deployments {
     fn episodes(&self, seed: u64) -> Vec<Episode> {
-        use Episode::{DeployWithoutVolumes, DisturbTheStart, LoseDisksEarly, RunForHours};
+        use Episode::{
+            DeployWithoutVolumes, DisturbTheStart, LoseDisksEarly, RecoverWithoutVolumes,
+            RunForHours,
+        };
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let fits = |it: &Episode| !has_workloads || it.harm() < Harm::Loss;
         let choices = match self.0 {
             Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours)) => return vec![only],
-            Some(DeployWithoutVolumes) => return vec![DeployWithoutVolumes; 2],
-            None if seed % 16 == 15 => return vec![DeployWithoutVolumes; 6],
+            Some(only @ (DeployWithoutVolumes | RecoverWithoutVolumes)) => return vec![only; 2],
+            None if seed % 16 == 15 || seed % 8 == 3 => {
+                return [DeployWithoutVolumes, DeployWithoutVolumes, RecoverWithoutVolumes]
+                    .repeat(2);
+            }
             Some(only) => vec![only],
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
             None if seed % 400 == 100 => return vec![RunForHours],
@@ -129,6 +136,7 @@ async fn play(plan: &ServicePlan) {
         _ => roles::settle().await,
     }
     CALM_SINCE.set(now());
+    conditions::calm_down();
     IS_WORKING.set(shape.has_workloads());
     machines::of_kind(MachineKind::Worker).into_iter().for_each(machines::start);
     sleep(millis(500)).await;
@@ -178,6 +186,7 @@ async fn begin(shape: PlatformShape, count: usize) {
         loop {
             ledger(ledger::observe);
             roles::check_new_replicas(&mut have_served);
+            roles::check_serving_replicas(&mut have_served);
             sleep(millis(100)).await;
         }
     });

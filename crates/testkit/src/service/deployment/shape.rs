@@ -18,12 +18,16 @@ pub(super) struct PlatformShape {
     pub(super) has_leader_zone: bool,
     /// Whether addresses are drawn from a small pool at each start.
     pub(super) has_changing_addresses: bool,
+    /// Whether that pool stays the same, so that a pod often gets the address of another one.
+    pub(super) reuses_addresses: bool,
     /// Whether the source states the wanted count.
     pub(super) states_count: bool,
     /// Whether all times and sizes are the defaults. Else members are replaced, and logs purged,
     /// early.
     pub(super) has_defaults: bool,
     pub(super) may_create: bool,
+    /// The name of the service, and its former one.
+    pub(super) names: (&'static str, Option<&'static str>),
     /// By how much the stand-bys are behind the voters.
     pub(super) lag: Duration,
     /// `None` if the pods have volumes.
@@ -56,11 +60,13 @@ impl PlatformShape {
             states_count: random.chance(400_000),
             has_defaults: random.chance(250_000),
             may_create: true,
+            names: ("shop", None),
             stateless: None,
             lag: millis(
                 [0, 40, 100]
                     [random.index(if seed.is_multiple_of(WORKLOADS_EVERY) { 2 } else { 3 })],
             ),
+            reuses_addresses: random.chance(600_000),
         }
     }
 
@@ -83,7 +89,9 @@ impl PlatformShape {
 
     pub(super) fn settings(self, env: Env) -> (Config, Replicas) {
         let mut config = env.replica_config();
-        let mut replicas = env.replicas().name("shop").voters(self.voters).standbys(self.standbys);
+        let mut replicas =
+            env.replicas().name(self.names.0).voters(self.voters).standbys(self.standbys);
+        replicas = self.names.1.into_iter().fold(replicas, Replicas::former_name);
         if self.zones > 1 {
             config = config.zone(format!("zone{}", env.number() % self.zones));
         }
@@ -99,7 +107,7 @@ impl PlatformShape {
             replicas = replicas.without_volumes().grace_period(stateless.grace_period);
             let archive = Archive::folder("archive");
             let archive =
-                if self.has_defaults { archive } else { archive.interval(secs(15)).keep(2) };
+                if self.has_defaults { archive } else { archive.interval(SHORT_INTERVAL).keep(2) };
             replicas = stateless
                 .has_archive
                 .then_some(archive)
@@ -116,6 +124,8 @@ pub(super) fn draw_count(random: &mut Stream) -> usize {
 }
 
 pub(super) const PODS_MAX: usize = 50;
+/// The time between two backups, unless the run has the defaults.
+pub(super) const SHORT_INTERVAL: Duration = secs(15);
 pub(super) const LEADER_ZONE: usize = 1;
 /// A seed with workloads takes as long as the others until the next one.
 pub(super) const WORKLOADS_EVERY: u64 = 4;

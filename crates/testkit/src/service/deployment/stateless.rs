@@ -1,6 +1,7 @@
 //! A Deployment: its pods have random names and no volumes, and may have an archive.
 
 mod fleet;
+mod incidents;
 mod restarts;
 mod rollouts;
 
@@ -15,7 +16,7 @@ use super::shape::{PlatformShape, SHAPE, StatelessShape};
 use crate::rng::{Purpose, Stream};
 use crate::service::executor::{self, LocalFuture, SIMULATION, now, sleep};
 use crate::service::journal::ensure;
-use crate::service::plan::{FaultAction, ServicePlan};
+use crate::service::plan::{Episode, FaultAction, ServicePlan};
 use crate::service::{devices, links, nemesis, platform};
 use crate::sim::secs;
 
@@ -49,6 +50,21 @@ const RESTARTS: &[Action] = &[
     ("an end without a final backup", || Box::pin(restarts::lose_final_backup())),
 ];
 
+/// They need an archive, too.
+const INCIDENTS: &[Action] = &[
+    ("a crash of all processes", || Box::pin(incidents::crash_all())),
+    ("a survivor behind the archive", || Box::pin(incidents::leave_old_survivor())),
+    ("folders that were given up", || Box::pin(incidents::return_given_up())),
+    ("an outage of the archive", || Box::pin(incidents::watch_backups())),
+    ("an end without a shutdown", || Box::pin(incidents::drop_replicas())),
+    ("another name", || Box::pin(incidents::rename())),
+    ("a missing permission", || Box::pin(incidents::deny_new_pod())),
+    ("a mistyped prefix", || Box::pin(incidents::hide_archive())),
+];
+
+const INCIDENTS_WITHOUT_ARCHIVE: &[Action] =
+    &[INCIDENTS[0], ("scaling to zero", || Box::pin(incidents::stop_without_archive()))];
+
 pub(super) async fn play(plan: &ServicePlan) {
     pods::random(|random| *random = Stream::new(plan.seed, Purpose::Shape, 2, 0));
     let own = StatelessShape {
@@ -68,12 +84,15 @@ pub(super) async fn play(plan: &ServicePlan) {
     IS_WORKING.set(shape.has_workloads());
     let actions = if own.has_archive { [ROLLOUTS, RESTARTS].concat() } else { ROLLOUTS.to_vec() };
     for fault in &plan.faults {
-        let FaultAction::Episode { noise, .. } = fault.action else { continue };
+        let FaultAction::Episode { name, noise } = fault.action else { continue };
         pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
         // Some updates follow each other closely, and others meet replicas that have settled.
         sleep(if chance(8) { own.grace_period * 2 } else { secs(pick(&[1, 5])) }).await;
         CALM_SINCE.set(CALM_SINCE.get().min(now()));
-        let (name, action) = pick(&actions);
+        let (name, action) = match name {
+            Episode::DeployWithoutVolumes => pick(&actions),
+            _ => pick(if own.has_archive { INCIDENTS } else { INCIDENTS_WITHOUT_ARCHIVE }),
+        };
         nemesis::during(name.to_owned(), action()).await;
         fleet::settle().await;
         IS_HOPELESS.set(false);

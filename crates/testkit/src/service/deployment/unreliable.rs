@@ -13,7 +13,7 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
 
 use super::pods::{chance, pick, random, up_to};
-use crate::service::executor::now;
+use crate::service::executor::{self, now};
 use crate::sim::{millis, secs};
 
 thread_local! {
@@ -26,14 +26,43 @@ pub(super) struct UnreliableBackend {
     backend: Arc<dyn Backend>,
     clock: Client,
     cut_until: Arc<Mutex<Duration>>,
+    latency: Duration,
+    write_count: Arc<Mutex<usize>>,
 }
 
 impl UnreliableBackend {
     /// Returns a client that shares nothing but the backend with `db`, as that of another process.
     pub(super) fn wrap(db: &Client) -> (Client, Self) {
-        let own =
-            Self { backend: db.backend().clone(), clock: db.clone(), cut_until: Arc::default() };
+        Self::at_distance(db, Duration::ZERO)
+    }
+
+    /// Does the same for a client whose writes arrive late, but in their order.
+    pub(super) fn at_distance(db: &Client, latency: Duration) -> (Client, Self) {
+        let own = Self {
+            backend: db.backend().clone(),
+            clock: db.clone(),
+            cut_until: Arc::default(),
+            latency,
+            write_count: Arc::default(),
+        };
         (Client::over(Arc::new(own.clone()), db.runtime(), db.timeout()), own)
+    }
+
+    /// Returns whether a write from a distance is in flight.
+    pub(super) fn has_writes(&self) -> bool {
+        *self.write_count.lock() > 0
+    }
+
+    fn submit_late(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let (promise, pending) = self.clock.runtime().promise();
+        let own = self.clone();
+        *own.write_count.lock() += 1;
+        executor::spawn(executor::current(), async move {
+            executor::sleep(own.latency).await;
+            promise(own.backend.submit(command, timeout).await);
+            *own.write_count.lock() -= 1;
+        });
+        pending
     }
 
     /// Fails all new requests for some time.
@@ -73,6 +102,9 @@ impl UnreliableBackend {
 
 impl Backend for UnreliableBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        if !self.latency.is_zero() {
+            return self.submit_late(command, timeout);
+        }
         self.send(timeout, Error::OutcomeUnknown, || self.backend.submit(command, timeout))
     }
 

@@ -12,6 +12,7 @@ mod keys;
 mod locks;
 mod queues;
 mod registries;
+mod routes;
 mod schedules;
 mod shards;
 mod tenants;
@@ -49,17 +50,18 @@ macro_rules! workloads {
 }
 
 workloads! {
-    keys: read, pipeline, watch;
+    keys: read, pipeline, watch, resume;
+    routes: change;
     jobs: step_by_step, work, bury, contend => audit;
     locks: contend, act_late, wait_in_vain, share, elect;
     registries: register, discover;
-    caches: follow;
+    caches: follow, load;
     schedules: step_by_step, contend => audit;
-    transactions: contend, count_rows, read_slowly, once;
+    transactions: contend, count_rows, read_slowly, read_fresh, once;
     shards: hand_over, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, contend => audit;
-    indexes: contend, reindex, read_late;
+    indexes: contend, query_beside_writes, reindex, read_late;
     queues: take, meet, meet_again, close_again, look_at_once;
     tenants: restrict, limit, go_back;
 }

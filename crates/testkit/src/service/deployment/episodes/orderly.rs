@@ -1,13 +1,13 @@
 //! Changes that no caller may notice.
 
-use super::{first_pods, pause};
-use crate::service::deployment::conditions::{IDLE_UNTIL, IS_COMPACTED, disturb};
+use super::{first_pods, pause, redundant_voters};
+use crate::service::deployment::conditions::{IDLE_UNTIL, IS_COMPACTED, REQUEST_TIME_MAX, disturb};
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, wanted};
 use crate::service::deployment::roles::{
     self, SETTLED_WITHIN, VOTERS, await_end, reaches, store_voters,
 };
-use crate::service::deployment::shape::{SHAPE, draw_count};
+use crate::service::deployment::shape::{PlatformShape, SHAPE, draw_count};
 use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines;
@@ -57,6 +57,9 @@ pub(super) async fn roll() {
 }
 
 pub(super) async fn renew_volumes() {
+    if chance(50) {
+        SHAPE.set(PlatformShape { names: ("store", Some("shop")), ..SHAPE.get() });
+    }
     for pod in first_pods().into_iter().filter(|_| wanted().len() >= 3) {
         restart(pod, true).await;
     }
@@ -93,6 +96,13 @@ async fn await_ready(pod: usize) {
 }
 
 pub(super) async fn change_voters() {
+    // Members that have long served their own replicas then become clients.
+    if chance(50) {
+        redundant_voters().await;
+        sleep(REQUEST_TIME_MAX).await;
+        store_voters(1).await;
+        roles::settle().await;
+    }
     // A further wish may arrive before the roles have followed.
     for _ in 0..pick(&[1, 2, 3]) {
         store_voters(pick(&[1, 3, 5, 7]).min((wanted().len() - 1) | 1)).await;

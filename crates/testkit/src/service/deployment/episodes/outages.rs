@@ -7,7 +7,7 @@ use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
 use crate::service::deployment::conditions::{
-    IS_COMPACTED, WORKLOAD_TIMEOUT_MAX, calm_down, disturb,
+    IS_COMPACTED, READY_UNTIL, REQUEST_TIME_MAX, WORKLOAD_TIMEOUT_MAX, calm_down, disturb,
 };
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, wanted};
@@ -87,6 +87,8 @@ pub(super) async fn impair_disk() {
     calm_down();
     pause(secs(25)).await;
     disturb();
+    // A voter is not ready while it fetches what it has missed.
+    READY_UNTIL.set(now());
     machines::with(pod, |machine| machine.disk = DiskState::default());
 }
 
@@ -128,6 +130,23 @@ pub(super) async fn lose_zone() {
     let zones = SHAPE.get().zones;
     wanted().skip(pods::random(|it| it.index(zones))).step_by(zones).for_each(pods::kill);
     pause(secs(40)).await;
+}
+
+/// Kills the leader. The others stay ready, and serve as before while it is still away.
+pub(super) async fn lose_leader() {
+    redundant_voters().await;
+    leader().into_iter().for_each(pods::kill);
+    calm_down();
+    sleep(REQUEST_TIME_MAX + secs(4)).await;
+    disturb();
+}
+
+/// Restarts all members at once, perhaps at new addresses, beside a replica without data.
+pub(super) async fn restart_members() {
+    (0..=roles::VOTERS.get() + SHAPE.get().standbys).for_each(pods::start);
+    roles::settle().await;
+    pods::members().into_iter().for_each(|member| pods::kill(member.pod));
+    pause(secs(10)).await;
 }
 
 /// Keeps a voter away. It loses its vote, and later its membership, but neither too early.

@@ -50,6 +50,7 @@ pub(super) async fn set_quorum_back() {
         it.acknowledged.clone()
     });
     let is_unobserved = chance(40);
+    ledger(|it| it.is_forked = is_unobserved);
     wanted().filter(|_| is_unobserved).for_each(pods::kill);
     for (pod, copy) in old.iter().zip(copies) {
         pods::mount(*pod, copy, "an old copy of its volume");
@@ -128,6 +129,7 @@ async fn keep_old_data(old: &[usize], is_given_up: impl Fn(&u64) -> bool) {
         .filter(|pod| !old.contains(pod) && pods::owner(*pod).is_some())
         .for_each(pods::wipe);
     let before = ledger(|it| it.acknowledged.clone());
+    ledger(|it| it.is_forked = true);
     if SHAPE.get().has_defaults || chance(50) {
         wanted().for_each(pods::start);
     }

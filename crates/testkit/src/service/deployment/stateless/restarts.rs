@@ -19,16 +19,23 @@ use crate::service::deployment::script::end_work;
 use crate::service::deployment::shape::SHAPE;
 use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
-use crate::service::links::LINKS;
+use crate::service::links::{self, LINKS};
 use crate::service::{machines, nemesis};
 use crate::sim::{millis, secs};
 
 pub(super) async fn recreate() {
     impair();
     stop_all().await;
-    for _ in 0..draw_count() {
+    let count = draw_count();
+    let spread = millis(pick(&[0, 100, 2_000]));
+    for _ in 0..count {
         create(1);
-        sleep(up_to(millis(pick(&[100, 2_000])))).await;
+        sleep(up_to(spread)).await;
+    }
+    if spread.is_zero() && reaches(PROGRESS_WITHIN, || live().into_iter().any(is_ready)).await {
+        let voters = fleet::voters();
+        let are_enough = voters.len() >= 3 || SHAPE.get().voters.min(count) < 3;
+        ensure(are_enough, "pods that start together vote before one of them serves", voters);
     }
     finish().await;
 }
@@ -128,21 +135,12 @@ pub(super) async fn start_beside_fault() {
 
 /// Ends a generation by crashes, by an outage of the archive, or with damage.
 pub(super) async fn lose_final_backup() {
-    calm_down();
-    end_work().await;
-    disturb();
+    prepare_loss().await;
     let way = pick(&[0, 1, 2, 3]);
     let voters = fleet::voters();
     if way == 0 {
-        let errors = fleet::error_count();
-        IS_HOPELESS.set(true);
         bucket(|it| it.is_down = true);
-        stop_all().await;
-        ensure(
-            fleet::error_count() > errors,
-            "a shutdown that loses data returns an error",
-            errors,
-        );
+        stop_with_loss().await;
         bucket(|it| it.is_down = false);
     } else if way == 1 {
         stop_all().await;
@@ -151,18 +149,19 @@ pub(super) async fn lose_final_backup() {
             it.objects.iter_mut().filter(|it| is_final(&it.0)).for_each(|it| it.1[90] ^= 1)
         });
     } else if way == 2 && voters.len() >= 3 {
-        return lose_quorum(&voters).await;
+        return lose_quorum(voters[0], async {}).await;
     } else {
         fleet::delete_all(Ending::Kill);
         fleet::await_terminated().await;
     }
+    continue_from_backup().await;
+}
+
+/// Starts new pods beside an archive without a final backup, and accepts the loss.
+pub(super) async fn continue_from_backup() {
     create(draw_count());
     await_all(|cause| matches!(cause, WaitCause::NoFinalBackup { .. })).await;
-    let saved = bucket(|it| {
-        let intact = it.objects.iter().filter(|it| quorate::backup::verify(&it.1[..]).is_ok());
-        intact.filter_map(|it| BackupName::parse(it.0)).max().map_or(0, |it| it.revision)
-    });
-    give_up_after(saved);
+    give_up_after(saved_revision());
     // The backup before a damaged one may be damaged, too.
     let pod = pick(&live());
     for _ in 0..8 {
@@ -173,26 +172,48 @@ pub(super) async fn lose_final_backup() {
     }
 }
 
-async fn lose_quorum(voters: &[usize]) {
+/// Deletes all pods but one, which may fall behind `before` that.
+pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()>) {
     MAY_RESTORE.set(true);
     let known = ledger(|it| it.acknowledged.last().map_or(0, |last| it.revisions[last]));
     sleep(secs(1)).await;
-    live().into_iter().filter(|pod| *pod != voters[0]).for_each(|pod| delete(pod, Ending::Kill));
+    before.await;
+    live().into_iter().filter(|pod| *pod != survivor).for_each(|pod| delete(pod, Ending::Kill));
     create(2);
     sleep(secs(1)).await;
+    links::heal();
     await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
-    give_up_after(known);
-    pods::order_to_continue(voters[0]);
+    give_up_after(known.max(saved_revision()));
+    pods::order_to_continue(survivor);
 }
 
-fn give_up_after(revision: i64) {
+/// Ends the workloads, which would miss their writes.
+pub(super) async fn prepare_loss() {
+    calm_down();
+    end_work().await;
+    disturb();
+}
+
+/// Returns the revision of the newest intact backup.
+pub(super) fn saved_revision() -> i64 {
+    bucket(|it| {
+        let mut backups = Vec::from_iter(it.objects.keys().filter_map(|it| BackupName::parse(it)));
+        backups.sort();
+        let is_intact = |name: &&BackupName| {
+            quorate::backup::verify(&it.objects[&name.to_string()][..]).is_ok()
+        };
+        backups.iter().rfind(is_intact).map_or(0, |it| it.revision)
+    })
+}
+
+pub(super) fn give_up_after(revision: i64) {
     ledger(|it| {
         it.acknowledged.retain(|write| !Exemption::GivenUp.applies(it.revisions[write] > revision))
     });
 }
 
 /// Waits until all pods name a cause. None may take a write meanwhile.
-async fn await_all(is_expected: fn(&WaitCause) -> bool) {
+pub(super) async fn await_all(is_expected: fn(&WaitCause) -> bool) {
     let before = ledger(|it| it.revisions.len());
     let waits = |pod| matches!(readiness(pod), Readiness::Waiting(cause) if is_expected(&cause));
     let do_wait = reaches(PROGRESS_WITHIN, || live().into_iter().all(waits)).await;
@@ -217,9 +238,16 @@ async fn finish() {
     bucket(|it| (it.failure_ppm, it.transfer_time) = (0, Duration::ZERO));
 }
 
-async fn stop_all() {
+pub(super) async fn stop_all() {
     fleet::delete_all(Ending::Signal);
     fleet::await_terminated().await;
+}
+
+pub(super) async fn stop_with_loss() {
+    let errors = fleet::error_count();
+    IS_HOPELESS.set(true);
+    stop_all().await;
+    ensure(fleet::error_count() > errors, "a shutdown that loses data returns an error", errors);
 }
 
 /// Waits for one of the next requests to the store, or responses. Returns its pod.

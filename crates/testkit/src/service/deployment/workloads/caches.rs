@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::recipes::LiveConfig;
-use quorate::{Client, Range, delete, put};
+use quorate::{Client, Range, add, delete, put};
 use tokio::time::timeout;
 
 use super::number_in;
@@ -61,6 +61,31 @@ pub(super) async fn follow(me: &Caller) -> Tried {
             check_live(me, db, &live).await
         };
         let _abandoned = timeout(secs(pick(&[1, 100, 100, 100])), tolerate(step)).await;
+    }
+    Ok(())
+}
+
+/// Loads a cache in several parts, while all its keys change together.
+pub(super) async fn load(me: &Caller) -> Tried {
+    let change = async || {
+        let keys = (0..12).map(|number| add(format!("values/{number}"), 1));
+        keys.fold(me.own.txn(), |txn, it| txn.then(it)).commit().await
+    };
+    change().await?;
+    let changing = async {
+        change().await?;
+        change().await
+    };
+    let loading = async {
+        let cache = me.own.typed::<i64>("values/").cached().await?;
+        Ok((cache.view(), cache))
+    };
+    let ((first, cache), last) = tokio::try_join!(loading, changing)?;
+    let last = cache.at_least(last.header.revision).await?;
+    for view in [first, last] {
+        let stored = me.own.list(Range::prefix("values/").revision(view.revision())).await?;
+        let is_equal = stored.iter().map(|it| number_in(Some(it))).eq(view.iter().map(|it| *it.1));
+        ensure(is_equal, "a cache equals the store at its revision", stored);
     }
     Ok(())
 }

@@ -7,10 +7,12 @@ use quorate::recipes::RecipeError;
 use quorate::typed::{Change, Indexed, PageQuery};
 use quorate::{Client, Error, Range};
 use tokio::time::sleep;
+use tokio::try_join;
 
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
-use crate::service::deployment::pods::{chance, pick};
+use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::journal::ensure;
+use crate::sim::millis;
 
 /// The term in an ordinary index, and perhaps one in a unique index.
 type Row = (String, Option<String>);
@@ -45,6 +47,25 @@ pub(super) async fn contend(me: &Caller) -> Tried {
         is_refused(result, |it| matches!(it, Error::Recipe(RecipeError::NotUnique { .. })))?;
         compare(&me.db).await?;
         linger().await;
+    }
+    Ok(())
+}
+
+/// Changes values between any two requests of a query.
+pub(super) async fn query_beside_writes(me: &Caller) -> Tried {
+    let rows = rows(&me.own)?;
+    let write = async |name| {
+        for _ in 0..3 {
+            rows.put(name, &(pick(&TERMS[..3]).to_owned(), None)).await?;
+        }
+        Ok(())
+    };
+    for _ in 0..4 {
+        let query = async {
+            sleep(up_to(millis(40))).await;
+            compare(&me.own).await
+        };
+        try_join!(write("a"), write("b"), write("c"), query)?;
     }
     Ok(())
 }

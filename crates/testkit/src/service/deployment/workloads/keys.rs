@@ -1,5 +1,6 @@
 //! Reads of each kind, the order of writes, and watches, on one counter.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -141,6 +142,51 @@ pub(super) async fn watch(me: &Caller) -> Tried {
             linger().await;
         }
         from = watcher.next_revision();
+    }
+    Ok(())
+}
+
+/// Reads past events one by one, and goes on from anywhere with the same watcher or a new one.
+pub(super) async fn resume(me: &Caller) -> Tried {
+    let mut expected = VecDeque::new();
+    for _ in 0..4 {
+        let txn = me.own.txn().then(put("a", "")).then(put("b", ""));
+        let written = txn.commit().await?.header.revision;
+        let deleted = me.own.delete("a").await?.header.revision;
+        expected.extend([(written, "a", true), (written, "b", true), (deleted, "a", false)]);
+    }
+    let (keys, omitted) = match me.env.random(0..4) {
+        0 => (Watch::all().without_puts(), Some(true)),
+        1 => (Watch::all().without_deletes(), Some(false)),
+        _ => (Watch::all(), None),
+    };
+    let mut watcher = me.own.watch(keys.clone().from_revision(expected[0].0)).await?;
+    expected.retain(|it| Some(it.2) != omitted);
+    while !expected.is_empty() {
+        let progress = watcher.progress().await?;
+        ensure(
+            progress < Some(expected[0].0),
+            "a watch reports no progress beyond its events",
+            progress,
+        );
+        let is_single = chance(80);
+        let next = poll_fn(|context| match is_single {
+            true => watcher.events().poll_next(context).map_ok(|event| vec![event]),
+            false => watcher.poll_next(context).map_ok(|response| response.events),
+        });
+        let events = me.within(AT_ONCE, "a watch delivers a change at once", next).await;
+        let events = events.transpose()?.unwrap_or_default();
+        for event in &events {
+            let due = expected.pop_front();
+            let is_due = due.is_some_and(|it| event.revision() == it.0 && event.kv.key == it.1);
+            ensure(is_due, "a watch delivers each revision once and in order", (due, event));
+        }
+        let from = watcher.next_revision();
+        let Some(&(due, key, _)) = expected.front() else { break };
+        ensure(from <= due, "a watch resumes without a gap", (from, due));
+        if key == "a" && chance(30) {
+            watcher = me.own.watch(keys.clone().from_revision(from)).await?;
+        }
     }
     Ok(())
 }

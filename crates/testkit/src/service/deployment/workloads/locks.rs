@@ -233,6 +233,9 @@ pub(super) async fn elect(me: &Caller) -> Tried {
     me.within(AT_ONCE, "a holder learns of its loss", old.lost()).await?;
     let new =
         me.within(AT_ONCE, "a free lock is granted", election.campaign(&second, "new")).await?;
+    let passes = me.own.txn().when(old.held()).commit().await?.succeeded;
+    ensure(!passes, "a former holder is fenced", &old);
+    me.expect(old.check_lost().await?, "a holder learns of its loss", &old);
     let is_fenced = is_refused(old.proclaim("late").await, |it| {
         matches!(it, Error::Recipe(RecipeError::NotLeader { .. }))
     })?;

@@ -36,6 +36,7 @@ pub(super) async fn register(me: &Caller) -> Tried {
     let mut seen = vec![next().await?];
     let present = registry.register(&second, "web", &new).await?;
     me.within(AT_ONCE, "a holder learns of its loss", former.lost()).await?;
+    me.expect(former.check_lost().await?, "a holder learns of its loss", &former);
     let is_fenced = is_refused(former.update(&old).await, |it| {
         matches!(it, Error::Recipe(RecipeError::TakenOver { .. }))
     })?;

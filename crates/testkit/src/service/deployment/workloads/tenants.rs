@@ -78,6 +78,10 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
     let second = db.txn().then(delete("a")).then(put("b", "3")).commit().await?.header.revision;
     let third = db.txn().then(put("b", "4")).then(put("c", "5")).commit().await?.header.revision;
     sleep(some_time()).await;
+    let mut differences = db.diff(Keys::all(), second, third);
+    let differences = rest_of(|context| differences.poll_next(context)).await?;
+    let is_right = differences.iter().map(|it| &it.key).eq(["b", "c"]);
+    ensure(is_right, "a diff has the keys that differ", differences);
     let undo = db.undo(Keys::all(), second);
     let plan = undo.plan().await?;
     let is_conflict = |it: &Error| matches!(it, Error::Refused(KvError::UndoConflict { .. }));

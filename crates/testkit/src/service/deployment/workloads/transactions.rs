@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate::recipes::RecipeError;
 use quorate::{Client, Error, IdempotencyKey, Range, add, create_revision, delete, put};
 use quorate_kv_api::KvError;
+use quorate_kv_api::extended::parse_number;
 use tokio::time::sleep;
 use tokio::try_join;
 
@@ -161,6 +162,33 @@ pub(super) async fn read_slowly(me: &Caller) -> Tried {
         Ok(())
     });
     reading.await.map(drop)
+}
+
+/// Calls closures just after plain writes, while others keep a group open.
+pub(super) async fn read_fresh(me: &Caller) -> Tried {
+    let call = async || {
+        for _ in 0..3 {
+            let least = me.own.add("plain", 1).await?;
+            let writes = chance(70);
+            let reading = me.own.transact(async |tx| {
+                tx.read("hot").await?;
+                let found = tx.read("plain").await?.and_then(|it| parse_number(&it));
+                ensure(
+                    found >= Some(least),
+                    "a closure sees every acknowledged write",
+                    (found, least),
+                );
+                sleep(up_to(millis(30))).await;
+                if writes {
+                    tx.write(put("hot", ""));
+                }
+                Tried::Ok(())
+            });
+            reading.await?;
+        }
+        Ok(())
+    };
+    try_join!(call(), call(), call()).map(drop)
 }
 
 /// Returns the sum and the revision.

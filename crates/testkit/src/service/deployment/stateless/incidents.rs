@@ -1,0 +1,173 @@
+//! Crashes, outages and wrong settings of a service without volumes.
+
+use quorate::monitoring::Problem;
+use quorate::replicas::WaitCause;
+
+use super::fleet::{self, Ending, create, delete, draw_count, is_ready, live, states};
+use super::restarts::{
+    await_all, continue_from_backup, give_up_after, lose_quorum, prepare_loss, saved_revision,
+    stop_all, stop_with_loss,
+};
+use super::{MAY_RESTORE, rollouts};
+use crate::service::bucket::bucket;
+use crate::service::deployment::conditions::disturb;
+use crate::service::deployment::ledger::{self, ledger};
+use crate::service::deployment::pods::{self, chance, pick};
+use crate::service::deployment::processes::DROPS_REPLICA;
+use crate::service::deployment::roles::reaches;
+use crate::service::deployment::shape::{PlatformShape, SHAPE, SHORT_INTERVAL};
+use crate::service::devices::{DECISIONS, Decision};
+use crate::service::executor::sleep;
+use crate::service::journal::ensure;
+use crate::service::machines;
+use crate::sim::secs;
+
+/// Restarts all processes on their folders.
+pub(super) async fn crash_all() {
+    disturb();
+    live().into_iter().for_each(pods::kill);
+    for pod in live() {
+        sleep(pods::up_to(secs(8)) / live().len() as u32).await;
+        machines::start(pod);
+    }
+}
+
+/// Loses all data, and begins again.
+pub(super) async fn stop_without_archive() {
+    prepare_loss().await;
+    stop_with_loss().await;
+    give_up_after(0);
+    ledger(|it| it.revision = 0);
+    create(SHAPE.get().voters);
+}
+
+/// Loses all pods but one, which has been cut off since before the last backup.
+pub(super) async fn leave_old_survivor() {
+    create(3_usize.saturating_sub(live().len()));
+    fleet::settle().await;
+    let voters = fleet::voters();
+    if voters.len() < 3 {
+        return;
+    }
+    prepare_loss().await;
+    let survivor = pick(&voters);
+    let falling_behind = async {
+        pods::isolate(survivor);
+        sleep(secs(4)).await;
+        if !SHAPE.get().has_defaults {
+            await_backup().await;
+        }
+    };
+    lose_quorum(survivor, falling_behind).await;
+}
+
+/// Gives a crashed cluster up, and then starts pods on its folders.
+pub(super) async fn return_given_up() {
+    prepare_loss().await;
+    let holders = Vec::from_iter(pods::members().iter().map(|it| it.pod));
+    fleet::delete_all(Ending::Kill);
+    fleet::await_terminated().await;
+    let mut missing = ledger(|it| it.acknowledged.clone());
+    let folders = Vec::from_iter(holders.into_iter().map(pods::copy));
+    continue_from_backup().await;
+    fleet::settle().await;
+    MAY_RESTORE.set(true);
+    DECISIONS.set(Some(Vec::new()));
+    for (pod, folder) in create(folders.len()).into_iter().zip(folders) {
+        pods::mount(pod, folder, "a folder that was given up");
+        machines::start(pod);
+    }
+    fleet::settle().await;
+    for (_, decision) in DECISIONS.take().into_iter().flatten() {
+        if let Decision::PutAside { data, is_kept: true } = decision {
+            missing = &missing - &ledger::writes_in(&data).unwrap_or_default();
+        }
+    }
+    ensure(missing.is_empty(), "writes that were given up are kept aside", missing);
+}
+
+/// Takes the archive away from a running cluster, which no caller may notice.
+pub(super) async fn watch_backups() {
+    if SHAPE.get().has_defaults {
+        return;
+    }
+    for is_down in [true, false] {
+        bucket(|it| it.is_down = is_down);
+        let says_so = |pod| {
+            let problems = machines::replica(pod).and_then(|it| Some(it.operator()?.problems()));
+            is_down
+                == problems.iter().flatten().any(|it| matches!(it, Problem::ArchiveBehind { .. }))
+        };
+        let is_known =
+            reaches(SHORT_INTERVAL * 2, || fleet::voters().into_iter().all(says_so)).await;
+        ensure(is_known, "members report a problem while their archive fails", is_down);
+    }
+    await_backup().await;
+    let count = || bucket(|it| it.objects.keys().filter(|it| it.ends_with(".backup")).count());
+    ensure(reaches(secs(5), || count() == 2).await, "an archive keeps its last backups", count());
+}
+
+/// Waits for a backup with all writes so far.
+async fn await_backup() {
+    let due = ledger(|it| it.revision);
+    let is_saved = reaches(SHORT_INTERVAL + secs(5), || saved_revision() >= due).await;
+    ensure(is_saved, "a leader writes a backup at each interval", (due, saved_revision()));
+}
+
+/// Lets `main` return in all pods.
+pub(super) async fn drop_replicas() {
+    disturb();
+    DROPS_REPLICA.set(true);
+    stop_all().await;
+    DROPS_REPLICA.set(false);
+    create(draw_count());
+}
+
+/// Changes the name of the service in one update, and omits the former one from then on.
+pub(super) async fn rename() {
+    let former = SHAPE.get().names.0;
+    let name = if former == "shop" { "store" } else { "market" };
+    let set_former = |former| SHAPE.set(PlatformShape { names: (name, former), ..SHAPE.get() });
+    if name == former || chance(50) {
+        set_former(Some(former));
+        rollouts::roll().await;
+    } else {
+        disturb();
+        stop_all().await;
+        set_former(None);
+        create(draw_count());
+        await_all(|cause| cause.to_string().contains("belongs to the service")).await;
+        stop_all().await;
+        set_former(Some(former));
+        create(draw_count());
+    }
+    fleet::settle().await;
+    disturb();
+    stop_all().await;
+    set_former(None);
+    create(draw_count());
+}
+
+/// Begins an update whose pods cannot read the archive, and takes it back.
+pub(super) async fn deny_new_pod() {
+    sleep(secs(4)).await;
+    fleet::change_version();
+    let pod = create(1)[0];
+    bucket(|it| it.denied.push(pod));
+    let goes_on = reaches(secs(8), || is_ready(pod)).await;
+    ensure(!goes_on, "an update stalls if only its pods cannot read the archive", states());
+    delete(pod, Ending::Signal);
+    fleet::await_terminated().await;
+    bucket(|it| it.denied.clear());
+}
+
+/// Starts pods that may create no cluster beside an empty archive.
+pub(super) async fn hide_archive() {
+    disturb();
+    stop_all().await;
+    SHAPE.set(PlatformShape { may_create: false, ..SHAPE.get() });
+    let objects = bucket(|it| std::mem::take(&mut it.objects));
+    create(draw_count());
+    await_all(|cause| *cause == WaitCause::CreationForbidden).await;
+    bucket(|it| it.objects = objects);
+}
