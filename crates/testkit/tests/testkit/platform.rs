@@ -74,6 +74,16 @@ fn deployments_without_volumes_lose_nothing() {
 }
 
 #[test]
+fn the_last_leader_records_a_name_that_changed_during_an_outage_of_the_archive() {
+    check(77, Some("recover without volumes"));
+}
+
+#[test]
+fn services_without_volumes_recover() {
+    check_episode("recover without volumes", 0..60);
+}
+
+#[test]
 fn a_failed_listing_is_repeated_and_ended_voters_lose_their_votes() {
     for seed in [1877, 2271] {
         check(seed, Some("deploy without volumes"));

@@ -101,9 +101,9 @@ impl Supervisor {
         if own.number == 0 && can_freeze {
             return Some(Enter(opened_by(claim)));
         }
-        // The claim exists, so this only adds the new name of the service.
-        if !self.own.is_leaving && !catalog.has_name(&self.settings.services[0]) {
-            return Some(Run(self.claim(generation, own)));
+        // A final backup is more urgent.
+        if let Some(task) = self.renaming(facts).filter(|_| !self.own.is_leaving) {
+            return Some(Run(task));
         }
         // A side of a fork must not pass for the whole.
         if self.diverged(now).is_some() {
@@ -130,7 +130,8 @@ impl Supervisor {
             return Some(Enter(claiming));
         }
         if self.archive.is_complete() && catalog.generation() == own.number {
-            return self.is_last(rest, LATE_PERCENT, now).then_some(Release);
+            let renaming = self.renaming(facts).filter(|it| !self.archive.backs_off(it, now));
+            return renaming.map(Run).or(self.is_last(rest, LATE_PERCENT, now).then_some(Release));
         }
         match self.own_claim(catalog, own.number) {
             _ if rest.has_holder => None,
@@ -147,6 +148,13 @@ impl Supervisor {
             Some(claim) => Enter(opened_by(claim)),
             None => Run(self.claim(own.number + 1, own)),
         }
+    }
+
+    /// Returns the task that records a new name of the service: its claim once more.
+    fn renaming(&self, facts: &GenerationFacts<'_>) -> Option<ArchiveTask> {
+        let claim = self.own_claim(facts.catalog, facts.own.number.max(1))?;
+        let is_new = !facts.catalog.has_name(&self.settings.services[0]);
+        is_new.then(|| self.claim(claim.generation, facts.own))
     }
 
     /// Returns the last claim, if this cluster has made it for that generation.
