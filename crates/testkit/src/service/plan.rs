@@ -104,6 +104,8 @@ pub(super) enum Episode {
     SlowAllDown,
     LoseAZone,
     LoseTheLeader,
+    CutTheLeaderOff,
+    StartCutOff,
     RestartTheMembers,
     StayAway,
     RestartAll,

@@ -114,7 +114,7 @@ impl Guard {
     }
 
     /// Returns a future that completes when it [is lost](Self::is_lost). While it is awaited, it
-    /// has a watch.
+    /// has a watch. Releasing the guard is no loss.
     ///
     /// ```
     /// use std::time::Duration;

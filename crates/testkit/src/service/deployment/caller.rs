@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use quorate::auth::Access;
 use quorate::recipes::RecipeError;
 use quorate::{Client, Error};
 use quorate_kv_api::KvError;
@@ -38,7 +39,11 @@ impl Caller {
             .any(|it| round.contains(it));
         let prefix = if !needs_events && chance(50) { WITH_GAPS } else { "own/" };
         let own = db.namespaced(prefix).namespaced(format!("{}/", unique()));
-        Self { env, db: db.namespaced(format!("{workload}/")), own, begun: now() }
+        let shared = db.namespaced(format!("{workload}/"));
+        // Recipes take other paths for a handle with fewer rights. Tenants need all of them.
+        let is_restricted = workload != "tenants" && chance(30);
+        let own = if is_restricted { own.restricted_to("", Access::ReadWrite) } else { own };
+        Self { env, db: shared, own, begun: now() }
     }
 
     /// Returns whether no fault has happened during this round.

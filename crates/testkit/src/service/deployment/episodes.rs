@@ -47,6 +47,8 @@ episodes! {
     SlowAllDown * 1: Outage, outages::slow_all_down();
     LoseAZone * 1: Outage, outages::lose_zone();
     LoseTheLeader * 1: Outage, outages::lose_leader();
+    CutTheLeaderOff * 1: Outage, outages::cut_leader_off();
+    StartCutOff * 1: Outage, names::start_cut_off();
     RestartTheMembers * 1: Outage, outages::restart_members();
     StayAway * 2: Outage, outages::stay_away();
     RestartAll * 1: Outage, outages::restart_all();

@@ -205,6 +205,11 @@ pub(super) async fn recover() -> Duration {
         let most = count(pod);
         wanted().take(9).filter(|it| count(*it) < most).for_each(pods::order_to_continue);
         sleep(secs(3)).await;
+        // One replica learns of the order only at its return. The first one has to store the voters.
+        wanted()
+            .rfind(|it| ![0, pod].contains(it) && pods::chance(20))
+            .into_iter()
+            .for_each(pods::kill);
         continue_from(pod, |write| !elsewhere.contains(write)).await;
         return now();
     }

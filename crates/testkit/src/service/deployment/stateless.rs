@@ -87,7 +87,12 @@ pub(super) async fn play(plan: &ServicePlan) {
         let FaultAction::Episode { name, noise } = fault.action else { continue };
         pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
         // Some updates follow each other closely, and others meet replicas that have settled.
-        sleep(if chance(8) { own.grace_period * 2 } else { secs(pick(&[1, 5])) }).await;
+        if chance(8) {
+            sleep(own.grace_period * 2).await;
+            fleet::check_copies().await;
+        } else {
+            sleep(secs(pick(&[1, 5]))).await;
+        }
         CALM_SINCE.set(CALM_SINCE.get().min(now()));
         let (name, action) = match name {
             Episode::DeployWithoutVolumes => pick(&actions),

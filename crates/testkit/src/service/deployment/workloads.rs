@@ -21,7 +21,8 @@ mod transactions;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::caller::{Caller, SLACK, Tried};
+use super::caller::{AT_ONCE, Caller, SLACK, Tried};
+use super::unreliable::UnreliableBackend;
 use crate::service::executor::LocalFuture;
 
 type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
@@ -52,15 +53,15 @@ macro_rules! workloads {
 workloads! {
     keys: read, pipeline, watch, resume;
     routes: change;
-    jobs: step_by_step, work, bury, contend => audit;
-    locks: contend, act_late, wait_in_vain, share, elect;
+    jobs: step_by_step, work, work_hindered, bury, contend => audit;
+    locks: contend, act_late, lock_again, wait_in_vain, share, elect;
     registries: register, discover;
     caches: follow, load;
-    schedules: step_by_step, contend => audit;
-    transactions: contend, count_rows, read_slowly, read_fresh, once;
+    schedules: step_by_step, claim_late, run_hindered, contend => audit;
+    transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last;
     shards: hand_over, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
-    deliveries: step_by_step, contend => audit;
+    deliveries: step_by_step, interrupt, contend => audit;
     indexes: contend, query_beside_writes, reindex, read_late;
     queues: take, meet, meet_again, close_again, look_at_once;
     tenants: restrict, limit, go_back;
@@ -84,6 +85,13 @@ async fn keeps_waiting<T>(me: &Caller, call: impl Future<Output = Tried<T>>) -> 
     let waits = tokio::time::timeout(SLACK, call).await.ok().transpose()?.is_none();
     me.expect(waits, "a caller waits for its turn", std::any::type_name::<T>());
     if waits { Ok(()) } else { Err(quorate::Error::TimedOut) }
+}
+
+/// Fails the first request that the drop of `handle` sends. The next follows within three seconds.
+fn drop_in_outage<T>(backend: &UnreliableBackend, handle: T) {
+    backend.cut(SLACK);
+    drop(handle);
+    backend.cut(AT_ONCE);
 }
 
 /// Returns the remaining items of a stream.

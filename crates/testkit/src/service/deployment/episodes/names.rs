@@ -11,7 +11,7 @@ use crate::service::deployment::conditions::set_dns_down;
 use crate::service::deployment::ledger::{self, ledger};
 use crate::service::deployment::pods::{self, STRANGER, chance, pick, wanted};
 use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches};
-use crate::service::deployment::shape::PODS_MAX;
+use crate::service::deployment::shape::{PODS_MAX, SHAPE};
 use crate::service::executor::sleep;
 use crate::service::journal::ensure;
 use crate::service::links::{self, LINKS};
@@ -53,6 +53,22 @@ pub(super) async fn meet_another_service() {
 async fn other_service(env: Env) -> ServiceResult {
     let replicas = env.replicas().name("cart").voters(1).standbys(pick(&[0, 1]));
     Ok(Replica::start(env.replica_config(), replicas)?.on_stop().await?)
+}
+
+/// Starts enough empty pods for a cluster, which reach only each other. Their addresses sort first.
+pub(super) async fn start_cut_off() {
+    let shape = SHAPE.get();
+    let old = Vec::from_iter(wanted());
+    let new = Vec::from_iter(old.len()..(old.len() + shape.voters).min(PODS_MAX));
+    nemesis::cut(&old, &new, false, Duration::MAX);
+    for &pod in &new {
+        pods::wipe(pod);
+        let address = shape.has_changing_addresses.then(|| format!("{}00{pod}", machines::POOL));
+        machines::with(pod, |it| it.pool_address = address);
+        machines::start(pod);
+    }
+    let serves = reaches(secs(8), || new.iter().any(|it| pods::owner(*it).is_some())).await;
+    ensure(!serves, "replicas create no cluster while listed ones may have data", new);
 }
 
 /// Fails the source, and then restarts the leader and another pod, or takes the quorum away.

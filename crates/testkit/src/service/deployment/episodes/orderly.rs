@@ -69,9 +69,12 @@ pub(super) async fn renew_volumes() {
 async fn restart(pod: usize, is_wiped: bool) {
     let has_successor =
         roles::shortfall().is_none() && pods::members().len() > roles::voter_pods().len();
+    let signalled = now();
     pods::signal(pod);
     await_end(pod).await;
     if has_successor {
+        let time = now() - signalled;
+        ensure(time < secs(10), "a shutdown waits no longer than it has to", (pod, time));
         ensure(!roles::voter_pods().contains(&pod), "a shutdown hands its vote to a stand-by", pod);
     }
     if is_wiped {

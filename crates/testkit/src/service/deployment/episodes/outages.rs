@@ -7,7 +7,8 @@ use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
 use crate::service::deployment::conditions::{
-    IS_COMPACTED, READY_UNTIL, REQUEST_TIME_MAX, WORKLOAD_TIMEOUT_MAX, calm_down, disturb,
+    CALM_SINCE, IS_COMPACTED, READY_UNTIL, REQUEST_TIME_MAX, WORKLOAD_TIMEOUT_MAX, calm_down,
+    disturb,
 };
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, wanted};
@@ -130,15 +131,42 @@ pub(super) async fn lose_zone() {
     let zones = SHAPE.get().zones;
     wanted().skip(pods::random(|it| it.index(zones))).step_by(zones).for_each(pods::kill);
     pause(secs(40)).await;
+    for said in wanted().map(pods::readiness) {
+        let is_lost = matches!(said, Readiness::Waiting(WaitCause::NoQuorum { is_lost: true, .. }));
+        ensure(!is_lost, "voters that are merely away do not count as lost", said);
+    }
 }
 
 /// Kills the leader. The others stay ready, and serve as before while it is still away.
 pub(super) async fn lose_leader() {
-    redundant_voters().await;
+    let voters = redundant_voters().await;
     leader().into_iter().for_each(pods::kill);
     calm_down();
-    sleep(REQUEST_TIME_MAX + secs(4)).await;
+    sleep(REQUEST_TIME_MAX + secs(pick(&[1, 4]))).await;
     disturb();
+    let second = pick(&voters);
+    if wanted().len() > voters.len() && pods::runs(second) {
+        pods::signal(second);
+        roles::await_end(second).await;
+        let is_leaderless = reaches(secs(3), || leader().is_none()).await
+            && !reaches(secs(5), || leader().is_some()).await;
+        ensure(!is_leaderless, "a shutdown waits for a successor that the quorum needs", second);
+    }
+}
+
+/// Cuts the leader off from the replicas. The worker still reaches it, and has to leave it.
+pub(super) async fn cut_leader_off() {
+    redundant_voters().await;
+    let pod = leader().unwrap_or_default();
+    nemesis::cut(&[pod], &Vec::from_iter(wanted()), false, Duration::MAX);
+    let waits = reaches(secs(12), || !pods::readiness(pod).is_ready()).await;
+    ensure(waits, "a replica without a leader is not ready", pod);
+    // Its workloads would go on failing.
+    if !SHAPE.get().has_workloads() {
+        CALM_SINCE.set(now() + secs(3));
+        sleep(secs(6)).await;
+        disturb();
+    }
 }
 
 /// Restarts all members at once, perhaps at new addresses, beside a replica without data.

@@ -168,6 +168,13 @@ pub(super) async fn settle() {
     ledger::check_writes(leader().unwrap_or_default()).await;
 }
 
+/// Checks the members of a cluster whose last update is long over.
+pub(super) async fn check_copies() {
+    let due = (SHAPE.get().voters + SHAPE.get().standbys).min(live().len());
+    let are_due = reaches(PROGRESS_WITHIN, || pods::members().len() == due).await;
+    ensure(are_due, "former voters give their data up", states());
+}
+
 /// The source of the replicas. Its result is up to two seconds old.
 pub(super) fn listing() -> Listing {
     let pods = if SHAPE.get().seed.is_multiple_of(2) { existing() } else { live() };

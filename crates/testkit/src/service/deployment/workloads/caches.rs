@@ -87,6 +87,9 @@ pub(super) async fn load(me: &Caller) -> Tried {
         let is_equal = stored.iter().map(|it| number_in(Some(it))).eq(view.iter().map(|it| *it.1));
         ensure(is_equal, "a cache equals the store at its revision", stored);
     }
+    let parse = |_: &[u8]| -> Tried<i64> { std::panic::resume_unwind(Box::new("a bug")) };
+    let state = LiveConfig::open(&me.own, "values/0", -1, parse).await?.state();
+    ensure(state.problem.is_some(), "a panic of a parser makes a value invalid", state);
     Ok(())
 }
 

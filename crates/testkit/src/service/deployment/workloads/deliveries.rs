@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate::recipes::Delivery;
-use quorate::{Event, Range, put};
-use tokio::time::sleep;
+use quorate::recipes::{Delivery, RecipeError};
+use quorate::{Error, Event, Range, put};
+use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
 use super::number_in;
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
+use crate::service::deployment::caller::{
+    AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate,
+};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::executor::now;
 use crate::service::journal::ensure;
@@ -21,8 +23,7 @@ struct Handled(i64);
 /// Runs a consumer until no change waits, and stops it. Returns the counts that its handler got.
 /// With `seek`, it moves the position while the consumer runs.
 async fn consume(me: &Caller, poison: i64, seek: Option<i64>) -> Tried<Vec<i64>> {
-    let delivery =
-        Delivery::new(&me.own, "delivery", "n/").attempts_max(3).backoff(millis(200), secs(1));
+    let delivery = Delivery::new(&me.own, NAME, "n/").attempts_max(3).backoff(millis(200), secs(1));
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let noted = calls.clone();
     let running = delivery.run(move |event| {
@@ -51,7 +52,7 @@ async fn consume(me: &Caller, poison: i64, seek: Option<i64>) -> Tried<Vec<i64>>
 }
 
 pub(super) async fn step_by_step(me: &Caller) -> Tried {
-    let delivery = Delivery::new(&me.own, "delivery", "n/");
+    let delivery = Delivery::new(&me.own, NAME, "n/");
     let write = async |[one, other]: [i64; 2]| {
         let txn =
             me.own.txn().then(put("n/a", one.to_string())).then(put("n/b", other.to_string()));
@@ -86,8 +87,41 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
         calls,
     );
     delivery.remove().await?;
-    let is_gone = async || Ok(me.own.list(Range::prefix("delivery")).await?.is_empty());
+    let is_gone = async || Ok(me.own.list(Range::prefix(NAME)).await?.is_empty());
     me.until(AT_ONCE, "a delivery that is removed leaves no keys", is_gone).await
+}
+
+/// Stops two slow consumers within a revision, and removes the delivery under the next one.
+pub(super) async fn interrupt(me: &Caller) -> Tried {
+    let [first, next] = [(); 2].map(|()| Delivery::new(&me.own, NAME, "n/"));
+    first.create().await?;
+    let puts = (1..=3).map(|number| put(format!("n/{number}"), number.to_string()));
+    puts.fold(me.own.txn(), |txn, it| txn.then(it)).commit().await?;
+    let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let run = async |delivery: &Delivery| {
+        let shared = (delivery.clone(), calls.clone());
+        let running = delivery.run_async(move |event: Event| {
+            let ((delivery, calls), number) = (shared.clone(), number_in(Some(&event.kv)));
+            async move {
+                sleep(SLACK).await;
+                let waiting = delivery.lag().await?.changes;
+                calls.lock().push((number, waiting));
+                match number {
+                    1 => {}
+                    2 => delivery.stop(),
+                    _ => delivery.remove().await?,
+                }
+                Tried::Ok(())
+            }
+        });
+        let ended = timeout(secs(15), running).await.map_err(|_| Error::TimedOut)?;
+        is_refused(ended, |it| matches!(it, Error::Recipe(RecipeError::NoDelivery { .. })))
+    };
+    let ends = (try_join!(run(&first), run(&first))?, run(&next).await?);
+    me.expect(ends == ((false, false), true), "a consumer stops when it is asked to", ends);
+    let is_right = *calls.lock() == [(1, 3), (2, 2), (3, 1)];
+    me.expect(is_right, "one consumer runs, and stores its position every second", &calls);
+    Ok(())
 }
 
 /// Runs a consumer of the counter of all processes, until `beside` ends.
@@ -134,3 +168,6 @@ pub(super) async fn audit(me: &Caller) -> Tried {
     let is_done = async || Ok(me.env.shared(|it: &mut Handled| it.0 == count));
     consume_beside(me, me.until(secs(90), "a delivery catches up", is_done)).await
 }
+
+/// Within the delivered prefix, because a delivery must not receive its own keys.
+const NAME: &str = "n/delivery";

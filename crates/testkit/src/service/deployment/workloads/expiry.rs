@@ -37,13 +37,20 @@ pub(super) async fn expire(me: &Caller) -> Tried {
     let second = now();
     let txn = db.txn().then(put("permanent", "")).then(add("counter", 1).ttl(ttl * 3));
     let (done, _) = try_join!(txn.commit(), db.put_with_ttl("renewed", "", ttl))?;
-    let sum = db.transact(async |tx| tx.add(add("kept", 1)).await).await?.value;
+    let adding = db.transact(async |tx| {
+        tx.add(add("twice", 1).ttl(ttl)).await?;
+        tx.add(add("twice", 1)).await?;
+        tx.add(add("kept", 1)).await
+    });
+    let sum = adding.await?.value;
+    let added = now();
     for (key, sum) in [("counter", number_in(done.kv(1))), ("kept", sum)] {
         if sum == 2 {
             await_end(me, key, first + ttl, secs(1)).await?;
         }
     }
     await_end(me, "renewed", second + ttl, secs(1)).await?;
+    await_end(me, "twice", second + ttl, added - second + secs(1)).await?;
     ensure(db.get("permanent").await?.is_some(), "a put ends the time to live", ttl);
     Ok(())
 }

@@ -82,6 +82,9 @@ pub(super) async fn reindex(me: &Caller) -> Tried {
     let index = pick(&["group", "code"]);
     let found = rows(&me.own)?.find_one(index, index).await?.map(|it| it.name);
     ensure(found.as_deref() == Some("b"), "an outdated entry of an index is ignored", found);
+    share_term(me, &moved).await?;
+    // A put also replaces a value that cannot be decoded.
+    me.own.put("rows/c", "invalid").await?;
     for name in TERMS {
         rows(&me.own)?.put(name, &row(name)).await?;
     }
@@ -97,6 +100,23 @@ pub(super) async fn reindex(me: &Caller) -> Tried {
     rows(&me.own)?.reindex().await?;
     compare(&me.own).await?;
     sleep(some_time()).await;
+    Ok(())
+}
+
+/// Stores `row`, which "b" has, under a second name without its entries.
+async fn share_term(me: &Caller, row: &Row) -> Tried {
+    let rows = rows(&me.own)?;
+    let found = me.own.transact(async |tx| tx.find(&rows, "group", &row.0).await).await?.value;
+    ensure(found.len() == 1, "an outdated entry of an index is ignored", found);
+    let is_foreign = |it: &Error| matches!(it, Error::Recipe(RecipeError::OtherNamespace));
+    let foreign = me.db.transact(async |tx| tx.get(&rows, "b").await).await;
+    ensure(is_refused(foreign, is_foreign)?, "a transaction keeps to its namespace", &rows);
+    rows.put("b", row).await?;
+    me.own.typed::<Row>("rows/").put("c", row).await?;
+    let is_taken = |it: &Error| matches!(it, Error::Recipe(RecipeError::NotUnique { .. }));
+    ensure(is_refused(rows.reindex().await, is_taken)?, "a unique index has no duplicates", row);
+    let (existed, owner) = (rows.delete("c").await?, rows.find_one("code", "code").await?);
+    ensure(existed && owner.is_some(), "a deletion removes only its own entries", owner);
     Ok(())
 }
 

@@ -8,10 +8,12 @@ use quorate::{Client, Error, Range, add, create_revision};
 use quorate_kv_api::KvError;
 use tokio::time::sleep;
 
+use super::keeps_waiting;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,
 };
 use crate::service::deployment::pods::{chance, pick};
+use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::executor::now;
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
@@ -189,6 +191,26 @@ pub(super) async fn work(me: &Caller) -> Tried {
     };
     ensure(false, "workers finish all jobs", error);
     Ok(())
+}
+
+/// Runs a worker behind a caller that is no longer polled, and fails its first acknowledgement.
+pub(super) async fn work_hindered(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let jobs = Jobs::<i64>::json(&db, "jobs").visibility_timeout(secs(20));
+    let mut stalled = jobs.claim();
+    keeps_waiting(me, &mut stalled).await?;
+    jobs.enqueue(&0).await?;
+    let working = jobs.work(async |_: &Job<i64>| {
+        backend.cut(millis(500));
+        Tried::Ok(())
+    });
+    let counted = Jobs::new(&me.own, "jobs");
+    let is_drained = async || counted.counts().await.map(|it| it.ready + it.claimed == 0);
+    tokio::select! {
+        biased;
+        error = working => Err(error),
+        result = me.until(secs(10), "workers finish all jobs", is_drained) => result,
+    }
 }
 
 /// Buries several jobs, and reads one page of them.

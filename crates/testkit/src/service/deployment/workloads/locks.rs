@@ -10,7 +10,7 @@ use quorate::{Client, Error, Range, range};
 use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
-use super::keeps_waiting;
+use super::{drop_in_outage, keeps_waiting};
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, perhaps_dropped, some_time, tolerate,
 };
@@ -140,6 +140,37 @@ pub(super) async fn act_late(me: &Caller) -> Tried {
     old.unlock().await?;
     me.expect(!new.check_lost().await?, "a lock is not lost without a cause", &new);
     Ok(())
+}
+
+/// Takes one mutex several times with the same lease, and so with the same key.
+pub(super) async fn lock_again(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let session = Session::open(&db, 30).await?;
+    let twin = Session::adopt(&me.own, session.lease(), 30);
+    let lock =
+        |session| me.within(secs(3), "a free lock is granted", Mutex::new(session, "mutex").lock());
+    let old = lock(&twin).await?;
+    me.own.delete(old.key().to_owned()).await?;
+    let new = lock(&session).await?;
+    let passes = db.txn().when(old.held()).commit().await?.succeeded;
+    ensure(!passes, "a former holder is fenced", &old);
+    me.expect(old.check_lost().await?, "a holder learns of its loss", &old);
+    old.unlock().await?;
+    me.expect(!new.check_lost().await?, "a lock is not lost without a cause", &new);
+    let (token, lost) = (new.token(), new.lost());
+    drop_in_outage(&backend, new);
+    let last = lock(&session).await?;
+    me.expect(last.token() > token, "a former holder is fenced", &last);
+    let mut waiting = Mutex::new(&session, "mutex").lock();
+    // A release is no loss.
+    try_join!(keeps_waiting(me, lost), keeps_waiting(me, &mut waiting))?;
+    backend.cut(millis(500));
+    let _failed = session.clone().close().await;
+    let ended = me.within(AT_ONCE, "a wait ends with its session", waiting).await;
+    ensure(ended.is_err(), "a wait ends with its session", ended);
+    drop(twin);
+    let is_gone = async || Ok(me.own.get(last.key().to_owned()).await?.is_none());
+    me.until(secs(3), "the end of a session revokes its lease", is_gone).await
 }
 
 /// Deposes a caller while it waits, and cuts another one off while it releases.

@@ -10,11 +10,13 @@ use quorate::recipes::{
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
+use super::drop_in_outage;
 use super::locks::session;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, unique,
 };
 use crate::service::deployment::pods::{chance, up_to};
+use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::journal::ensure;
 use crate::sim::secs;
 
@@ -25,6 +27,9 @@ pub(super) async fn register(me: &Caller) -> Tried {
     let (first, second) = try_join!(session(&me.own), session(&me.own))?;
     let _other = registry.register(&first, "webs", &old).await?;
     let former = registry.register(&first, "web", &old).await?;
+    let again = registry.register(&first, "web", &new).await;
+    let is_held = |it: &Error| matches!(it, Error::Recipe(RecipeError::AlreadyHeld { .. }));
+    ensure(is_refused(again, is_held)?, "a session registers a name only once", &former);
     let mut changes = registry.watch(&me.own, "web")?;
     let mut next = async || {
         timeout(SLACK, poll_fn(|context| changes.poll_next(context)))
@@ -61,7 +66,11 @@ pub(super) async fn register(me: &Caller) -> Tried {
 /// Lets instances come, move and go while their watcher is not polled.
 pub(super) async fn discover(me: &Caller) -> Tried {
     let registry = ServiceRegistry::new("services");
-    let session = Session::open(&me.own, 60).await?;
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let session = Session::open(&db, 60).await?;
+    let steady = Instance::new("a", "steady");
+    drop_in_outage(&backend, registry.register(&session, "other", &steady).await?);
+    let steady = registry.register(&session, "other", &steady).await?;
     let mut changes = registry.watch(&me.own, "web")?;
     let mut registered = BTreeMap::new();
     let mut known = BTreeMap::new();
@@ -87,12 +96,18 @@ pub(super) async fn discover(me: &Caller) -> Tried {
                 .transpose()?
             {
                 Some(InstanceChange::Left(instance)) => _ = known.remove(&instance.name),
-                Some(InstanceChange::Joined(it) | InstanceChange::Updated(it)) => {
-                    _ = known.insert(it.name.clone(), it)
+                Some(
+                    ref change @ (InstanceChange::Joined(ref it) | InstanceChange::Updated(ref it)),
+                ) => {
+                    let before = known.insert(it.name.clone(), it.clone());
+                    let is_new = matches!(change, InstanceChange::Joined(_));
+                    let is_right = before.is_none() == is_new && before.as_ref() != Some(it);
+                    me.expect(is_right, "a registry reports no change twice", change);
                 }
                 _ => {}
             }
         }
     }
+    me.expect(!steady.check_lost().await?, "a late removal spares a new registration", &steady);
     Ok(())
 }

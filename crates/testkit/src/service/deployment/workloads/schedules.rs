@@ -1,5 +1,6 @@
 //! Schedules under each rule for missed ticks.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,6 +11,7 @@ use tokio::try_join;
 
 use crate::service::deployment::caller::{Caller, Tried, is_refused};
 use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
 
@@ -70,6 +72,47 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
         }
         former = Some(tick);
     }
+    Ok(())
+}
+
+/// Lets a claim arrive after another caller has completed its tick.
+pub(super) async fn claim_late(me: &Caller) -> Tried {
+    let (distant, _) = UnreliableBackend::at_distance(&me.own, millis(300));
+    let run = async |db| {
+        let tick = Schedule::every(db, "schedule", INTERVAL).next().await?;
+        tick.complete().await.map(|()| tick)
+    };
+    let both = async { try_join!(run(&me.own), run(&distant)) };
+    let (one, other) = me.within(secs(15), "a schedule ticks", both).await?;
+    ensure(one.time() != other.time(), "ticks are completed once and in order", other);
+    let is_lost = |it: &Error| matches!(it, Error::Recipe(RecipeError::ClaimLost { .. }));
+    ensure(is_refused(one.complete().await, is_lost)?, "a former claim is fenced", one);
+    Ok(())
+}
+
+/// Runs a task with a long claim. It fails at first, and then its completion does.
+pub(super) async fn run_hindered(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let schedule = Schedule::every(&db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
+    let ticks = RefCell::new(Vec::new());
+    let running = schedule.claim_timeout(secs(20)).run(async |tick| {
+        ticks.borrow_mut().push(seconds(tick));
+        match (ticks.borrow().len(), me.env.random(0..3)) {
+            (1, 0) => return Err(Error::NoLeader),
+            (1, 1) => std::panic::resume_unwind(Box::new("a bug of the task")),
+            (1, _) => drop(tick.completing()),
+            _ => backend.cut(millis(500)),
+        }
+        Ok(())
+    });
+    let has_run = async || Ok(ticks.borrow().len() >= 3);
+    tokio::select! {
+        biased;
+        error = running => return Err(error),
+        result = me.until(secs(14), "a schedule ticks", has_run) => result?,
+    }
+    let ticks = ticks.take();
+    me.expect(ticks[0] == ticks[1] && ticks[1] < ticks[2], "only a failed tick runs again", ticks);
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate::recipes::{Assignment, RecipeError, Shard, Shards};
-use quorate::{Client, Error, Range, put, range};
+use quorate::{Client, Error, Range, delete, put, range};
 use tokio::time::sleep;
 
 use super::number_in;
@@ -81,7 +81,13 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
     } else if let Some(shard) = third.all_owned().pop()
         && let Some(key) = me.own.get(shard.held().key).await?
     {
-        me.own.lease_revoke(key.lease).await?;
+        if chance(40) {
+            me.own.lease_revoke(key.lease).await?;
+        } else {
+            let replica = format!("shards/replicas/{:x}", key.lease);
+            let removed = if chance(50) || key.lease < 0 { key.key } else { replica.into() };
+            me.own.txn().when(shard.held()).then(delete(removed)).commit().await?;
+        }
         me.within(secs(1), "a replica learns of each shard", shard.revoked()).await?;
     }
     spread(me, &[&first, &second, &third], secs(3)).await?;

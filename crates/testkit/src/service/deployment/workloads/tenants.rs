@@ -82,6 +82,9 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
     let differences = rest_of(|context| differences.poll_next(context)).await?;
     let is_right = differences.iter().map(|it| &it.key).eq(["b", "c"]);
     ensure(is_right, "a diff has the keys that differ", differences);
+    let both = db.undo(Keys::all(), [third, second]).plan().await?;
+    let is_right = both.conflicts.is_empty() && (both.put, both.deleted) == (2, 1);
+    ensure(is_right, "the revisions of one undo do not conflict", both);
     let undo = db.undo(Keys::all(), second);
     let plan = undo.plan().await?;
     let is_conflict = |it: &Error| matches!(it, Error::Refused(KvError::UndoConflict { .. }));

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate::auth::Access;
 use quorate::recipes::RecipeError;
 use quorate::{Client, Error, IdempotencyKey, Range, add, create_revision, delete, put};
 use quorate_kv_api::KvError;
@@ -17,6 +18,7 @@ use crate::service::deployment::caller::{
 };
 use crate::service::deployment::conditions::IDLE_UNTIL;
 use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::executor::now;
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
@@ -159,9 +161,15 @@ pub(super) async fn read_slowly(me: &Caller) -> Tried {
             tx.read_prefix("b").await?.pop().map(|it| it.1)
         };
         ensure(one == other, "all reads of a closure see one revision", (one, other));
+        Tried::Ok(())
+    });
+    reading.await?;
+    let requiring = me.own.transact(async |tx| {
+        tx.require(create_revision("a").equals(0));
         Ok(())
     });
-    reading.await.map(drop)
+    ensure(is_refused(requiring.await, is_unmet)?, "a requirement counts without writes", "a");
+    Ok(())
 }
 
 /// Calls closures just after plain writes, while others keep a group open.
@@ -171,7 +179,7 @@ pub(super) async fn read_fresh(me: &Caller) -> Tried {
             let least = me.own.add("plain", 1).await?;
             let writes = chance(70);
             let reading = me.own.transact(async |tx| {
-                tx.read("hot").await?;
+                let hot = tx.read("hot").await?;
                 let found = tx.read("plain").await?.and_then(|it| parse_number(&it));
                 ensure(
                     found >= Some(least),
@@ -180,11 +188,16 @@ pub(super) async fn read_fresh(me: &Caller) -> Tried {
                 );
                 sleep(up_to(millis(30))).await;
                 if writes {
-                    tx.write(put("hot", ""));
+                    tx.write(put("hot", least.to_string()));
                 }
-                Tried::Ok(())
+                Tried::Ok(hot)
             });
-            reading.await?;
+            let done = reading.await?;
+            if !writes {
+                let stored = me.own.get(Range::key("hot").revision(done.revision)).await?;
+                let is_equal = stored.map(|it| it.value) == done.value;
+                ensure(is_equal, "a closure without writes returns committed values", done);
+            }
         }
         Ok(())
     };
@@ -230,5 +243,25 @@ pub(super) async fn once(me: &Caller) -> Tried {
     let is_forgotten = async || Ok(add_once(&me.own, key.clone(), has_closure, 1).await?.0 > 1);
     me.until(time + secs(1), "a result is kept for its time", is_forgotten).await?;
     ensure(now() >= begun + time, "a result is kept for its time", (time, now() - begun));
+    Ok(())
+}
+
+/// Repeats a request while the first one takes the last item. Its closure would then fail.
+pub(super) async fn take_the_last(me: &Caller) -> Tried {
+    let restricted = me.own.restricted_to("", Access::ReadWrite);
+    for db in [&me.own, &restricted, &restricted] {
+        let item = unique().to_string();
+        db.put(item.clone(), "1").await?;
+        let take = async |pause| {
+            let (db, _) = UnreliableBackend::wrap(db);
+            let taking = db.transact_once(IdempotencyKey::new(&item), 1, async |tx| {
+                sleep(pause).await;
+                tx.add(add(item.clone(), -1).at_least(0)).await
+            });
+            taking.await.map(|it| it.revision)
+        };
+        let revisions = try_join!(take(up_to(millis(20))), take(up_to(millis(300))))?;
+        ensure(revisions.0 == revisions.1, "a repetition gets the first result", revisions);
+    }
     Ok(())
 }
