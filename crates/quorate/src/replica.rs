@@ -105,6 +105,7 @@ impl Replica {
     /// - [`RemoteError::HistoryLost`](crate::error::RemoteError::HistoryLost) if the cluster was
     ///   restored or continued from other data while the client was in use. Revisions, locks and
     ///   watches have lost their meaning then. End the process, so that the platform restarts it.
+    ///   A replica without a volume first hands its data over.
     /// - [`StopCause::NotHandedOver`] if a replica without a volume, or with an archive, has had to
     ///   stop while its data were needed.
     /// - Those of [`Node::close`](crate::Node::close).

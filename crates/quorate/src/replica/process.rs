@@ -277,15 +277,11 @@ impl Runner {
                 supervisor = self.supervise_at(&location, supervisor.note().clone(), &mut host);
             }
             listing.into_iter().for_each(|listing| supervisor.set_listing(listing));
-            match (stop, shared.switch.failure()) {
-                (Some(StopMode::Kill), _) => break (true, None),
-                (Some(StopMode::Close), failure) | (_, failure @ Some(_)) => {
-                    break (false, failure);
-                }
-                (Some(StopMode::HandOver), _) => {
-                    supervisor.leave(shared.note_signal(), clock.now())
-                }
-                (None, None) => {}
+            match stop {
+                Some(StopMode::Kill) => break (true, None),
+                Some(StopMode::Close) => break (false, None),
+                Some(StopMode::HandOver) => supervisor.leave(shared.note_signal(), clock.now()),
+                None => {}
             }
             let output = supervisor.step(clock.now(), &mut host);
             if let Some(outcome) = output.outcome {
@@ -295,9 +291,10 @@ impl Runner {
                 break (is_last, cause.map(Error::Stopped));
             }
             host.routes.follow(output.route, host.node.as_ref());
-            // The new route may have ended the client, and the replica is then not ready.
             if shared.switch.failure().is_some() {
-                continue;
+                // The folder may end with the process, and have the only copy of the data.
+                let hands_over = shared.is_without_volume;
+                shared.order(if hands_over { StopMode::HandOver } else { StopMode::Close });
             }
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
@@ -314,7 +311,7 @@ impl Runner {
             host.end_restore(DRAIN_TIMEOUT);
         }
         let closed = end_member(&mut host, is_killed);
-        failure.map_or(closed, Err)
+        failure.or(shared.switch.failure()).map_or(closed, Err)
     }
 
     /// Writes the backups that are due, and returns how they and the archive are.

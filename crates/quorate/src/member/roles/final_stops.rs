@@ -18,7 +18,7 @@ pub(crate) struct FinalStops {
 #[derive(Clone, Debug)]
 pub(crate) struct Tenure {
     pub(crate) age: Duration,
-    /// The time since it was first ready.
+    /// The time since it was first ready in this cluster.
     pub(crate) served: Option<Duration>,
     /// Whether an earlier process has used its folder.
     pub(crate) is_restarted: bool,

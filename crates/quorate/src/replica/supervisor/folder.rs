@@ -22,13 +22,11 @@ impl Supervisor {
         if self.archive.is_restoring() {
             return Some(self.follow_restore(step));
         }
-        // The last copy of the data may be in a folder that ends with this process.
-        let opens =
-            self.settings.is_without_volume && self.note.cluster != 0 && self.fault.is_none();
-        if self.own.is_leaving && opens && matches!(self.state, FolderState::Closed) {
+        let backs_off = self.fault.as_ref().is_some_and(|(_, next)| step.now < *next);
+        if self.own.is_leaving && self.may_have_closed_copy() && !backs_off {
             self.open_stored(step);
         }
-        if self.own.is_leaving || self.fault.as_ref().is_some_and(|(_, next)| step.now < *next) {
+        if self.own.is_leaving || backs_off {
             return None;
         }
         // The order is checked against what the others say, so it waits for them.
@@ -51,6 +49,13 @@ impl Supervisor {
             FolderState::Empty => return self.fill(step),
         }
         None
+    }
+
+    /// Returns whether the last copy of the data may be in a closed folder that ends with it.
+    pub(super) fn may_have_closed_copy(&self) -> bool {
+        self.settings.is_without_volume
+            && self.note.cluster != 0
+            && matches!(self.state, FolderState::Closed)
     }
 
     /// Returns the state of the running member, and closes one that has stopped.
@@ -277,6 +282,7 @@ impl Supervisor {
         };
         add_predecessors(&mut note, report.predecessors.iter().copied());
         if self.record(note, step) {
+            self.own.ready_ms.take_if(|_| self.own.cluster != report.cluster);
             self.own.cluster = report.cluster;
             self.own.generation = report.generation;
             self.known = KnownCluster::default();
@@ -322,6 +328,8 @@ impl Supervisor {
         self.own.tip = None;
         self.directory.verdict = None;
         self.own.generation = how.generation;
+        // As the only proven replica it would keep the others from voting before the claim.
+        self.own.ready_ms = None;
         // A member that has never received anything has nothing to continue from.
         let is_blank = state == DataState::Running && self.own.index == 0;
         if state == DataState::Empty || is_blank && self.put_aside(Disposal::Blank, step) {

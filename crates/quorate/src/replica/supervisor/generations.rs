@@ -130,7 +130,9 @@ impl Supervisor {
             return Some(Enter(claiming));
         }
         if self.archive.is_complete() && catalog.generation() == own.number {
-            let renaming = self.renaming(facts).filter(|it| !self.archive.backs_off(it, now));
+            let has_time = self.own.grace_used_percent < LATE_PERCENT;
+            let renaming =
+                self.renaming(facts).filter(|it| has_time && !self.archive.backs_off(it, now));
             return renaming.map(Run).or(self.is_last(rest, LATE_PERCENT, now).then_some(Release));
         }
         match self.own_claim(catalog, own.number) {

@@ -180,6 +180,7 @@ impl Supervisor {
         self.known = KnownCluster::default();
         self.archive.proposed = None;
         self.own.generation = Generation::default();
+        self.own.ready_ms = None;
         self.draw_nonce(step);
         self.describe(None, step.now);
         true

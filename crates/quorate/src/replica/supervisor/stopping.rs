@@ -54,6 +54,9 @@ impl Supervisor {
         let has_data = self.own.index > 0 && !self.own.is_half_fetched;
         let is_released = self.verdict(now).is_some_and(|verdict| verdict.may_stop);
         let Some(member) = self.state.running() else {
+            if self.may_have_closed_copy() && !self.is_led(now) {
+                return self.is_in_archive(&self.own, now);
+            }
             // Otherwise the leader would count on it for some seconds.
             let reports =
                 (self.settings.is_without_volume || self.has_archive()) && self.is_led(now);
