@@ -16,6 +16,8 @@ use crate::sim::{millis, secs};
 pub(super) struct Bucket {
     pub(super) objects: BTreeMap<String, Vec<u8>>,
     pub(super) is_down: bool,
+    /// Whether it refuses backups.
+    pub(super) is_full: bool,
     /// The machines whose requests all fail.
     pub(super) denied: Vec<usize>,
     /// The chance that a request or its response is lost.
@@ -23,6 +25,8 @@ pub(super) struct Bucket {
     /// The further time of a backup, in each direction.
     pub(super) transfer_time: Duration,
     pub(super) ignores_condition: bool,
+    /// How many of the next downloads of a backup fail, at their start or half-way.
+    pub(super) broken_downloads: u32,
     /// The machine of each request and each response so far.
     pub(super) callers: Vec<usize>,
 }
@@ -47,6 +51,11 @@ impl ArchiveStore for BucketClient {
         let content = call(|it| it.objects.get(name).cloned())?.ok_or(ErrorKind::NotFound)?;
         if name.ends_with(".backup") {
             threads::sleep(bucket(|it| it.transfer_time));
+            if let Some(left) = bucket(|it| it.broken_downloads.checked_sub(1)) {
+                bucket(|it| it.broken_downloads = left);
+                let size = content.len() as u64 / 2 * u64::from(left % 2);
+                return Ok(Box::new(Cursor::new(content).take(size).chain(BrokenDownload)));
+            }
         }
         Ok(Box::new(Cursor::new(content)))
     }
@@ -73,6 +82,9 @@ impl ArchiveStore for BucketClient {
     fn write(&self, name: &str, content: &mut dyn ObjectContent) -> io::Result<()> {
         let mut bytes = Vec::new();
         travel()?;
+        if bucket(|it| it.is_full) {
+            return Err(ErrorKind::StorageFull.into());
+        }
         content.fill(&mut bytes)?;
         threads::sleep(bucket(|it| it.transfer_time));
         call(|it| it.objects.insert(name.to_owned(), bytes))?;
@@ -82,6 +94,14 @@ impl ArchiveStore for BucketClient {
 
     fn delete(&self, name: &str) -> io::Result<()> {
         call(|it| drop(it.objects.remove(name)))
+    }
+}
+
+struct BrokenDownload;
+
+impl Read for BrokenDownload {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(ErrorKind::ConnectionReset.into())
     }
 }
 

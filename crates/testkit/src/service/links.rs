@@ -15,8 +15,6 @@ pub(super) struct Links {
     pub(super) delay_max: Duration,
     pub(super) lost_ppm: u64,
     pub(super) last_loss: Duration,
-    /// When each member last sent a message to one that did not run.
-    pub(super) last_undelivered: BTreeMap<u64, Duration>,
     /// The chance that a connection breaks instead of delivering its next bytes.
     pub(super) reset_ppm: u64,
     /// The time of each KiB of a snapshot. It stands for a state that is far larger.

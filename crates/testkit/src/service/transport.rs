@@ -104,9 +104,6 @@ impl Transport for LinkTransport {
             Some(port) => (port, Some(message)),
             None => (self.0.clone(), None),
         };
-        if message.is_none() {
-            links::LINKS.with_borrow_mut(|it| it.last_undelivered.insert(from.get(), arrival));
-        }
         executor::spawn(port.process, async move {
             executor::sleep(arrival.saturating_sub(executor::now())).await;
             match (port.inbox(), message) {

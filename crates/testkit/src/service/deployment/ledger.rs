@@ -23,6 +23,7 @@ use crate::service::executor::{self, now};
 use crate::service::journal::ensure;
 use crate::service::links::LINKS;
 use crate::service::machines;
+use crate::service::platform::leader;
 use crate::sim::{millis, secs};
 
 #[derive(Default)]
@@ -39,6 +40,10 @@ pub(super) struct Ledger {
     /// The revision of each acknowledged write, and the highest one.
     pub(super) revisions: BTreeMap<u64, i64>,
     pub(super) revision: i64,
+    /// The cluster and the term of the latest acknowledgement, and the pod that led then.
+    leadership: (u64, u64, Option<usize>),
+    /// When a pod was last seen to lead again in a later term, with no other leader in between.
+    reelected: Duration,
     pub(super) was_set_back: bool,
     /// Whether old copies may serve, because no replica with newer data runs.
     pub(super) is_forked: bool,
@@ -52,6 +57,18 @@ pub(super) struct Ledger {
     pub(super) kept: Vec<MemoryData>,
     /// The last member whose promotion was proposed.
     pub(super) promoted: Option<u64>,
+}
+
+impl Ledger {
+    fn note_term(&mut self, cluster: u64, term: u64) {
+        let (known_cluster, known_term, before) = self.leadership;
+        if cluster != known_cluster || term > known_term {
+            self.leadership = (cluster, term, leader());
+            if before.is_some() && before == self.leadership.2 {
+                self.reelected = now();
+            }
+        }
+    }
 }
 
 thread_local! {
@@ -140,12 +157,10 @@ async fn write_some(db: &Client, size: usize, is_serving: bool) -> Option<(Respo
     let (first, second) = tokio::join!(write(db, size, is_serving), second);
     if let Some((first, second)) = first.zip(second) {
         let is_lossy = LINKS.with_borrow(|links| links.last_loss >= begun);
-        let undelivered =
-            LINKS.with_borrow(|it| it.last_undelivered.get(&first.0.member_id).copied());
-        // A follower repeats a short write sooner than a long one.
-        let is_backed_off = size > 0 && undelivered > Some(begun + secs(1));
+        // A follower that has not noticed the election reaches its leader with any repetition.
+        let is_reelected = ledger(|it| it.reelected > begun);
         let was_repeated =
-            is_lossy || !is_calm_since(begun) && (is_backed_off || now() > ended + millis(100));
+            is_lossy || !is_calm_since(begun) && (is_reelected || now() > ended + millis(100));
         ensure(
             first.0.revision < second.0.revision || Exemption::Repeated.applies(was_repeated),
             "writes keep their order",
@@ -166,7 +181,7 @@ pub(super) async fn write(
         it.write_count
     });
     let begun = now();
-    let revision = ledger(|it| it.revision);
+    let (revision, known_cluster) = ledger(|it| (it.revision, it.leadership.0));
     let result = db.put(format!("write/{number}"), &[0; VALUE_SIZE][..size]).await;
     let own = executor::current();
     let resumed = executor::with_process(own, |it| it.paused_until).max(begun);
@@ -201,13 +216,15 @@ pub(super) async fn write(
                 "a cluster that was given up takes no write",
                 number,
             );
-            if SHAPE.get().stateless.is_some() {
+            // Without an archive, the revisions of the next cluster are its own.
+            if SHAPE.get().stateless.is_some_and(|it| it.has_archive || cluster == known_cluster) {
                 ensure(
                     put.header.revision > revision,
                     "fencing tokens rise through all generations",
                     (revision, put.header),
                 );
             }
+            it.note_term(cluster, put.header.raft_term);
             it.revision = it.revision.max(put.header.revision);
             it.revisions.insert(number, put.header.revision);
             it.acknowledged.insert(number);

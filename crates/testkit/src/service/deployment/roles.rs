@@ -81,15 +81,11 @@ pub(super) fn check_new_replicas(have_served: &mut BTreeSet<Option<ProcessId>>) 
 }
 
 /// Checks the processes that have been ready.
-pub(super) fn check_serving_replicas(have_served: &mut BTreeSet<Option<ProcessId>>) {
-    for pod in wanted().take_while(|_| now() < READY_UNTIL.get()) {
+pub(super) fn check_serving_replicas(have_served: &BTreeSet<Option<ProcessId>>) {
+    let has_served = |pod: &usize| have_served.contains(&machines::process(*pod));
+    for pod in wanted().take_while(|_| now() < READY_UNTIL.get()).filter(has_served) {
         let said = readiness(pod);
-        // The failure of its own disk shows at once, and it then starts again.
-        if matches!(said, Readiness::Waiting(WaitCause::Folder { .. })) && !is_calm_since(now()) {
-            have_served.remove(&machines::process(pod));
-        }
-        let waits =
-            matches!(said, Readiness::Waiting(_)) && have_served.contains(&machines::process(pod));
+        let waits = matches!(said, Readiness::Waiting(_));
         ensure(!waits, "a replica stays ready through orderly changes and elections", (pod, said));
     }
 }
@@ -205,7 +201,7 @@ pub(super) async fn recover() -> Duration {
         let most = count(pod);
         wanted().take(9).filter(|it| count(*it) < most).for_each(pods::order_to_continue);
         sleep(secs(3)).await;
-        // One replica learns of the order only at its return. The first one has to store the voters.
+        // One replica learns of the order only at its return. The first one stores the voters.
         wanted()
             .rfind(|it| ![0, pod].contains(it) && pods::chance(20))
             .into_iter()

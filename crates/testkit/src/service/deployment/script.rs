@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::conditions::{self, CALM_SINCE, Harm, IS_COMPACTED, IS_WORKING};
+use super::conditions::{self, CALM_SINCE, Harm, IS_COMPACTED, IS_WORKING, READY_UNTIL};
 use super::episodes::EPISODES;
 use super::ledger::{self, ledger};
 use super::roles::{self, reaches};
@@ -133,9 +133,11 @@ async fn play(plan: &ServicePlan) {
     let mut faults = plan.faults.iter().peekable();
     match faults.next_if(is_start).map(|fault| fault.action) {
         Some(FaultAction::Episode { name, noise }) => name.play(noise).await,
-        _ => roles::settle().await,
+        _ => {
+            roles::settle().await;
+            CALM_SINCE.set(now());
+        }
     }
-    CALM_SINCE.set(now());
     conditions::calm_down();
     IS_WORKING.set(shape.has_workloads());
     machines::of_kind(MachineKind::Worker).into_iter().for_each(machines::start);
@@ -149,6 +151,10 @@ async fn play(plan: &ServicePlan) {
         let FaultAction::Episode { name, noise } = fault.action else {
             conditions::disturb();
             IS_COMPACTED.set(IS_COMPACTED.get() || fault.action == FaultAction::Compact);
+            // Its member starts again, and has to catch up.
+            if matches!(fault.action, FaultAction::DiskFailure { .. }) {
+                READY_UNTIL.set(now());
+            }
             nemesis::schedule(PlannedFault { at_ms: 0, ..*fault });
             continue;
         };
@@ -186,7 +192,7 @@ async fn begin(shape: PlatformShape, count: usize) {
         loop {
             ledger(ledger::observe);
             roles::check_new_replicas(&mut have_served);
-            roles::check_serving_replicas(&mut have_served);
+            roles::check_serving_replicas(&have_served);
             sleep(millis(100)).await;
         }
     });

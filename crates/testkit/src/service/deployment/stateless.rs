@@ -50,10 +50,12 @@ const RESTARTS: &[Action] = &[
     ("an end without a final backup", || Box::pin(restarts::lose_final_backup())),
 ];
 
-/// They need an archive, too.
+/// All but the first three need an archive, too.
 const INCIDENTS: &[Action] = &[
     ("a crash of all processes", || Box::pin(incidents::crash_all())),
-    ("a survivor behind the archive", || Box::pin(incidents::leave_old_survivor())),
+    ("a stop without a leader", || Box::pin(incidents::stop_without_leader())),
+    ("a survivor with old data", || Box::pin(incidents::leave_old_survivor())),
+    ("broken downloads", || Box::pin(incidents::break_downloads())),
     ("folders that were given up", || Box::pin(incidents::return_given_up())),
     ("an outage of the archive", || Box::pin(incidents::watch_backups())),
     ("an end without a shutdown", || Box::pin(incidents::drop_replicas())),
@@ -62,8 +64,12 @@ const INCIDENTS: &[Action] = &[
     ("a mistyped prefix", || Box::pin(incidents::hide_archive())),
 ];
 
-const INCIDENTS_WITHOUT_ARCHIVE: &[Action] =
-    &[INCIDENTS[0], ("scaling to zero", || Box::pin(incidents::stop_without_archive()))];
+const INCIDENTS_WITHOUT_ARCHIVE: &[Action] = &[
+    INCIDENTS[0],
+    INCIDENTS[1],
+    INCIDENTS[2],
+    ("scaling to zero", || Box::pin(incidents::stop_without_archive())),
+];
 
 pub(super) async fn play(plan: &ServicePlan) {
     pods::random(|random| *random = Stream::new(plan.seed, Purpose::Shape, 2, 0));

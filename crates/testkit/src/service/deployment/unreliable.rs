@@ -36,7 +36,8 @@ impl UnreliableBackend {
         Self::at_distance(db, Duration::ZERO)
     }
 
-    /// Does the same for a client whose writes arrive late, but in their order.
+    /// Does the same for a client whose writes arrive late, but in their order, and whose reads
+    /// are outdated when they return.
     pub(super) fn at_distance(db: &Client, latency: Duration) -> (Client, Self) {
         let own = Self {
             backend: db.backend().clone(),
@@ -115,6 +116,14 @@ impl Backend for UnreliableBackend {
         };
         let is_overtaken = matches!(&query, Query::Watch(watch) if has_gap(&watch.span));
         let sent = self.send(timeout, Error::TimedOut, || self.backend.query(query, timeout));
+        let clock = self.clock.clone();
+        let sent = match self.latency {
+            Duration::ZERO => sent,
+            latency => Pending::steps(clock.runtime(), async move {
+                let result = sent.await;
+                clock.after(latency).await.and(result)
+            }),
+        };
         if !is_overtaken {
             return sent;
         }

@@ -17,6 +17,7 @@ mod schedules;
 mod shards;
 mod tenants;
 mod transactions;
+mod waiters;
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -52,7 +53,8 @@ macro_rules! workloads {
 
 workloads! {
     keys: read, pipeline, watch, resume;
-    routes: change;
+    routes: change, pass_a_write;
+    waiters: wake;
     jobs: step_by_step, work, work_hindered, bury, contend => audit;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
     registries: register, discover;
@@ -64,7 +66,7 @@ workloads! {
     deliveries: step_by_step, interrupt, contend => audit;
     indexes: contend, query_beside_writes, reindex, read_late;
     queues: take, meet, meet_again, close_again, look_at_once;
-    tenants: restrict, limit, go_back;
+    tenants: restrict, limit, work_at_the_limit, go_back;
 }
 
 /// Returns the workloads of a seed. A few seeds in a row have all, each time in other company.

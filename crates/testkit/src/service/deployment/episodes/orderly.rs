@@ -1,6 +1,6 @@
 //! Changes that no caller may notice.
 
-use super::{first_pods, pause, redundant_voters};
+use super::{first_pods, pause};
 use crate::service::deployment::conditions::{IDLE_UNTIL, IS_COMPACTED, REQUEST_TIME_MAX, disturb};
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, wanted};
@@ -100,8 +100,8 @@ async fn await_ready(pod: usize) {
 
 pub(super) async fn change_voters() {
     // Members that have long served their own replicas then become clients.
-    if chance(50) {
-        redundant_voters().await;
+    if chance(50) && wanted().len() >= 3 {
+        store_voters(3).await;
         sleep(REQUEST_TIME_MAX).await;
         store_voters(1).await;
         roles::settle().await;

@@ -64,6 +64,8 @@ pub(super) async fn cut_link() {
     nemesis::cut(&[leader], &[other], false, Duration::MAX);
     sleep(SHAPE.get().replace_after() + secs(10)).await;
     ensure(voter_pods() == voters, "one cut link removes no voter", (voters, voter_pods()));
+    let serves = reaches(secs(10), || pods::readiness(other).is_ready()).await;
+    ensure(serves, "a replica reaches its leader through another member", pods::readiness(other));
 }
 
 /// Fills or stalls the disk of a voter. Its requests, and its vote if possible, go elsewhere.
@@ -91,6 +93,14 @@ pub(super) async fn impair_disk() {
     // A voter is not ready while it fetches what it has missed.
     READY_UNTIL.set(now());
     machines::with(pod, |machine| machine.disk = DiskState::default());
+    let due = leader().and_then(pods::member).map(|it| it.consensus.commit);
+    let has_caught_up =
+        || pods::member(pod).is_none_or(|it| Some(it.consensus.applied.index) >= due);
+    ensure(
+        reaches(SETTLED_WITHIN * 2, has_caught_up).await,
+        "a member catches up once its disk works",
+        pod,
+    );
 }
 
 /// Makes all disks and links slow. No role may change for that, and a wiped voter is replaced.

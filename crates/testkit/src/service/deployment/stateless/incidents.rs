@@ -5,10 +5,10 @@ use quorate::replicas::WaitCause;
 
 use super::fleet::{self, Ending, create, delete, draw_count, is_ready, live, states};
 use super::restarts::{
-    await_all, continue_from_backup, give_up_after, lose_quorum, prepare_loss, saved_revision,
-    stop_all, stop_with_loss,
+    await_all, continue_from_backup, give_up_after, lose_quorum, prepare_loss, recreate,
+    saved_revision, stop_all, stop_with_loss,
 };
-use super::{MAY_RESTORE, rollouts};
+use super::{MAY_RESTORE, rollouts, shape};
 use crate::service::bucket::bucket;
 use crate::service::deployment::conditions::disturb;
 use crate::service::deployment::ledger::{self, ledger};
@@ -30,6 +30,28 @@ pub(super) async fn crash_all() {
         sleep(pods::up_to(secs(8)) / live().len() as u32).await;
         machines::start(pod);
     }
+}
+
+/// Stops most voters while none reaches another. They must wait until they can hand over.
+pub(super) async fn stop_without_leader() {
+    let voters = fleet::voters();
+    if voters.len() < 3 || shape().grace_period < secs(30) {
+        return;
+    }
+    disturb();
+    voters.iter().copied().for_each(pods::isolate);
+    sleep(secs(2)).await;
+    voters[1..].iter().for_each(|pod| delete(*pod, Ending::Signal));
+    let has_left = reaches(secs(10), || !voters.iter().copied().all(pods::runs)).await;
+    ensure(!has_left, "a missing leader is no reason to leave", states());
+}
+
+/// Lets the first attempts to restore fail, although the backup is intact.
+pub(super) async fn break_downloads() {
+    disturb();
+    stop_all().await;
+    bucket(|it| it.broken_downloads = 2);
+    create(pick(&[1, 2]));
 }
 
 /// Loses all data, and begins again.
@@ -54,7 +76,7 @@ pub(super) async fn leave_old_survivor() {
     let falling_behind = async {
         pods::isolate(survivor);
         sleep(secs(4)).await;
-        if !SHAPE.get().has_defaults {
+        if shape().has_archive && !SHAPE.get().has_defaults {
             await_backup().await;
         }
     };
@@ -71,6 +93,9 @@ pub(super) async fn return_given_up() {
     let folders = Vec::from_iter(holders.into_iter().map(pods::copy));
     continue_from_backup().await;
     fleet::settle().await;
+    if chance(50) {
+        recreate().await;
+    }
     MAY_RESTORE.set(true);
     DECISIONS.set(Some(Vec::new()));
     for (pod, folder) in create(folders.len()).into_iter().zip(folders) {
@@ -91,8 +116,9 @@ pub(super) async fn watch_backups() {
     if SHAPE.get().has_defaults {
         return;
     }
+    let lists = chance(50);
     for is_down in [true, false] {
-        bucket(|it| it.is_down = is_down);
+        bucket(|it| (it.is_down, it.is_full) = (is_down && !lists, is_down));
         let says_so = |pod| {
             let problems = machines::replica(pod).and_then(|it| Some(it.operator()?.problems()));
             is_down

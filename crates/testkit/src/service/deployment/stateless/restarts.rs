@@ -172,19 +172,29 @@ pub(super) async fn continue_from_backup() {
     }
 }
 
-/// Deletes all pods but one, which may fall behind `before` that.
+/// Deletes all pods with data but one, which may fall behind `before` that.
 pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()>) {
     MAY_RESTORE.set(true);
     let known = ledger(|it| it.acknowledged.last().map_or(0, |last| it.revisions[last]));
     sleep(secs(1)).await;
     before.await;
-    live().into_iter().filter(|pod| *pod != survivor).for_each(|pod| delete(pod, Ending::Kill));
+    let stays = |pod| pod == survivor || pods::owner(pod).is_none() && chance(50);
+    live().into_iter().filter(|pod| !stays(*pod)).for_each(|pod| delete(pod, Ending::Kill));
     create(2);
     sleep(secs(1)).await;
     links::heal();
     await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
     give_up_after(known.max(saved_revision()));
+    if !shape().has_archive {
+        ledger(|it| it.revision = known);
+    }
+    let process = machines::process(survivor);
     pods::order_to_continue(survivor);
+    // Its client ends, and some platforms replace a pod whose process has ended.
+    if chance(50) && reaches(secs(40), || machines::process(survivor) != process).await {
+        delete(survivor, Ending::Kill);
+        create(1);
+    }
 }
 
 /// Ends the workloads, which would miss their writes.

@@ -1,14 +1,16 @@
 //! The client of a replica, whose route changes far more often than roles do.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate::simulation::machine::{Route, Switch};
 use quorate::{Error, Range};
 use quorate_types::ClusterId;
 use tokio::time::sleep;
+use tokio::try_join;
 
 use super::number_in;
-use crate::service::deployment::caller::{Caller, Tried};
+use crate::service::deployment::caller::{AT_ONCE, Caller, Tried};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::journal::ensure;
@@ -38,7 +40,7 @@ pub(super) async fn change(me: &Caller) -> Tried {
     let mut awaited = Vec::new();
     for number in 0..WRITE_COUNT {
         if number % 3 == 0 {
-            owner.0.set_route(Some(route(me)));
+            owner.0.set_route(Some(route(me, millis(pick(&[1, 100])))));
         } else if number % 3 == 2 && chance(20) {
             owner.0.set_route(None);
         }
@@ -58,8 +60,24 @@ pub(super) async fn change(me: &Caller) -> Tried {
     Ok(())
 }
 
-fn route(me: &Caller) -> Route {
-    let (client, backend) = UnreliableBackend::at_distance(&me.own, millis(pick(&[1, 100])));
+/// Changes the route while a write hangs on the former one.
+pub(super) async fn pass_a_write(me: &Caller) -> Tried {
+    let owner = SwitchOwner(Switch::start(Default::default()).expect("a coroutine starts"));
+    let db = owner.0.client(secs(10));
+    let lease = me.own.lease_grant(20).await?.id;
+    owner.0.set_route(Some(route(me, secs(3))));
+    let first = db.put("key", "first");
+    owner.0.set_route(Some(route(me, millis(1))));
+    let second = db.put("key", "second");
+    let passing = async { try_join!(db.lease_keep_alive(lease), db.get("key")) };
+    me.within(AT_ONCE, "renewals and reads wait for no write", passing).await?;
+    let (first, second) = try_join!(first, second)?;
+    me.expect(first.header.revision < second.header.revision, "writes keep their order", second);
+    Ok(())
+}
+
+fn route(me: &Caller, latency: Duration) -> Route {
+    let (client, backend) = UnreliableBackend::at_distance(&me.own, latency);
     Route::new(ClusterId::new(1), client, move || backend.has_writes())
 }
 

@@ -2,7 +2,7 @@
 
 use quorate::auth::{Access, Permission};
 use quorate::history::Keys;
-use quorate::recipes::{Barrier, Mutex, Session};
+use quorate::recipes::{Barrier, Job, Jobs, Mutex, Session};
 use quorate::{Client, Error, Range, Watch, add, delete, put};
 use quorate_kv_api::{KvError, PrefixLimits};
 use tokio::time::sleep;
@@ -67,6 +67,26 @@ pub(super) async fn limit(me: &Caller) -> Tried {
     }
     me.own.remove_limits("a/").await?;
     me.own.put("a/3", "").await.map(drop)
+}
+
+/// Runs a job with one attempt, whose handler needs more room than its prefix has at first.
+pub(super) async fn work_at_the_limit(me: &Caller) -> Tried {
+    let jobs = Jobs::<i64>::json(&me.own, "jobs").attempts_max(1).backoff(secs(1), secs(1));
+    me.own.set_limits("a/", PrefixLimits::default().keys(1)).await?;
+    try_join!(me.own.put("a/1", ""), jobs.enqueue(&0))?;
+    let working = jobs.work(async |_: &Job<i64>| {
+        let written = me.own.put("a/2", "").await;
+        me.own.delete("a/1").await.and(written).map(drop)
+    });
+    let has_ended = async || jobs.counts().await.map(|it| it.ready + it.claimed + it.delayed == 0);
+    tokio::select! {
+        biased;
+        error = working => return Err(error),
+        result = me.until(secs(20), "workers finish all jobs", has_ended) => result?,
+    }
+    let dead = jobs.dead("", 0).await?;
+    me.expect(dead.is_empty(), "a refusal by a limit costs a job no attempt", dead);
+    me.own.remove_limits("a/").await.map(drop)
 }
 
 pub(super) async fn go_back(me: &Caller) -> Tried {
