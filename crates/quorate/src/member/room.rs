@@ -102,7 +102,14 @@ impl SpaceSample {
         total - size + each * after.abs_diff(from) + head.abs_diff(from) * REVISION_OVERHEAD
     }
 
-    fn sample(&mut self, reader: &Reader, now: Instant) {
+    fn sample(&mut self, revision: i64, changes_size: u64, now: Instant) {
+        // Each revision has changes. Those of a snapshot were not written lately.
+        let has_jumped = |&(_, before, size): &(Instant, i64, u64)| {
+            revision.abs_diff(before) > changes_size.saturating_sub(size) + BATCH_REVISIONS_MAX
+        };
+        if self.growth.back().is_some_and(has_jumped) {
+            self.growth.clear();
+        }
         let is_recent = |(at, ..): &(Instant, i64, u64)| now < *at + SAMPLE_INTERVAL;
         if self.growth.iter().rev().nth(1).is_some_and(is_recent) {
             self.growth.pop_back();
@@ -110,7 +117,7 @@ impl SpaceSample {
         if self.growth.len() == SAMPLES_MAX {
             self.growth.pop_front();
         }
-        self.growth.push_back((now, reader.revision(), reader.changes_size()));
+        self.growth.push_back((now, revision, changes_size));
     }
 }
 
@@ -150,7 +157,7 @@ impl DiskSpace {
         measured.own = DiskRoom { bytes, revision, is_exhausted };
         measured.at = now;
         measured.admitted = 0;
-        measured.sample(reader, now);
+        measured.sample(reader.revision(), reader.changes_size(), now);
 
         // Learners and silent or exhausted members fall behind, and do not hold up the others.
         let mut exhausted = Vec::new();
@@ -320,3 +327,20 @@ const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(10);
 /// The samples reach further back than a report is old.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const SAMPLES_MAX: usize = 128;
+
+/// The revision of a sample may lack the last batch, whose changes it counts already.
+const BATCH_REVISIONS_MAX: u64 = 65_536;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_revisions_of_a_snapshot_take_no_room_of_a_new_member() {
+        let mut measured = SpaceSample::default();
+        for (step, revision, size) in [(0, 1, 0), (1, 50_000_000, 0), (2, 50_000_010, 1_000)] {
+            measured.sample(revision, size, Instant::ZERO + SAMPLE_INTERVAL * step);
+        }
+        assert_eq!(measured.written_since(1), 1_000 + 10 * REVISION_OVERHEAD);
+    }
+}
