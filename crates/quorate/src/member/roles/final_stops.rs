@@ -206,6 +206,12 @@ impl Situation<'_> {
         self.is_rolling().then_some((seat.tenure.is_restarted, count))
     }
 
+    /// Returns whether a further vote for this learner would leave the proven voters no quorum.
+    pub(super) fn outvotes_proven(&self, learner: &Seat) -> bool {
+        let proven = self.voters().filter(|it| it.is_ready() && self.is_proven(it)).count();
+        self.is_rolling() && !self.is_proven(learner) && 2 * proven <= self.voters().count() + 1
+    }
+
     /// Orders members from the one that is least likely to crash.
     pub(super) fn risk(&self, seat: &Seat) -> Option<(bool, bool)> {
         self.is_rolling().then(|| (seat.tenure.is_restarted, !self.is_proven(seat)))
