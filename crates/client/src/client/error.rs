@@ -117,6 +117,12 @@ impl Error {
         matches!(self, Self::Refused(KvError::Auth(cause)) if cause.is_denial())
     }
 
+    /// Returns whether the member has stopped, or is about to because its store has.
+    pub(crate) fn is_of_stopped_member(&self) -> bool {
+        use quorate_types::errors::StorageError::Stopped;
+        matches!(self, Self::Stopped(_) | Self::Store(StoreError::Storage(Stopped { .. })))
+    }
+
     /// Returns whether the same request may succeed later, without reopening the member. If
     /// [`Self::is_outcome_unknown`] holds for a write, a retry may carry it out twice.
     ///

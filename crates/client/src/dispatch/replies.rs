@@ -170,7 +170,8 @@ fn of_query(query: &mut Query, response: Response) -> ReplyVerdict {
 /// Returns whether an error shows that the connection is of no more use. After a change of its
 /// user's password, the client has to log in again.
 pub(super) fn ends_link(error: &Error) -> bool {
-    matches!(error, Error::Stopped(_) | Error::Refused(KvError::Auth(AuthError::InvalidToken)))
+    error.is_of_stopped_member()
+        || matches!(error, Error::Refused(KvError::Auth(AuthError::InvalidToken)))
 }
 
 /// The time between a failed copy and the next one.

@@ -34,6 +34,8 @@ pub(super) struct Request {
     pub(super) link: Option<LinkId>,
     /// Distinguishes the replies to different copies.
     copies: u8,
+    /// Whether the member in the zone of the client has denied it.
+    was_denied: bool,
     /// When the request is queued again, if it pauses.
     pub(super) paused_until: Option<Instant>,
 }
@@ -107,6 +109,7 @@ impl Request {
             promise,
             link: None,
             copies: 0,
+            was_denied: false,
             paused_until: None,
         }
     }
@@ -114,6 +117,10 @@ impl Request {
     /// Returns the number of its latest copy on the wire.
     pub(super) fn wire_id(&self, id: u64) -> u64 {
         id << 8 | u64::from(self.copies)
+    }
+
+    fn is_local(&self) -> bool {
+        self.body.is_local() && !self.was_denied
     }
 
     /// Returns when the request fails. A member's verdict at the deadline still has to arrive.
@@ -270,12 +277,33 @@ impl RequestTable {
         }
     }
 
+    /// Queues a query that a nearby member has denied for the primary one. A grant has no revision,
+    /// so the first cannot wait until it has applied one that the second has acknowledged.
+    pub(super) fn appeal(&mut self, (link, wire_id): (LinkId, u64)) {
+        let id = wire_id >> 8;
+        if let Some(request) = self.open.get_mut(id)
+            && request.link == Some(link)
+            && request.wire_id(id) == wire_id
+            && request.is_local()
+        {
+            request.was_denied = true;
+            self.queue(id, None);
+        }
+    }
+
+    /// Returns the reservations that a member has confirmed.
+    pub(super) fn reservations(&self) -> Vec<u64> {
+        let is_confirmed =
+            |it: &Request| matches!(it.body, Body::Reservation(_)) && it.deadline == Instant::MAX;
+        self.open.iter().filter(|it| is_confirmed(it.1)).map(|it| it.0).collect()
+    }
+
     /// Queues the requests again whose link has failed or was replaced.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M401))]
     pub(super) fn reroute(&mut self, router: &mut Router) {
         let mut moved = Vec::new();
         for (id, request) in self.open.iter_mut() {
-            let target = router.target(request.body.is_local());
+            let target = router.target(request.is_local());
             let Some(link) = request.link.filter(|link| Some(*link) != target) else { continue };
             if let Some(link) = router.links.get_mut(&link) {
                 link.queue.push(Lane::Quick, &ClientMessage::Cancel(request.wire_id(id)));
@@ -346,7 +374,7 @@ impl RequestTable {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M400, M403))]
     fn send_one(&mut self, id: u64, router: &mut Router, now: Instant) {
         let Some(request) = self.open.get_mut(id) else { return };
-        let (link_id, link) = router.route(request.body.is_local()).expect("a link serves");
+        let (link_id, link) = router.route(request.is_local()).expect("a link serves");
         request.link = Some(link_id);
         request.copies = request.copies.checked_add(1).unwrap_or(1);
         let mut head = RequestHead {

@@ -87,6 +87,10 @@ impl Session {
         actions: &mut Vec<LinkAction>,
     ) -> Option<Instant> {
         let gathered = self.gathering.restart(self.requests.limited_count(), now);
+        // Its watches have left, and would count for the limits of the next route's member.
+        if self.is_retired {
+            self.requests.reservations().into_iter().for_each(|id| _ = self.cancel(id));
+        }
         let is_unused = self.handles == Some(0) && self.requests.open.is_empty();
         if is_unused || self.requests.failure.is_some() {
             self.router.close_all(actions);
@@ -193,6 +197,11 @@ impl Session {
             (MemberMessage::Reply(id, result), true) => {
                 let end = result.as_ref().err().filter(|it| ends_link(it)).map(Error::to_string);
                 self.is_login_stale |= end.is_some() && matches!(result, Err(Error::Refused(_)));
+                if result.as_ref().is_err_and(Error::is_permission_denied)
+                    && self.router.primary != Some(link)
+                {
+                    self.requests.appeal((link, id));
+                }
                 self.requests.reply((link, id), result, None, now);
                 return end.map_or(Ok(()), |cause| Err(LinkFailure::Broken(cause)));
             }

@@ -79,6 +79,26 @@ fn the_last_leader_records_a_name_that_changed_during_an_outage_of_the_archive()
 }
 
 #[test]
+fn a_lagging_member_in_the_zone_denies_no_acknowledged_grant() {
+    check(876, None);
+}
+
+#[test]
+fn the_former_route_of_a_replica_keeps_no_reservation() {
+    check(1064, None);
+}
+
+#[test]
+fn a_read_that_meets_a_failed_store_takes_the_next_route() {
+    check(1456, None);
+}
+
+#[test]
+fn further_votes_leave_the_proven_voters_a_quorum() {
+    check(1483, None);
+}
+
+#[test]
 fn services_without_volumes_recover() {
     check_episode("recover without volumes", 0..60);
 }

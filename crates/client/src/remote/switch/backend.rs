@@ -170,7 +170,7 @@ impl RoutedRequest {
         if is_lost {
             switch.lose_history();
         }
-        let is_stopped = is_lost || matches!(result, Err(Error::Stopped(_)));
+        let is_stopped = is_lost || result.as_ref().is_err_and(Error::is_of_stopped_member);
         if let Some(failure) = is_stopped.then(|| switch.failure()).flatten() {
             let is_in_doubt = self.query.is_none() && !failure.is_outcome_unknown();
             return Some(Err(if is_in_doubt { Error::OutcomeUnknown } else { failure }));
