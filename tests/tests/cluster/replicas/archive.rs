@@ -123,18 +123,11 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
 }
 
 #[test]
-fn a_held_cluster_version_does_not_stop_the_backups() {
-    let archive = tempdir().unwrap();
-    let mut fleet = Fleet::with(|replicas| replicas.voters(1));
-    fleet.start_with(0, |config, it| (config.hold_cluster_version(6), it));
-    fleet.client(0).put("k", "v").wait().unwrap();
-    fleet.stop(0);
-    fleet.start_with(0, |config, it| {
-        (config.hold_cluster_version(6), it.archive(Archive::folder(archive.path())))
-    });
-    eventually(|| files(archive.path(), ".backup"), |all| !all.is_empty());
-    assert_eq!(fleet.client(0).members().wait().unwrap().version, 6);
-    fleet.kill(0);
+fn an_archive_is_refused_beside_a_held_version_that_cannot_freeze() {
+    let fleet = Fleet::with(|replicas| replicas);
+    let replicas = quorate::Replicas::list([fleet.address(0)]).archive(Archive::folder("archive"));
+    let error = Replica::start(fleet.config(0).hold_cluster_version(6), replicas).unwrap_err();
+    assert!(format!("{error:?}").contains("at least 7 with an archive"), "{error:?}");
 }
 
 #[test]
