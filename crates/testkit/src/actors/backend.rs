@@ -18,6 +18,7 @@ use quorate::{Client, Error, Pending};
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
+use quorate_mvcc::Members;
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
 use quorate_types::Instant;
 use quorate_types::executor::TaskFuture;
@@ -69,6 +70,10 @@ impl SimulatedMember {
 }
 
 impl TaggedWrites for SimulatedMember {
+    fn members(&self) -> Option<Arc<Members>> {
+        self.stage.members(self.slot)
+    }
+
     fn submit(
         &self,
         caller: &Caller,

@@ -17,7 +17,7 @@ use quorate::simulation::PrefixAdmission;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
-use quorate_mvcc::LimitedPrefixes;
+use quorate_mvcc::{LimitedPrefixes, Members};
 use quorate_raft_node::driver::Completer;
 use quorate_types::Instant;
 use quorate_types::executor::TaskFuture;
@@ -104,6 +104,8 @@ pub(crate) struct ClusterView {
     pub(crate) incarnations: Vec<Option<u64>>,
     /// The prefixes with limits at each member, if it has any.
     pub(crate) limits: Vec<Option<Arc<LimitedPrefixes>>>,
+    /// The members in the state of each running member.
+    pub(crate) memberships: Vec<Option<Arc<Members>>>,
     /// The member that the actors of each node use.
     pub(crate) hosts: Vec<usize>,
     /// The space at the member of the actor that has the turn.
@@ -170,6 +172,11 @@ impl ActorHub {
         let mut shared = self.lock();
         let prefixes = shared.seen.limits.get(slot)?.clone()?;
         Some((prefixes, shared.admissions.entry((slot, incarnation)).or_default().clone()))
+    }
+
+    /// Returns the members in the state of a running member.
+    pub(crate) fn members(&self, slot: usize) -> Option<Arc<Members>> {
+        self.lock().seen.memberships.get(slot)?.clone()
     }
 
     // The simulator's side.

@@ -110,11 +110,14 @@ impl World<'_> {
         let incarnations =
             self.members.iter().map(|m| m.running.as_ref().map(|_| m.incarnation)).collect();
         let running = self.members.iter().map(|member| member.running.as_ref());
+        let memberships =
+            running.clone().map(|it| Some(it?.machine.kv.store().reader().members())).collect();
         let limits = running.map(|it| it?.machine.kv.store().reader().limited_prefixes()).collect();
         let healed = self.healed() && !self.stalls.is_any();
         let hosts = (0..self.plan.members).map(|node| self.host(node)).collect();
         let space = self.space_of(self.host(players.cast.node(actor)));
-        let seen = ClusterView { now: self.now, incarnations, limits, hosts, space, healed };
+        let seen =
+            ClusterView { now: self.now, incarnations, limits, memberships, hosts, space, healed };
         let stage = players.cast.stage.clone();
         if stage.give_turn(actor, seen) == Err(StuckActor) {
             return Err(self.stuck(actor));

@@ -165,7 +165,9 @@ impl ClientConnection {
         }
         let is_leaving = self.host.is_leaving();
         let is_due = self.heartbeat_due.is_some_and(|at| at <= now);
-        if is_pinged || is_due || is_leaving != self.has_announced_leaving {
+        let has_news = is_leaving != self.has_announced_leaving
+            || is_leaving && self.host.has_other_members(&self.members);
+        if is_pinged || is_due || has_news {
             in_flight.shrink();
             let heartbeat = self.host.heartbeat(&mut self.members, now);
             self.queue.push(Lane::Quick, &MemberMessage::Heartbeat(heartbeat));

@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 use quorate_client::protocol::{Heartbeat, MemberContact};
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{Caller, MembersResponse};
+use quorate_kv_api::{Caller, MembersResponse, ResponseHeader};
+use quorate_mvcc::Members;
 use quorate_types::lineage::Lineage;
 use quorate_types::{Instant, MemberId};
 
 use super::{ClientConnection, ClientLimits};
 use crate::address;
 use crate::client::Client;
-use crate::client::known::Known;
 use crate::client::pending::Pending;
 use crate::client::status::Status;
 
@@ -54,6 +54,11 @@ pub trait TaggedWrites: Send + Sync {
     /// Returns the eras of the committed entries; by default none are known.
     fn lineage(&self) -> Lineage {
         Lineage::default()
+    }
+
+    /// Returns the members as of the last applied entry; by default none are known.
+    fn members(&self) -> Option<Arc<Members>> {
+        None
     }
 
     /// Proposes a valid command. Nothing but the log may refuse a withdrawal for good.
@@ -113,9 +118,9 @@ struct ClusterView {
     state: Heartbeat,
     members: Arc<Vec<MemberContact>>,
     status_request: Option<Pending<Status>>,
-    members_request: Option<Pending<Known<MembersResponse>>>,
+    /// The state from which `members` was made.
+    source: Option<Arc<Members>>,
     next_status: Option<Instant>,
-    next_members: Option<Instant>,
 }
 
 impl ClientHost {
@@ -171,20 +176,17 @@ impl ClientHost {
     pub(super) fn heartbeat(&self, seen: &mut Arc<Vec<MemberContact>>, now: Instant) -> Heartbeat {
         let mut guard = self.view.lock();
         let view = &mut *guard;
-        if view.status_request.is_none() && view.next_status.is_none_or(|at| at <= now) {
+        // The heartbeat of a leaving member may be its last one.
+        let is_due = self.is_leaving() || view.next_status.is_none_or(|at| at <= now);
+        if view.status_request.is_none() && is_due {
             view.status_request = Some(self.client.status());
             view.next_status = Some(now + STATUS_INTERVAL);
         }
-        if view.members_request.is_none() && view.next_members.is_none_or(|at| at <= now) {
-            view.members_request = Some(self.client.known_members());
-            view.next_members = Some(now + MEMBERS_INTERVAL);
-        }
+
         if let Some(status) = take_ready(&mut view.status_request) {
             view.state = state_of(&status);
         }
-        if let Some(known) = take_ready(&mut view.members_request) {
-            view.set_members(&known);
-        }
+        self.renew_members(view);
         // A client ignores the members of a member without a leader.
         let is_new = view.state.leader.is_some() && !Arc::ptr_eq(seen, &view.members);
         if is_new {
@@ -194,11 +196,29 @@ impl ClientHost {
         Heartbeat { is_leaving: self.is_leaving(), members, ..view.state.clone() }
     }
 
+    /// Returns whether the members differ from those that a client has `seen`.
+    pub(super) fn has_other_members(&self, seen: &Arc<Vec<MemberContact>>) -> bool {
+        let mut view = self.view.lock();
+        self.renew_members(&mut view);
+        view.state.leader.is_some() && !Arc::ptr_eq(seen, &view.members)
+    }
+
+    fn renew_members(&self, view: &mut ClusterView) {
+        let is_new = |it: &Arc<Members>| {
+            it.are_kept() && view.source.as_ref().is_none_or(|source| !Arc::ptr_eq(source, it))
+        };
+        if let Some(members) = self.writes.members().filter(is_new) {
+            view.set_members(&members.response(ResponseHeader::default()));
+            view.source = Some(members);
+        }
+    }
+
     /// Accepts what a greeting has read, and returns the first heartbeat of its connection.
     pub(super) fn first_heartbeat(&self, status: &Status, members: &MembersResponse) -> Heartbeat {
         let mut view = self.view.lock();
         view.state = state_of(status);
         view.set_members(members);
+        view.source = None;
         Heartbeat { members: Some(view.members.to_vec()), ..view.state.clone() }
     }
 }
@@ -232,6 +252,3 @@ fn take_ready<T: Unpin>(request: &mut Option<Pending<T>>) -> Option<T> {
 }
 
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Reading the members involves a quorum.
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use quorate_client::auth::PasswordHash;
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
-use quorate_mvcc::AuditOutcome;
+use quorate_mvcc::{AuditOutcome, Members};
 use quorate_transport::events::defer;
 use quorate_types::Throttle;
 use quorate_types::lineage::Lineage;
@@ -62,6 +62,10 @@ impl TaggedWrites for LocalMember {
 
     fn lineage(&self) -> Lineage {
         self.member.driver.lineage()
+    }
+
+    fn members(&self) -> Option<Arc<Members>> {
+        Some(self.member.reader().ok()?.members())
     }
 
     fn submit(

@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::config::memory::MemoryData;
 use crate::error::Error;
 use crate::member::node::Node;
+use crate::members::NewMember;
 
 struct Network {
     node: Node,
@@ -139,6 +140,20 @@ impl Network {
     fn refuse_writes(&self, refuses: bool) {
         let rate = if refuses { 0 } else { 1_000 };
         self.node.set_limits("k", PrefixLimits::default().writes_per_second(rate)).wait().unwrap();
+    }
+}
+
+#[test]
+fn the_last_heartbeat_of_a_member_names_one_that_has_just_joined() {
+    for was_leaving in [false, true] {
+        let mut network = Network::new(ClientLimits::default());
+        network.host.set_leaving(was_leaving);
+        network.step();
+        network.node.add_member(NewMember::at("successor:2380")).wait().unwrap();
+        network.host.drain();
+        let mut output = Vec::new();
+        network.disconnect().advance(&mut output);
+        assert!(String::from_utf8_lossy(&output).contains("successor:2380"), "{was_leaving}");
     }
 }
 
