@@ -86,14 +86,19 @@ impl AddressBook {
     }
 
     /// Returns a random address among the `wanted` ones that have rested, and failed least often.
+    /// Among those, that of the `preferred` member comes first.
     pub(super) fn choose(
         &mut self,
         now: Instant,
+        preferred: Option<u64>,
         wanted: impl Fn(&str, &AddressRecord) -> bool,
     ) -> Option<String> {
         let is_ready = |record: &AddressRecord| record.not_before.is_none_or(|at| at <= now);
         let ready = self.entries.iter().filter(|(address, it)| is_ready(it) && wanted(address, it));
-        let chosen = ready.min_by_key(|(_, record)| (record.failures.min(2), self.random.draw()));
+        let chosen = ready.min_by_key(|(_, record)| {
+            let is_other = preferred.is_none() || record.member != preferred;
+            (record.failures.min(2), is_other, self.random.draw())
+        });
         chosen.map(|(address, _)| address.clone())
     }
 

@@ -70,6 +70,11 @@ impl Link {
         self.health(now) <= LinkHealth::Follower
     }
 
+    /// Returns the leader, if the member leaves and another one leads.
+    pub(super) fn successor(&self) -> Option<u64> {
+        self.state.leader.filter(|leader| self.state.is_leaving && Some(*leader) != self.member)
+    }
+
     pub(super) fn silence(&self, now: Instant) -> Duration {
         self.awaited_since.map_or(Duration::ZERO, |since| now.saturating_since(since))
     }

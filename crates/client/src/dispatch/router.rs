@@ -30,6 +30,10 @@ pub(super) struct Router {
     writes_left: u64,
     zone: Option<String>,
     link_last: u64,
+    /// The leader that a leaving member has named. It stays, however many members leave.
+    successor: Option<u64>,
+    /// The attempts since the client was last served.
+    attempts: u32,
     /// When to dial next, and whether that is because no link is good.
     next_dial: Option<(Instant, bool)>,
     actions: Vec<LinkAction>,
@@ -48,6 +52,8 @@ impl Router {
             writes_left: 0,
             zone,
             link_last: 0,
+            successor: None,
+            attempts: 0,
             next_dial: None,
             actions: Vec::new(),
         }
@@ -72,7 +78,13 @@ impl Router {
         {
             self.fail(id, LinkFailure::Broken("no response, or no leader".to_owned()), now);
         }
-        if is_served { self.improve(now) } else { self.search(now) }
+        if is_served {
+            self.successor = None;
+            self.attempts = 0;
+            self.improve(now)
+        } else {
+            self.search(now)
+        }
     }
 
     /// Appends the actions since the last call, and returns when time alone may change something.
@@ -134,6 +146,7 @@ impl Router {
         self.primary.take_if(|primary| *primary == id);
         self.nearby.take_if(|nearby| *nearby == id);
         self.has_changed |= link.member.is_some();
+        self.successor = link.successor().or(self.successor);
         Some(link)
     }
 
@@ -190,6 +203,7 @@ impl Router {
                 !may_be_broken && (!may_be_shared || now < link.begun + SHARED_ADDRESS_INTERVAL)
             };
             self.dial(now, is_taken, |_| true);
+            self.attempts = self.attempts.saturating_add(1);
         }
     }
 
@@ -235,7 +249,10 @@ impl Router {
             };
             wanted(record) && !self.links.values().filter(is_same).any(|it| is_taken(it, record))
         };
-        let Some(address) = self.addresses.choose(now, is_free) else { return };
+        // The first attempt is random, so that the clients stay spread over the members.
+        let successor = self.links.values().find_map(Link::successor).or(self.successor);
+        let preferred = successor.filter(|_| self.attempts > 0);
+        let Some(address) = self.addresses.choose(now, preferred, is_free) else { return };
         self.link_last += 1;
         let link = LinkId(self.link_last);
         let silence_max = SUSPECTED_AFTER + self.addresses.spread(SUSPECTED_AFTER / 2);
@@ -319,6 +336,27 @@ mod tests {
         let count = dials(&mut router("balancer", 1), None, 0, "balancer");
         assert!((8..=13).contains(&count), "{count}");
         assert_eq!(dials(&mut router("m1", 1), None, 0, "m1"), 1);
+    }
+
+    #[test]
+    fn the_second_attempt_goes_to_the_leader_that_a_leaving_member_has_named() {
+        let attempts = |seed: u64| {
+            let mut router = router("m1", seed);
+            let contact = |id| MemberContact { id, data_id: id, address: format!("m{id}") };
+            router.addresses.set_members(&Vec::from_iter((1..=7).map(contact)));
+            let state = &mut router.links.get_mut(&LinkId(1)).unwrap().state;
+            (state.leader, state.is_leaving) = (Some(7), true);
+            let mut now = Instant::ZERO;
+            while router.find(|_, link| link.address == "m7").is_none() {
+                if let Some(id) = router.find(|_, _| true) {
+                    router.fail(id, LinkFailure::Broken("closed".to_owned()), now);
+                }
+                now += SEARCH_INTERVAL;
+                router.step(now);
+            }
+            router.link_last - 1
+        };
+        assert_eq!((0..20).map(attempts).max(), Some(2));
     }
 
     #[test]
