@@ -19,6 +19,7 @@ use super::shape::SHAPE;
 use super::unreliable::UnreliableBackend;
 use super::workloads::{self, Workload};
 
+use crate::exemptions::Exemption;
 use crate::service::executor::{self, now};
 use crate::service::journal::ensure;
 use crate::service::{Env, ServiceResult, machines};
@@ -47,7 +48,7 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
             () = administer(&replica) => {}
             () = work(env, replica.client(), || replica.readiness().is_ready()) => {}
         }
-        if DROPS_REPLICA.get() { None } else { Some(replica.shutdown().await) }
+        if DROPS_REPLICA.get() { None } else { Some(shut_down(&replica).await) }
     };
     let is_serving = || matches!(replica.readiness(), Readiness::Ready(_) | Readiness::Stopping);
     let stopped = tokio::select! {
@@ -60,6 +61,16 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     drop(replica);
     stopped.unwrap_or(ending.await).unwrap_or_else(check_end);
     Ok(())
+}
+
+/// Accepts that a shutdown reports a disk that fails while the member closes.
+async fn shut_down(replica: &Replica) -> Result<(), Error> {
+    match replica.shutdown().await {
+        Err(error) if Exemption::Disturbed.applies(error.to_string().contains("injected")) => {
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 pub(super) async fn worker(env: Env) -> ServiceResult {
