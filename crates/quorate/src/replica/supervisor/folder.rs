@@ -172,9 +172,18 @@ impl Supervisor {
                 self.opened_with
                     .members
                     .retain(|name, _| members.iter().any(|it| it.name == *name));
-                self.turn(FolderState::Closed, step);
-                self.open_stored(step);
+                self.reopen(step);
             }
+        }
+    }
+
+    /// Closes and opens the member. Its data are as current afterwards as before.
+    fn reopen(&mut self, step: &mut Step<'_>) {
+        let progress = self.state.running().map(|member| member.progress);
+        self.turn(FolderState::Closed, step);
+        self.open_stored(step);
+        if let Some((member, progress)) = self.state.running_mut().zip(progress) {
+            member.progress = progress;
         }
     }
 
