@@ -8,7 +8,7 @@ use tracing::{error, info};
 
 use self::GenerationStep::{Enter, Release, Run};
 use super::directory::FRESH;
-use super::leading::Leadership;
+use super::leading::{Leadership, REPORTS_WITHIN};
 use super::stopping::LATE_PERCENT;
 use super::{Step, Supervisor};
 use crate::member::roles::final_stops::Remainder;
@@ -92,7 +92,7 @@ impl Supervisor {
     }
 
     fn step_while_open(&self, facts: &GenerationFacts<'_>) -> Option<GenerationStep> {
-        let GenerationFacts { own, view, rest, catalog, now, .. } = *facts;
+        let GenerationFacts { own, view, catalog, now, .. } = *facts;
         let generation = own.number.max(1);
         let can_freeze = view.members.version() >= GenerationRequest::SINCE;
         let Some(claim) = self.own_claim(catalog, generation) else {
@@ -109,7 +109,7 @@ impl Supervisor {
         if self.diverged(now).is_some() {
             return None;
         }
-        if can_freeze && self.is_last(rest, FREEZING_PERCENT, now) {
+        if can_freeze && self.is_last(facts, FREEZING_PERCENT) {
             return Some(Enter(own.in_phase(Phase::Frozen)));
         }
         let interval = self.settings.archive_interval?;
@@ -133,7 +133,7 @@ impl Supervisor {
             let has_time = self.own.grace_used_percent < LATE_PERCENT;
             let renaming =
                 self.renaming(facts).filter(|it| has_time && !self.archive.backs_off(it, now));
-            return renaming.map(Run).or(self.is_last(rest, LATE_PERCENT, now).then_some(Release));
+            return renaming.map(Run).or(self.is_last(facts, LATE_PERCENT).then_some(Release));
         }
         match self.own_claim(catalog, own.number) {
             _ if rest.has_holder => None,
@@ -167,13 +167,25 @@ impl Supervisor {
 
     /// Returns whether no replica that stays has the data, or can get them before the voters have
     /// used so much of their time.
-    fn is_last(&self, rest: Remainder, percent: u32, now: Instant) -> bool {
+    fn is_last(&self, facts: &GenerationFacts<'_>, percent: u32) -> bool {
+        let GenerationFacts { leadership, rest, now, .. } = *facts;
+        let has_replica = rest.has_replica || self.expects_reports(leadership.since, now);
         let mut voters = self.of_cluster(FRESH, now).filter(|it| {
             self.own.members.iter().any(|member| member.is_voter && member.id == it.member)
         });
         self.own.is_leaving
             && !rest.has_holder
-            && (!rest.has_replica || voters.any(|it| it.grace_used_percent >= percent))
+            && (!has_replica || voters.any(|it| it.grace_used_percent >= percent))
+    }
+
+    /// Returns whether a listed replica may stay, and has not yet found this new leader.
+    fn expects_reports(&self, leads_since: Instant, now: Instant) -> bool {
+        let may_stay = |it: &String| {
+            !self.is_own(it)
+                && !self.directory.has_failed_since(it, leads_since)
+                && self.directory.at(it).is_none_or(|heard| !heard.report.is_leaving)
+        };
+        now < leads_since + REPORTS_WITHIN && self.listing.addresses.iter().any(may_stay)
     }
 
     /// Returns whether further replicas are about to vote. Until then, the loss of one machine

@@ -382,7 +382,7 @@ const ATTEMPT_TIMEOUTS: u32 = 2;
 const RIVAL_MEMORY: Duration = Duration::from_secs(15);
 
 /// The time within which the replicas find a new leader.
-const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);
+pub(super) const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);
 
 /// The time within which a source states the count to which the platform is scaling down.
 const LISTING_WITHIN: Duration = Duration::from_secs(5);
