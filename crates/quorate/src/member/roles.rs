@@ -251,7 +251,7 @@ impl Situation<'_> {
     fn add_voter(&self) -> Option<Decision> {
         let is_safe = |seat: &&Seat| self.keeps_quorum(RoleChange::Promote(seat.id));
         let ready = self.learners().filter(|seat| seat.is_ready()).filter(is_safe);
-        let best = ready.min_by_key(|seat| (self.outvotes_proven(seat), self.learner_cost(seat)));
+        let best = ready.min_by_key(|seat| self.learner_cost(seat));
         let learner = best.filter(|_| self.voters().count() < self.wish.voters)?;
         Some((RoleChange::Promote(learner.id), "there are fewer voters than wanted"))
     }
@@ -404,7 +404,8 @@ impl Situation<'_> {
 
     /// Orders learners from the one that should vote first.
     fn learner_cost<'s>(&self, seat: &'s Seat) -> impl Ord + use<'s> {
-        (self.risk(seat), seat.zone.as_ref().map(|zone| self.vote_cost(zone)), rank(&seat.name))
+        let zone_cost = seat.zone.as_ref().map(|zone| self.vote_cost(zone));
+        (self.is_on_probation(seat), self.risk(seat), zone_cost, rank(&seat.name))
     }
 
     fn best_leader(&self) -> Option<&Seat> {

@@ -346,6 +346,7 @@ impl Report {
         Tenure {
             age,
             served: self.ready_ms.map(|at| age.saturating_sub(Duration::from_millis(at))),
+            unheard: after,
             is_restarted: self.is_restarted,
             template: template_of(&self.name).map(str::to_owned),
         }

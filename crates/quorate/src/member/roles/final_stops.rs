@@ -20,6 +20,8 @@ pub(crate) struct Tenure {
     pub(crate) age: Duration,
     /// The time since it was first ready in this cluster.
     pub(crate) served: Option<Duration>,
+    /// The part of both times that has passed since its last report. It may have crashed since.
+    pub(crate) unheard: Duration,
     /// Whether an earlier process has used its folder.
     pub(crate) is_restarted: bool,
     /// The template of its pod, if its name shows one.
@@ -41,6 +43,7 @@ impl Default for Tenure {
         Self {
             age: Duration::MAX,
             served: Some(Duration::MAX),
+            unheard: Duration::ZERO,
             is_restarted: false,
             template: None,
         }
@@ -206,10 +209,9 @@ impl Situation<'_> {
         self.is_rolling().then_some((seat.tenure.is_restarted, count))
     }
 
-    /// Returns whether a further vote for this learner would leave the proven voters no quorum.
-    pub(super) fn outvotes_proven(&self, learner: &Seat) -> bool {
-        let proven = self.voters().filter(|it| it.is_ready() && self.is_proven(it)).count();
-        self.is_rolling() && !self.is_proven(learner) && 2 * proven <= self.voters().count() + 1
+    /// Returns whether a member should get a vote only if no proven one can take it.
+    pub(super) fn is_on_probation(&self, seat: &Seat) -> bool {
+        self.is_rolling() && !self.is_proven(seat)
     }
 
     /// Orders members from the one that is least likely to crash.
@@ -280,7 +282,7 @@ impl Situation<'_> {
     }
 
     fn is_proven(&self, seat: &Seat) -> bool {
-        seat.tenure.served >= Some(self.probation())
+        seat.tenure.served >= Some(self.probation() + seat.tenure.unheard)
     }
 
     fn probation(&self) -> Duration {

@@ -3,7 +3,8 @@ use super::*;
 /// Describes members by words: `L` leads, `V` votes and `S` stands by; the digit is the zone. Then
 /// come `-` for absent, `x` for absent for long, `!` for leaving, `d` for detached, `f` for a full
 /// disk, `F` for one that has long been full, and `?` for unconfirmed. A replica is old, unless it
-/// has `n` for starting, `r` for just ready, or `p` for proven. Ids count from 1.
+/// has `n` for starting, `r` for just ready, `p` for proven, or `u` if it has not reported since it
+/// was just ready. An old one with `c` has restarted. Ids count from 1.
 fn seats(text: &str) -> Vec<Seat> {
     let seat = |(word, id): (&str, u64)| Seat {
         id,
@@ -21,6 +22,8 @@ fn seats(text: &str) -> Vec<Seat> {
             Some('n') => started(1, None),
             Some('r') => started(3, Some(2)),
             Some('p') => started(9, Some(8)),
+            Some('u') => Tenure { unheard: Duration::from_secs(2), ..started(7, Some(6)) },
+            Some('c') => Tenure { is_restarted: true, ..Tenure::default() },
             _ => Tenure::default(),
         },
         ..Seat::default()
@@ -126,6 +129,8 @@ fn without_volumes_a_new_replica_waits_for_a_vote_that_leaves_a_proven_quorum() 
         (3, "L0 V0 V0 S0n", Some(Swap { learner: 4, voter: 3 }), true),
         (3, "L0 V0 S0 V0n", None, false),
         (3, "L0 V0 V0r S0n", None, true),
+        (3, "L0 V0 V0u S0n", None, true),
+        (3, "L0 V0x V0r S0c S0n", Some(Swap { learner: 4, voter: 2 }), true),
         (3, "L0 V0 V0p S0n", Some(Swap { learner: 4, voter: 2 }), true),
         (3, "L0 V0 S0n", Some(Promote(3)), true),
         (3, "L0 S0n", None, false),
