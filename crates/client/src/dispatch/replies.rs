@@ -142,7 +142,7 @@ fn of_write(write: &mut TaggedWrite, result: Result<Response, Error>) -> ReplyVe
             write.is_in_doubt = true;
             ReplyVerdict::Repeat(PAUSE)
         }
-        Err(error) if !write.is_in_doubt => end(error),
+        Err(error) if !write.is_in_doubt && !error.is_of_stopped_member() => end(error),
         // Only the log refuses a withdrawal, and then with the result of the write.
         Err(error @ Error::Refused(_)) if write.refusal.is_some() => end(error),
         Err(error @ Error::Refused(_)) => {

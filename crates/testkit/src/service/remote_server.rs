@@ -70,7 +70,10 @@ impl RemoteServer {
         if phase == Phase::Stopped {
             return Poll::Ready(());
         }
-        self.host.set_leaving(turns_away || phase == Phase::Draining);
+        match phase {
+            Phase::Draining => self.host.drain(),
+            _ => _ = self.host.set_leaving(turns_away),
+        }
         while let Poll::Ready(connection) = self.listener.poll_accept(context) {
             let protocol =
                 self.host.connection(ClientIdentity::Application, context.waker().clone());

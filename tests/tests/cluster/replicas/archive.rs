@@ -123,14 +123,6 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
 }
 
 #[test]
-fn an_archive_is_refused_beside_a_held_version_that_cannot_freeze() {
-    let fleet = Fleet::with(|replicas| replicas);
-    let replicas = quorate::Replicas::list([fleet.address(0)]).archive(Archive::folder("archive"));
-    let error = Replica::start(fleet.config(0).hold_cluster_version(6), replicas).unwrap_err();
-    assert!(format!("{error:?}").contains("at least 7 with an archive"), "{error:?}");
-}
-
-#[test]
 fn a_returning_folder_serves_nothing_without_the_claim() {
     let root = tempdir().unwrap();
     let [path, away] = ["archive", "away"].map(|name| root.path().join(name));

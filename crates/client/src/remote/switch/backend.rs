@@ -176,7 +176,8 @@ impl RoutedRequest {
             return Some(Err(if is_in_doubt { Error::OutcomeUnknown } else { failure }));
         }
         let Some((query, deadline)) = &mut self.query else {
-            return Some(if is_stopped { Err(Error::OutcomeUnknown) } else { result });
+            let is_in_doubt = is_lost || matches!(result, Err(Error::Stopped(_)));
+            return Some(if is_in_doubt { Err(Error::OutcomeUnknown) } else { result });
         };
         // Unlike a range, a local transaction cannot ask for a revision.
         let is_stale = matches!(query, Query::ReadTxn(txn) if is_local_txn(txn))

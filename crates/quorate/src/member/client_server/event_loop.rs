@@ -69,6 +69,7 @@ impl EventLoop {
             }
             if mail.phase == Phase::Draining && drain_end.is_none() {
                 drain_end = Some(now + DRAIN_TIMEOUT);
+                self.host.drain();
                 self.ready.extend(self.served.keys());
                 self.handshakes.clear();
             }

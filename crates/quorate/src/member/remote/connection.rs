@@ -37,6 +37,7 @@ pub struct ClientConnection {
     /// When the last heartbeat was sent.
     reported: Instant,
     has_announced_leaving: bool,
+    has_announced_drain: bool,
 }
 
 type Greeting = Pin<Box<dyn Future<Output = Result<(Client, Welcome), Refusal>> + Send>>;
@@ -72,6 +73,7 @@ impl ClientConnection {
             heartbeat_due: None,
             reported: now,
             has_announced_leaving: false,
+            has_announced_drain: false,
         };
         if is_full {
             connection.refuse(for_now(format!("the member has its limit of {limit} clients")));
@@ -166,7 +168,7 @@ impl ClientConnection {
         let is_leaving = self.host.is_leaving();
         let is_due = self.heartbeat_due.is_some_and(|at| at <= now);
         let has_news = is_leaving != self.has_announced_leaving
-            || is_leaving && self.host.has_other_members(&self.members);
+            || self.host.is_draining() && !std::mem::replace(&mut self.has_announced_drain, true);
         if is_pinged || is_due || has_news {
             in_flight.shrink();
             let heartbeat = self.host.heartbeat(&mut self.members, now);

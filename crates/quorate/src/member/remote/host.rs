@@ -103,6 +103,7 @@ pub struct ClientHost {
     /// The requests in flight, without long polls.
     pub(super) requests: AtomicUsize,
     is_leaving: AtomicBool,
+    is_draining: AtomicBool,
     view: Mutex<ClusterView>,
 }
 
@@ -134,6 +135,7 @@ impl ClientHost {
             connections: AtomicU32::new(0),
             requests: AtomicUsize::new(0),
             is_leaving: AtomicBool::new(false),
+            is_draining: AtomicBool::new(false),
             view: Mutex::default(),
         })
     }
@@ -155,6 +157,7 @@ impl ClientHost {
 
     /// Asks all clients to leave. Advance every connection afterwards.
     pub fn drain(&self) {
+        self.is_draining.store(true, Ordering::SeqCst);
         self.set_leaving(true);
     }
 
@@ -172,6 +175,11 @@ impl ClientHost {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
+    /// Returns whether the connections are about to be closed.
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::SeqCst)
+    }
+
     /// Returns a heartbeat, with the members unless they are those that the client has `seen`.
     pub(super) fn heartbeat(&self, seen: &mut Arc<Vec<MemberContact>>, now: Instant) -> Heartbeat {
         let mut guard = self.view.lock();
@@ -187,20 +195,15 @@ impl ClientHost {
             view.state = state_of(&status);
         }
         self.renew_members(view);
-        // A client ignores the members of a member without a leader.
-        let is_new = view.state.leader.is_some() && !Arc::ptr_eq(seen, &view.members);
+        // A client ignores the members of a member without a leader. One that has to leave may
+        // have got an older list from a member that lags.
+        let is_wanted = self.is_draining() || !Arc::ptr_eq(seen, &view.members);
+        let is_new = view.state.leader.is_some() && is_wanted;
         if is_new {
             *seen = view.members.clone();
         }
         let members = is_new.then(|| view.members.to_vec());
         Heartbeat { is_leaving: self.is_leaving(), members, ..view.state.clone() }
-    }
-
-    /// Returns whether the members differ from those that a client has `seen`.
-    pub(super) fn has_other_members(&self, seen: &Arc<Vec<MemberContact>>) -> bool {
-        let mut view = self.view.lock();
-        self.renew_members(&mut view);
-        view.state.leader.is_some() && !Arc::ptr_eq(seen, &view.members)
     }
 
     fn renew_members(&self, view: &mut ClusterView) {

@@ -179,11 +179,11 @@ impl Supervisor {
 
     /// Closes and opens the member. Its data are as current afterwards as before.
     fn reopen(&mut self, step: &mut Step<'_>) {
-        let progress = self.state.running().map(|member| member.progress);
+        let kept = self.state.running().map(|member| (member.progress, member.detached_at));
         self.turn(FolderState::Closed, step);
         self.open_stored(step);
-        if let Some((member, progress)) = self.state.running_mut().zip(progress) {
-            member.progress = progress;
+        if let Some((member, kept)) = self.state.running_mut().zip(kept) {
+            (member.progress, member.detached_at) = kept;
         }
     }
 

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::{Rc, Weak};
 
-use quorate::error::RemoteError;
+use quorate::error::{RemoteError, StopCause};
 use quorate::replicas::Readiness;
 use quorate::{Client, ClientCredentials, Connector, Error, Range, Replica};
 use tokio::task::LocalSet;
@@ -66,9 +66,9 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
 /// Accepts that a shutdown reports a disk that fails while the member closes.
 async fn shut_down(replica: &Replica) -> Result<(), Error> {
     match replica.shutdown().await {
-        Err(error) if Exemption::Disturbed.applies(error.to_string().contains("injected")) => {
-            Ok(())
-        }
+        Err(Error::Stopped(
+            cause @ (StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_)),
+        )) if Exemption::Disturbed.applies(cause.to_string().contains("injected")) => Ok(()),
         result => result,
     }
 }
