@@ -180,7 +180,9 @@ impl Situation<'_> {
             Self::reduce_standbys,
         ];
         let decisions = steps.into_iter().filter_map(|step| step(self));
-        decisions.into_iter().find(|(change, _)| self.keeps_quorum(*change))
+        decisions
+            .into_iter()
+            .find(|(change, _)| self.keeps_quorum(*change) && !self.is_premature(*change))
     }
 
     /// Returns whether a member that is shutting down may stop now.
@@ -365,6 +367,11 @@ impl Situation<'_> {
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M416))]
     fn keeps_quorum(&self, change: RoleChange) -> bool {
+        self.has_quorum_after(change, |it| it.is_alive() && !it.is_unconfirmed)
+    }
+
+    /// Returns whether a quorum of the voters `counts` after a change of the votes.
+    fn has_quorum_after(&self, change: RoleChange, counts: impl Fn(&Seat) -> bool) -> bool {
         let (added, removed) = match change {
             RoleChange::Promote(id) => {
                 (id, self.learners().find(|it| it.id == id).map_or(0, |it| it.replaces))
@@ -375,7 +382,7 @@ impl Situation<'_> {
         };
         let votes = |seat: &&Seat| seat.id == added || seat.is_voter && seat.id != removed;
         let voters = || self.seats.iter().filter(votes);
-        voters().filter(|it| it.is_alive() && !it.is_unconfirmed).count() > voters().count() / 2
+        voters().filter(|it| counts(it)).count() > voters().count() / 2
     }
 
     /// Returns whether the wanted number of voters runs, and all zones of voters are known.

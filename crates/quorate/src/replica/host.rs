@@ -96,6 +96,8 @@ pub(crate) enum ArchiveTask {
 pub(crate) struct ArchiveOutcome {
     pub(crate) result: Result<(), ArchiveFault>,
     pub(crate) catalog: Result<Catalog, String>,
+    /// Why no key opens the newest backup of the catalog.
+    pub(crate) key_fault: Option<String>,
 }
 
 /// Why a task has failed.

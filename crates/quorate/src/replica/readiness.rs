@@ -181,9 +181,9 @@ impl fmt::Display for WaitCause {
                  start them with empty folders"
             ),
             Self::Diverged { survivor, order } => {
-                write!(f, "a quorum was set back to older data; to go on with those, wipe ")?;
-                write!(f, "{survivor} and each replica that is named next; or else give up ")?;
-                f.write_str("all writes since, and ")?;
+                f.write_str("a quorum was set back to older data; to go on with those and lose ")?;
+                write!(f, "the newer writes, wipe {survivor} and each replica that is named ")?;
+                f.write_str("next; or else lose only what the old copies have added, and ")?;
                 write_advice(f, survivor, order)
             }
         }

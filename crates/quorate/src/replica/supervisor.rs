@@ -281,8 +281,11 @@ impl Supervisor {
         if self.of_cluster(FRESH, now).any(|report| report.is_without_volume) {
             // A surge has more replicas than the platform wants.
             wish.voters = voters.unwrap_or(self.settings.wish.voters);
-            wish.final_stops =
-                Some(FinalStops { grace_period: self.settings.grace_period, voters: wish.voters });
+            wish.final_stops = Some(FinalStops {
+                grace_period: self.settings.grace_period,
+                voters: wish.voters,
+                awaits_proof: true,
+            });
         }
         wish
     }

@@ -169,6 +169,24 @@ fn a_crash_needs_the_order_and_repeats_no_token() {
 }
 
 #[test]
+fn a_replica_without_the_key_of_the_newest_backup_stalls_an_update() {
+    const OLD: &str = "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
+    const NEW: &str = "AGE-SECRET-KEY-1PWX274GHNYQA8R60YQN0PJ2UL0XN6MYZG5Q0X9HVGSUCL9PPC8GSZCDTML";
+    let folder = tempdir().unwrap();
+    let archive = || Archive::folder(folder.path());
+    let mut fleet = fleet_at(folder.path(), 1);
+    fleet.start_with(0, |config, it| (config, it.archive(archive().key(OLD))));
+    eventually(|| files(folder.path(), ".backup.age"), |all| !all.is_empty());
+    for (pod, wrong) in [(1, archive()), (2, archive().key(NEW))] {
+        fleet.start_with(pod, |config, it| (config, it.archive(wrong)));
+        fleet.await_cause(pod, |cause| cause.to_string().contains("key"));
+        fleet.stop(pod);
+    }
+    fleet.start_with(3, |config, it| (config, it.archive(archive().key(format!("{NEW}\n{OLD}")))));
+    fleet.replica(3).on_ready().wait().unwrap();
+}
+
+#[test]
 fn a_damaged_final_backup_is_named_and_stays() {
     let archive = tempdir().unwrap();
     let mut fleet = fleet_at(archive.path(), 1);

@@ -12,6 +12,8 @@ pub(crate) struct FinalStops {
     pub(crate) grace_period: Duration,
     /// The number of voters if there are enough replicas.
     pub(crate) voters: usize,
+    /// Whether a stopping voter still has the time to wait until a new one is proven.
+    pub(crate) awaits_proof: bool,
 }
 
 /// How long a replica has run. The default is that of an old one.
@@ -90,7 +92,22 @@ impl Situation<'_> {
         if voters < stops.voters && voters.is_multiple_of(2) && self.expects_stop() {
             voters -= 1;
         }
-        Wish { voters, standbys: wish.standbys + stops.voters - voters, ..wish }
+        let awaits_proof =
+            pressed < self.probation() + PROOF_DELAY && !leaving().any(|seat| seat.is_late);
+        let final_stops = Some(FinalStops { awaits_proof, ..stops });
+        Wish { voters, standbys: wish.standbys + stops.voters - voters, final_stops, ..wish }
+    }
+
+    /// Returns whether a change would end the quorum of proven voters, although the proof of a new
+    /// replica is only seconds away.
+    pub(super) fn is_premature(&self, change: RoleChange) -> bool {
+        let is_proving =
+            |it: &Seat| it.is_good() && it.tenure.served.is_some() && !self.is_proven(it);
+        let counts = |it: &Seat| it.is_alive() && it.impaired.is_none() && self.is_proven(it);
+        self.wish.final_stops.is_some_and(|stops| stops.awaits_proof)
+            && self.seats.iter().any(is_proving)
+            && self.voters().filter(|it| counts(it)).count() > self.voters().count() / 2
+            && !self.has_quorum_after(change, counts)
     }
 
     /// Returns whether the cluster would not survive the stops that the readiness of a starting
@@ -168,6 +185,7 @@ impl Situation<'_> {
             let voter = self.displaced_by(&learner.tenure).max_by_key(order)?;
             let is_safe = self.is_proven(learner)
                 || !self.is_proven(voter)
+                    && (voter.tenure.is_restarted || proven > self.wish.voters / 2)
                 || proven > self.wish.voters / 2 + 1;
             is_safe.then_some((learner, voter))
         });
@@ -292,6 +310,8 @@ impl Situation<'_> {
 
 /// A version that cannot run mostly crashes within this time.
 const PROBATION: Duration = Duration::from_secs(5);
+/// The time in which a proof reaches the leader.
+const PROOF_DELAY: Duration = Duration::from_secs(1);
 /// The absence of a member counts from an election timeout of silence.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// The time within which a member that may stop has finished its requests.

@@ -27,6 +27,8 @@ use crate::tools::successor::Continuation;
 pub(super) struct ArchiveWorker {
     archive: Arc<OpenArchive>,
     running: Option<Arc<RunningTask>>,
+    /// Whether one of its keys has opened a newest backup.
+    has_key: Arc<AtomicBool>,
 }
 
 struct RunningTask {
@@ -37,7 +39,7 @@ struct RunningTask {
 
 impl ArchiveWorker {
     pub(super) fn new(archive: OpenArchive) -> Self {
-        Self { archive: Arc::new(archive), running: None }
+        Self { archive: Arc::new(archive), running: None, has_key: Arc::default() }
     }
 
     pub(super) fn begin(&mut self, task: ArchiveTask, config: &Config, node: Option<&Node>) {
@@ -49,12 +51,16 @@ impl ArchiveWorker {
             outcome: None.into(),
         }));
         let running = own.clone();
+        let has_key = self.has_key.clone();
         let config = config.clone();
         let source = node.map(Node::backup_source);
         let started = threads::spawn("quorate-archive", move || {
-            let outcome = contain(|| ArchiveOutcome {
-                result: running.carry_out(task, &config, source),
-                catalog: running.archive.catalog().map_err(|error| error.to_string()),
+            let outcome = contain(|| {
+                let result = running.carry_out(task, &config, source);
+                let catalog = running.archive.catalog().map_err(|error| error.to_string());
+                let newest = catalog.as_ref().ok().and_then(|it| it.backups.last());
+                let key_fault = newest.and_then(|name| running.key_fault(name, &has_key));
+                ArchiveOutcome { result, catalog, key_fault }
             });
             *running.outcome.lock() =
                 Some(outcome.unwrap_or_else(|| failed("its thread has panicked")));
@@ -113,6 +119,16 @@ impl RunningTask {
                 Ok(restore(BackupReader::begin(&empty_backup()?[..])?, config, how)?)
             }
         }
+    }
+
+    /// Reads the header of an encrypted backup, until that has once succeeded.
+    fn key_fault(&self, name: &BackupName, has_key: &AtomicBool) -> Option<String> {
+        if !name.is_encrypted || has_key.load(Ordering::Relaxed) {
+            return None;
+        }
+        let error = self.archive.read(name).err();
+        has_key.store(error.is_none(), Ordering::Relaxed);
+        error.filter(|it| matches!(it, ArchiveError::WrongKey { .. })).map(|it| it.to_string())
     }
 
     fn back_up(&self, source: Source, generation: u64, is_final: bool) -> Result<(), ArchiveFault> {
@@ -207,7 +223,7 @@ impl From<BackupError> for ArchiveFault {
 
 fn failed(cause: &str) -> ArchiveOutcome {
     let result = Err(ArchiveFault { cause: cause.to_owned(), is_damage: false });
-    ArchiveOutcome { result, catalog: Err(cause.to_owned()) }
+    ArchiveOutcome { result, catalog: Err(cause.to_owned()), key_fault: None }
 }
 
 /// Reads the header, which must be that of the name.

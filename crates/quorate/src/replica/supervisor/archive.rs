@@ -22,6 +22,8 @@ pub(super) struct ArchiveState {
     pub(super) listed: (Instant, Instant),
     /// Why the last listing has failed.
     pub(super) list_fault: Option<String>,
+    /// Why its keys do not open the newest backup.
+    key_fault: Option<String>,
     /// The running task, and its start.
     pub(super) task: Option<(ArchiveTask, Instant)>,
     /// When the last one ended.
@@ -52,6 +54,7 @@ impl ArchiveState {
             catalog: None,
             listed: (now, now),
             list_fault: None,
+            key_fault: None,
             task: None,
             ended: now,
             failure: None,
@@ -147,6 +150,7 @@ impl Supervisor {
             warn!(cause, "cannot read the archive");
         }
         archive.list_fault = fault;
+        archive.key_fault = outcome.key_fault;
         if let Ok(catalog) = outcome.catalog {
             archive.catalog = Some(catalog);
             archive.listed = (begun, now);
@@ -203,6 +207,7 @@ impl Supervisor {
         }
         let archive = &mut self.archive;
         let pause = match led {
+            None if archive.key_fault.is_some() && self.own.ready_ms.is_none() => FRESH,
             None if !is_cut_off && archive.catalog().is_some() => return archive.failure = None,
             None if !is_cut_off && archive.list_fault.is_some() && self.own.ready_ms.is_some() => {
                 LIST_INTERVAL_MAX
@@ -231,7 +236,9 @@ impl Supervisor {
                 || services[0].is_empty()
                 || services.iter().any(|it| catalog.has_name(it)))
         {
-            return Some(format!("it belongs to the service {name:?}; see former_name"));
+            return Some(format!(
+                "it belongs to the service {name:?}; use another prefix, or see former_name"
+            ));
         }
         let is_own = match &catalog.claim {
             _ if cluster == 0 => true,
@@ -308,7 +315,7 @@ impl Supervisor {
             is_overdue.then(|| format!("it has had no backup for over {} s", limit.as_secs()));
         Some(ArchiveHealth {
             age_seconds: age.map(|it| it.as_secs()),
-            fault: conflict.or(self.archive.fault()).or(overdue),
+            fault: conflict.or(self.archive.fault()).or(self.archive.key_fault.clone()).or(overdue),
         })
     }
 
@@ -334,7 +341,8 @@ impl Supervisor {
             .as_ref()
             .filter(|it| it.fault.is_none() && self.own.ready_ms.is_none())?;
         let conflict = self.archive_conflict(self.own.cluster, self.own.generation);
-        let fault = self.archive.list_fault.clone().or(conflict)?;
+        let fault =
+            self.archive.list_fault.clone().or(conflict).or(self.archive.key_fault.clone())?;
         Some(WaitCause::Archive {
             cause: format!("cannot use the archive, unlike the leader: {fault}"),
         })

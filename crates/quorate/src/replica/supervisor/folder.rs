@@ -316,7 +316,7 @@ impl Supervisor {
             None if self.own.is_half_fetched && !self.has_archive() => {
                 Some("it has only a part of the data".to_owned())
             }
-            None => None,
+            None => self.continuer(step.now).map(|it| format!("{} has the order already", it.name)),
         };
         match refusal.map_or_else(|| self.continue_archive(step), Err) {
             Ok(Some(how)) => self.force_new_cluster(how, step),
@@ -331,6 +331,8 @@ impl Supervisor {
         let mut note =
             ReplicaNote { predecessors: self.note.predecessors.clone(), ..Default::default() };
         add_predecessors(&mut note, Some(self.own.cluster).filter(|cluster| *cluster != 0));
+        // Its last report before the close must not let the others take the data for lost.
+        self.own.is_restoring = true;
         self.turn(FolderState::Closed, step);
         self.opened_with.members.clear();
         self.known = KnownCluster::default();

@@ -53,8 +53,8 @@ impl Leadership {
         if !self.has_warned && situation.has_unstated_final_stops() {
             self.has_warned = true;
             warn!(
-                "stopped replicas seem never to return; set `without_volumes`, or an update may \
-                 lose the data"
+                "by their names or their absence, stopped replicas seem never to return; set \
+                 `without_volumes`, or an update may lose the data"
             );
         }
     }
@@ -111,6 +111,7 @@ impl Supervisor {
             let pressed_since = state.pressed_since.unwrap_or(now);
             state.pressed_since = is_pressed.then_some(pressed_since);
             let is_informed = now >= state.since + REPORTS_WITHIN
+                && !self.expects_candidate(now)
                 && (self.listing.wanted.is_none() || now >= pressed_since + LISTING_WITHIN);
             let situation = Situation {
                 seats: &seats,

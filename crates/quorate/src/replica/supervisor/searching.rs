@@ -194,8 +194,19 @@ impl Supervisor {
         self.of_cluster(FRESH, now).filter(|it| it.has_usable_data()).max_by_key(|it| it.recency())
     }
 
+    /// Returns a replica that is making a new cluster, which this one will join without data.
+    pub(super) fn continuer(&self, now: Instant) -> Option<&Report> {
+        let continues = |it: &&Report| {
+            it.is_restoring || it.member != 0 && it.predecessors.contains(&self.own.cluster)
+        };
+        self.directory.fresh(now).find(continues).filter(|_| self.own.member == 0)
+    }
+
     /// Describes a cluster without a leader.
     pub(super) fn no_quorum(&self, now: Instant) -> WaitCause {
+        if self.continuer(now).is_some() {
+            return WaitCause::Joining;
+        }
         if let Some(other) = self.led(now).find(|it| it.cluster != self.own.cluster) {
             let cause = format!(
                 "{} serves another cluster; wipe the replicas of the one that you give up",

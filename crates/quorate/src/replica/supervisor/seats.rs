@@ -138,6 +138,13 @@ impl Supervisor {
         self.askers(FRESH, now).filter(is_free).map(candidate).collect()
     }
 
+    /// Returns whether an empty replica has responded, which is or will soon be a candidate.
+    pub(super) fn expects_candidate(&self, now: Instant) -> bool {
+        let is_ours = |it: &&Report| [0, self.own.cluster].contains(&it.cluster);
+        let mut reports = self.directory.fresh(now).filter(is_ours);
+        reports.any(|it| it.state() == DataState::Empty && !it.is_leaving)
+    }
+
     /// Returns how long the replica of a report has run by now.
     pub(super) fn tenure(&self, report: &Report, now: Instant) -> Tenure {
         let heard = self.directory.at(&report.address).map_or(now, |heard| heard.at);

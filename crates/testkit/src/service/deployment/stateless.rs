@@ -34,6 +34,7 @@ const ROLLOUTS: &[Action] = &[
     ("a rolling update", || Box::pin(rollouts::roll())),
     ("a blue-green switch", || Box::pin(rollouts::switch())),
     ("a version that crashes", || Box::pin(rollouts::crash_new_version())),
+    ("a version that crashes after a signal", || Box::pin(rollouts::crash_after_signal())),
     ("scaling", || Box::pin(rollouts::scale())),
     ("the loss of a machine", || Box::pin(rollouts::lose_machine())),
 ];

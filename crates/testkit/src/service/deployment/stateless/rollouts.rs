@@ -61,8 +61,8 @@ pub(super) async fn switch() {
 
 /// Starts pods that crash before the platform has seen them ready, and takes them back.
 pub(super) async fn crash_new_version() {
-    // The old version has proven itself.
-    sleep(secs(5)).await;
+    // The old version may not have proven itself yet.
+    sleep(secs(pick(&[0, 5]))).await;
     disturb();
     fleet::change_version();
     let keeps_folders = chance(50);
@@ -88,6 +88,24 @@ pub(super) async fn crash_new_version() {
     }
     ready_since.into_keys().for_each(|pod| delete(pod, Ending::Kill));
     sleep(secs(4)).await;
+}
+
+/// Signals an old pod as soon as a new one is ready, which crashes moments later. Then rolls back.
+pub(super) async fn crash_after_signal() {
+    sleep(secs(7)).await;
+    disturb();
+    let old = live();
+    fleet::change_version();
+    let mut new = create(1);
+    let goes_on = reaches(PROGRESS_WITHIN, || is_ready(new[0])).await;
+    ensure(goes_on, "a rollout goes on", states());
+    delete(pick(&old), Ending::Signal);
+    new.extend(create(usize::from(old.len() > 1)));
+    sleep(pods::up_to(secs(2))).await;
+    new.into_iter().for_each(|pod| delete(pod, Ending::Kill));
+    MAY_RESTORE.set(shape().has_archive);
+    fleet::change_version();
+    create(1);
 }
 
 pub(super) async fn scale() {
