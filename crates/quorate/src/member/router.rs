@@ -1,5 +1,8 @@
 //! Members and remote clients on the port of an axum service.
 
+mod connection;
+mod listener;
+
 use std::future::IntoFuture as _;
 use std::net::SocketAddr;
 use std::sync::{Arc, Once};
@@ -25,10 +28,14 @@ use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use self::connection::WatchedStream;
+use self::listener::{HttpCaller, LimitedListener};
 use crate::client::pending::Pending;
 use crate::config::route::RouteExposure;
+use crate::data::descriptors::Share;
 use crate::error::Error;
 use crate::member::node::Node;
+use crate::member::simulated::DEVICES;
 
 impl Node {
     /// Returns the route `/quorate`, which passes the connections of members and remote clients to
@@ -56,6 +63,15 @@ impl Node {
     ///
     /// If the member has a port of its own and its address does not name the route, the route
     /// admits only members and clients with a secret or with TLS.
+    ///
+    /// Handlers can extract `ConnectInfo<SocketAddr>`. For a layer that runs before the routing,
+    /// pass `Router::new().fallback_service(layer.layer(app))`.
+    ///
+    /// The server leaves the member its [share](crate::descriptors::Share) of the file descriptors,
+    /// and further connections wait. One that sends no complete header within 75 s is closed. While
+    /// others wait, that takes 1 s, and connections that were unused for 15 s are closed, too.
+    ///
+    /// The shutdown has three steps:
     ///
     /// 1. New requests to `app` get the status 503. Running handlers have 10 s to respond.
     /// 2. The member [closes](Self::close). It is reachable until it has transferred leadership.
@@ -88,7 +104,7 @@ impl Node {
     where
         L: Listener<Addr: fmt::Debug>,
     {
-        serve_with(self.entrance(), listener, app, shutdown, Duration::MAX, || self.close()).await
+        serve_with(self.entrance(), listener, app, shutdown, GRACE_PERIOD, || self.close()).await
     }
 
     fn entrance(&self) -> Entrance {
@@ -160,13 +176,16 @@ pub(crate) async fn serve_with(
     close: impl FnOnce() -> Pending<()>,
 ) -> Result<(), Error> {
     let _warned = entrance.open();
-    let drain_time = DRAIN_TIMEOUT.min(grace_period / 3);
+    let drain_time = grace_period / 3;
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
     let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
     let (stop, stopped) = oneshot::channel::<()>();
     // A merged router would bring a fallback without the layer.
     let app = app.route(UPGRADE_PATH, get(upgrade).with_state(entrance));
+    let app = app.layer(middleware::from_fn(watch_connection));
+    let app = app.into_make_service_with_connect_info::<HttpCaller>();
+    let listener = LimitedListener::new(listener, DEVICES.get().is_none().then(Share::now));
     let server = axum::serve(listener, app).with_graceful_shutdown(async {
         let _dropped = stopped.await;
     });
@@ -179,6 +198,18 @@ pub(crate) async fn serve_with(
     drop(stop);
     let _late = timeout(drain_time, server).await;
     closed
+}
+
+/// Adds the caller's address to a request, and keeps its connection from counting as idle.
+async fn watch_connection(
+    ConnectInfo(caller): ConnectInfo<HttpCaller>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if let Some(address) = caller.address {
+        request.extensions_mut().insert(ConnectInfo(address));
+    }
+    caller.connection.run(request, next).await
 }
 
 /// Runs a handler of the application, unless the shutdown has begun.
@@ -241,16 +272,19 @@ fn accept_key(headers: &HeaderMap) -> Option<String> {
 /// Takes a TCP connection out of the runtime, so that busy handlers delay no heartbeat. Any other
 /// stream is relayed.
 fn into_socket(upgraded: Upgraded) -> io::Result<Socket> {
-    match downcast::<TokioIo<TcpStream>>(upgraded) {
-        Ok(parts) if parts.read_buf.is_empty() => Ok(parts.io.into_inner().into_std()?.into()),
+    let watched = downcast::<TokioIo<WatchedStream<TcpStream>>>(upgraded);
+    let parts = watched.map(|it| (it.io.into_inner().stream, it.read_buf)).or_else(|upgraded| {
+        downcast::<TokioIo<TcpStream>>(upgraded).map(|it| (it.io.into_inner(), it.read_buf))
+    });
+    match parts {
+        Ok((stream, unread)) if unread.is_empty() => Ok(stream.into_std()?.into()),
         // The caller has sent bytes before it had the response, which the protocol forbids.
         Ok(_) => Err(io::ErrorKind::InvalidData.into()),
         Err(upgraded) => Socket::relay_tokio(TokioIo::new(upgraded)),
     }
 }
 
-/// More than the default request timeout. Twice this is less than the 30 s after which Kubernetes
-/// kills a process.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default of Kubernetes. A third of it is more than the default request timeout.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 const WEBSOCKET_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";

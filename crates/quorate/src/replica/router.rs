@@ -20,7 +20,8 @@ impl Replica {
 
     /// Serves `app` and the route `/quorate` as [`Node::serve`](crate::Node::serve) does, until
     /// `shutdown` completes or the replica stops. It then ends both in the same order, with
-    /// [`Self::shutdown`]. Needs the feature `axum`.
+    /// [`Self::shutdown`]. Handlers, and then responses, have a third of the
+    /// [grace period](crate::Replicas::grace_period). Needs the feature `axum`.
     ///
     /// # Errors
     ///

@@ -1,0 +1,130 @@
+//! The listener of `serve`, which leaves file descriptors to the member.
+
+use std::any::Any;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
+
+use super::connection::{HttpConnection, WatchedStream};
+use crate::data::descriptors::Share;
+
+/// Limits the connections of a listener, and closes those that send no request.
+pub(super) struct LimitedListener<L> {
+    listener: L,
+    /// `None` if connections take no descriptors.
+    share: Option<Share>,
+    free: Arc<Semaphore>,
+    connections: OpenConnections,
+}
+
+struct OpenConnections {
+    all: Vec<Weak<HttpConnection>>,
+    checked: Instant,
+    warned: Option<Instant>,
+}
+
+/// The connection of a request.
+#[derive(Clone)]
+pub(super) struct HttpCaller {
+    pub(super) connection: Arc<HttpConnection>,
+    pub(super) address: Option<SocketAddr>,
+}
+
+impl<L: Listener> LimitedListener<L> {
+    pub(super) fn new(listener: L, share: Option<Share>) -> Self {
+        let limit = share.map_or(usize::MAX, |share| share.connections_max() as usize);
+        let free = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
+        let connections =
+            OpenConnections { all: Vec::new(), checked: Instant::now(), warned: None };
+        Self { listener, share, free, connections }
+    }
+
+    async fn permit(&mut self) -> OwnedSemaphorePermit {
+        let acquiring = self.free.clone().acquire_owned();
+        let is_full = self.free.available_permits() == 0;
+        self.connections.check_during(acquiring, is_full).await.expect("it is never closed")
+    }
+
+    /// Returns whether a connection has one of the last descriptors, because the rest of the
+    /// process has opened more since the server began.
+    fn is_in_reserve(&self, stream: &dyn Any) -> bool {
+        self.share
+            .zip(stream.downcast_ref::<TcpStream>())
+            .is_some_and(|(share, it)| !share.admits(it))
+    }
+}
+
+impl OpenConnections {
+    /// Closes idle connections until `future` completes.
+    async fn check_during<T>(&mut self, future: impl Future<Output = T>, is_full: bool) -> T {
+        let interval = if is_full { FULL_INTERVAL } else { CHECK_INTERVAL };
+        let mut future = pin!(future);
+        loop {
+            if self.checked.elapsed() >= interval {
+                self.check(is_full);
+            }
+            if let Ok(output) = timeout_at(self.checked + interval, future.as_mut()).await {
+                return output;
+            }
+        }
+    }
+
+    fn check(&mut self, is_full: bool) {
+        self.checked = Instant::now();
+        self.all.retain(|it| it.upgrade().map(|open| open.close_if_idle(is_full)).is_some());
+        if is_full && self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned = Some(self.checked);
+            let connections = self.all.len();
+            warn!(connections, "the other file descriptors are the member's: raise the limit");
+        }
+    }
+}
+
+impl<L: Listener> Listener for LimitedListener<L> {
+    type Io = WatchedStream<L::Io>;
+    type Addr = L::Addr;
+
+    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
+        loop {
+            let permit = self.permit().await;
+            let (stream, address) =
+                self.connections.check_during(self.listener.accept(), false).await;
+            if !self.is_in_reserve(&stream) {
+                let stream = WatchedStream::new(stream, permit);
+                self.connections.all.push(Arc::downgrade(&stream.connection));
+                return (stream, address);
+            }
+            drop(stream);
+            self.connections.check_during(sleep(FULL_INTERVAL), true).await;
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<Self::Addr> {
+        self.listener.local_addr()
+    }
+}
+
+impl<L: Listener> Connected<IncomingStream<'_, LimitedListener<L>>> for HttpCaller {
+    fn connect_info(stream: IncomingStream<'_, LimitedListener<L>>) -> Self {
+        let address: &dyn Any = stream.remote_addr();
+        Self {
+            connection: stream.io().connection.clone(),
+            address: address.downcast_ref().copied(),
+        }
+    }
+}
+
+/// How often idle connections are looked for, usually and while new ones have to wait.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const FULL_INTERVAL: Duration = Duration::from_millis(100);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
