@@ -18,6 +18,7 @@ mod layer;
 mod order;
 mod rows;
 mod scan;
+mod spiller;
 mod tombstones;
 mod view;
 

@@ -1,7 +1,6 @@
 //! The engine: writes, freezing and spilling.
 
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_types::ByteSize;
 
 use super::layer::Layer;
+use super::spiller::Spiller;
 use super::view::Layers;
 use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds, fits};
@@ -73,7 +73,7 @@ impl std::fmt::Debug for BufferedEngine {
 /// The locks are taken in the order of the fields.
 struct WriteBuffer {
     /// Held while the active layer is changed or replaced.
-    writer: Mutex<Spiller>,
+    writer: Mutex<Option<Spiller>>,
     /// Held while the engine below is changed.
     spilling: Mutex<()>,
     layers: RwLock<Arc<Layers>>,
@@ -82,9 +82,6 @@ struct WriteBuffer {
     below: Arc<dyn Engine>,
     latch: FailureLatch,
 }
-
-/// The last thread that was started to spill a layer; it may have ended.
-type Spiller = Option<JoinHandle<()>>;
 
 impl BufferedEngine {
     /// Creates a buffer in front of `below`, which has the tables `tables`. From then on, `below`
@@ -123,7 +120,7 @@ impl BufferedEngine {
     /// Freezes the active layer if it is full, after a batch of `written` bytes has taken `memory`.
     fn make_room(
         &self,
-        writer: &mut MutexGuard<'_, Spiller>,
+        writer: &mut MutexGuard<'_, Option<Spiller>>,
         written: usize,
         memory: u64,
     ) -> Result<(), StorageError> {
@@ -153,15 +150,15 @@ impl BufferedEngine {
             }
         }
         buffer.spill()?;
-        join(writer.take());
         buffer.freeze(writer);
-        if self.options.spills_in_background {
+        if self.options.spills_in_background && writer.is_none() {
             let buffer = Arc::clone(buffer);
             // A failure is latched, and the next call reports it.
             let spill = move || drop(buffer.spill());
             // Without a thread, the write that fills the next layer spills this one.
-            **writer = thread::Builder::new().name("quorate-spill".to_owned()).spawn(spill).ok();
+            **writer = Spiller::start(spill);
         }
+        writer.iter().for_each(Spiller::order);
         Ok(())
     }
 }
@@ -187,7 +184,7 @@ impl WriteBuffer {
 
     /// Applies a batch to the active layer, and returns the memory that it takes there. Readers see
     /// it once it is complete.
-    fn apply(&self, _writer: &MutexGuard<'_, Spiller>, batch: &WriteBatch) -> u64 {
+    fn apply(&self, _writer: &MutexGuard<'_, Option<Spiller>>, batch: &WriteBatch) -> u64 {
         let mut active = self.layers.read().active.clone();
         let before = active.memory_bytes();
         active.apply(batch);
@@ -197,7 +194,7 @@ impl WriteBuffer {
     }
 
     /// Freezes the active layer, unless it is empty or there is a frozen one.
-    fn freeze(&self, _writer: &MutexGuard<'_, Spiller>) {
+    fn freeze(&self, _writer: &MutexGuard<'_, Option<Spiller>>) {
         self.publish(|layers| {
             if layers.frozen.is_none() && !layers.active.is_empty() {
                 let spare = self.spare.lock().take();
@@ -229,14 +226,7 @@ impl WriteBuffer {
 impl Drop for BufferedEngine {
     fn drop(&mut self) {
         let spiller = self.shared.writer.lock().take();
-        join(spiller);
-    }
-}
-
-fn join(spiller: Spiller) {
-    if let Some(thread) = spiller {
-        // After a panic the layer is still frozen, and the next spill repeats the work.
-        let _ = thread.join();
+        spiller.into_iter().for_each(Spiller::join);
     }
 }
 
