@@ -3,6 +3,7 @@
 
 mod codec;
 mod frames;
+mod long_message;
 mod messages;
 mod payload;
 

@@ -75,6 +75,9 @@ pub enum FieldValue {
 pub struct Output<'a> {
     bytes: &'a mut Vec<u8>,
     is_stored: bool,
+    /// The bytes that the caller appends, before and after their message is reached.
+    announced_size: usize,
+    omitted_size: usize,
 }
 
 /// Returns a message as it is sent.
@@ -138,13 +141,13 @@ impl FieldValue {
 impl<'a> Output<'a> {
     /// Appends what is sent to another process.
     pub fn sent(bytes: &'a mut Vec<u8>) -> Self {
-        Self { bytes, is_stored: false }
+        Self { bytes, is_stored: false, announced_size: 0, omitted_size: 0 }
     }
 
     /// Appends what the state machine keeps. All releases must produce the same bytes, so errors
     /// have neither flags nor texts.
     pub fn stored(bytes: &'a mut Vec<u8>) -> Self {
-        Self { bytes, is_stored: true }
+        Self { bytes, is_stored: true, announced_size: 0, omitted_size: 0 }
     }
 
     /// Appends a field, unless it has its default.
@@ -154,9 +157,17 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// Makes all lengths include `size` further bytes of the first message with a derive of `prost`.
+    /// That message must end the output, and the caller appends those bytes.
+    #[must_use]
+    pub fn followed_by(self, size: usize) -> Self {
+        Self { announced_size: size, ..self }
+    }
+
     /// Appends the fields of a message with a derive of `prost`.
     pub fn fields_of(&mut self, message: &impl prost::Message) {
         message.encode_raw(self.bytes);
+        self.omitted_size += std::mem::take(&mut self.announced_size);
     }
 
     /// Appends a field with the message that `write` appends.
@@ -165,7 +176,7 @@ impl<'a> Output<'a> {
         let at = self.bytes.len();
         self.bytes.push(0);
         write(self);
-        let size = self.bytes.len() - at - 1;
+        let size = self.bytes.len() - at - 1 + self.omitted_size;
         if size < 0x80 {
             self.bytes[at] = size as u8;
             return;

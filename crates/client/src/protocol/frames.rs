@@ -5,10 +5,13 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
+use quorate_kv_api::protocol::Response;
 use quorate_types::codec::Output;
 use thiserror::Error;
 
+use super::MemberMessage;
 use super::codec::Message;
+use super::long_message::{LongMessage, encoded_size};
 
 /// Why bytes from the other side cannot be read. The connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -48,6 +51,8 @@ pub struct FrameQueue {
     quick: VecDeque<Vec<u8>>,
     ordered: VecDeque<Queued>,
     size: usize,
+    /// The memory of the long messages beyond their size.
+    overhead: usize,
     is_ordered_next: bool,
     scratch: Vec<u8>,
     /// The payload that the other side has not acknowledged, and what this side has not.
@@ -60,7 +65,7 @@ enum Queued {
     /// Messages with their lengths.
     Short(Vec<u8>),
     /// The rest of one message.
-    Long(Bytes),
+    Long(LongMessage),
 }
 
 impl FrameQueue {
@@ -79,12 +84,35 @@ impl FrameQueue {
         self.push_scratch(lane);
     }
 
+    /// Adds a reply to [`Lane::BySize`], without a copy of a large range.
+    pub fn push_reply(&mut self, mut reply: MemberMessage) {
+        let kvs = match &mut reply {
+            MemberMessage::Reply(_, Ok(Response::Range(range)))
+                if self.version > 1 && encoded_size(&range.kvs) > FRAME_SIZE_MAX =>
+            {
+                std::mem::take(&mut range.kvs)
+            }
+            _ => return self.push(Lane::BySize, &reply),
+        };
+        let mut head = Vec::new();
+        quorate_types::codec::Record::write_fields(
+            &reply,
+            &mut Output::sent(&mut head).followed_by(encoded_size(&kvs)),
+        );
+        self.push_long(LongMessage::new(head.into(), kvs));
+    }
+
+    fn push_long(&mut self, message: LongMessage) {
+        self.size += message.size();
+        self.overhead += message.overhead();
+        self.ordered.push_back(Queued::Long(message));
+    }
+
     fn push_scratch(&mut self, lane: Lane) {
         let size = self.scratch.len() + LENGTH_SIZE_MAX;
         if size > FRAME_SIZE_MAX {
-            self.size += self.scratch.len();
-            self.ordered.push_back(Queued::Long(std::mem::take(&mut self.scratch).into()));
-            return;
+            let encoded = std::mem::take(&mut self.scratch).into();
+            return self.push_long(LongMessage::new(encoded, Vec::new()));
         }
         let is_quick = lane == Lane::Quick || lane == Lane::BySize && size <= QUICK_SIZE_MAX;
         let open = match self.ordered.back_mut() {
@@ -116,9 +144,14 @@ impl FrameQueue {
     /// Returns that number without the long message that is next.
     pub fn backlog(&self) -> usize {
         match self.ordered.front() {
-            Some(Queued::Long(rest)) => self.size - rest.len(),
+            Some(Queued::Long(rest)) => self.size - rest.size(),
             _ => self.size,
         }
+    }
+
+    /// Returns the memory of the messages that are not completely sent.
+    pub fn memory(&self) -> usize {
+        self.size + self.overhead
     }
 
     /// Takes note of the payload and the acknowledgements that the same connection has read.
@@ -150,11 +183,16 @@ impl FrameQueue {
             let (kind, payload) = match next {
                 None => continue,
                 Some(Queued::Short(messages)) => (MESSAGES, messages.into()),
-                Some(Queued::Long(rest)) if rest.len() <= FRAME_SIZE_MAX => (LAST_PART, rest),
                 Some(Queued::Long(mut rest)) => {
-                    let part = rest.split_to(FRAME_SIZE_MAX);
-                    self.ordered.push_front(Queued::Long(rest));
-                    (PART, part)
+                    self.overhead -= rest.overhead();
+                    let part = rest.take(FRAME_SIZE_MAX);
+                    if rest.size() == 0 {
+                        (LAST_PART, part)
+                    } else {
+                        self.overhead += rest.overhead();
+                        self.ordered.push_front(Queued::Long(rest));
+                        (PART, part)
+                    }
                 }
             };
             self.size -= payload.len();

@@ -44,7 +44,12 @@ impl Output<'_> {
         write: &dyn Fn(&mut Output<'_>) -> u32,
     ) {
         let mut data = Vec::new();
-        let code = write(&mut Output { bytes: &mut data, is_stored: self.is_stored });
+        let code = write(&mut Output {
+            bytes: &mut data,
+            is_stored: self.is_stored,
+            announced_size: 0,
+            omitted_size: 0,
+        });
         let mut record = ErrorRecord { code, data: data.into(), ..ErrorRecord::default() };
         if !self.is_stored {
             record.flags = flags;
