@@ -8,6 +8,8 @@
 x-replica: &replica
   image: registry.example/shop:1
   restart: unless-stopped
+  # Quorate takes half of it.
+  mem_limit: 256m
   stop_grace_period: 60s
   environment:
     SHOP_REPLICAS: dns=shop-peers:2380

@@ -32,6 +32,8 @@ metadata:
   name: shop
 spec:
   replicas: 3
+  # A version that crashes soon after it is ready stops no old pod.
+  minReadySeconds: 10
   strategy:
     rollingUpdate:
       # No old pod stops before a new one is ready, so even a lost signal does no harm.
@@ -61,6 +63,13 @@ spec:
       containers:
         - name: shop
           image: registry.example/shop:1
+          # Quorate takes half of the limit.
+          resources:
+            requests:
+              cpu: 250m
+              memory: 256Mi
+            limits:
+              memory: 256Mi
           env:
             - name: SHOP_REPLICAS
               value: dns=shop-peers:2380

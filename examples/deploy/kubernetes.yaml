@@ -64,6 +64,13 @@ spec:
       containers:
         - name: shop
           image: registry.example/shop:1
+          # Quorate takes half of the limit.
+          resources:
+            requests:
+              cpu: 250m
+              memory: 256Mi
+            limits:
+              memory: 256Mi
           env:
             - name: SHOP_REPLICAS
               value: stateful-set=shop-peers:2380

@@ -12,12 +12,14 @@ mod cluster {
     mod golden;
     mod group;
     mod members;
+    mod memory;
     mod networks;
     mod new_addresses;
     mod opening;
     mod own_port;
     mod replicas;
     mod rivals;
+    mod serving;
     mod snapshots;
     mod space;
     mod survival;

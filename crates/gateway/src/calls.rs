@@ -1,5 +1,7 @@
 //! Common handling of all calls: deadlines, loss of the leader, and shutdown.
 
+pub(crate) mod large_body;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -123,7 +125,7 @@ impl CallLimits {
                 },
                 None => reply.await,
             };
-            explained(response, uri.path())
+            large_body::counted(explained(response, uri.path()), &self.operator)
         };
         call.observe(response.headers());
         response.map(|body| CallBody {

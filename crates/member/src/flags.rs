@@ -247,6 +247,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             flag("keep-history-bytes", "1073741824", "Size of the kept changes, with that age."),
             flag("compact-when-full", "false", "Compacts when the quota or a disk is nearly full."),
             flag("scrub-interval", "168h", "Time between two checks of all files. 0: never."),
+            flag("memory", "", "Memory budget, such as 128MiB. Default: half of the container."),
             flag("hold-cluster-version", "", "Version that the cluster stays at, for a rollback."),
             flag(
                 "replace-dead-members",

@@ -154,6 +154,9 @@ fn with_times(given: &FlagValues, mut config: Config) -> Result<Config, BadValue
         }
         None => {}
     }
+    if given.some_text("memory").is_some() {
+        config = config.memory(given.parse("memory")?);
+    }
     if given.some_text("hold-cluster-version").is_some() {
         config = config.hold_cluster_version(given.parse("hold-cluster-version")?);
     }
@@ -216,7 +219,7 @@ fn with_limits(given: &FlagValues, config: Config) -> Result<Config, BadValue> {
     };
     let quota = match given.parse::<i64>("quota-backend-bytes")? {
         ..0 => None,
-        0 => Some(DEFAULT_QUOTA),
+        0 => cfg!(feature = "rocksdb").then_some(DEFAULT_QUOTA),
         quota => {
             Some(ByteSize::new(at_least("quota-backend-bytes", quota.unsigned_abs(), 1 << 20)))
         }
@@ -248,6 +251,6 @@ fn refuse_data_of_etcd(folder: &Path) -> Result<(), BadValue> {
     Ok(())
 }
 
-/// Defaults of etcd. The checkpoint engine holds less.
-const DEFAULT_QUOTA: ByteSize = ByteSize::gib(if cfg!(feature = "rocksdb") { 2 } else { 1 });
+/// Defaults of etcd. The checkpoint engine has a quota of its own.
+const DEFAULT_QUOTA: ByteSize = ByteSize::gib(2);
 const SLOW_REQUEST: Duration = Duration::from_millis(300);

@@ -1,7 +1,9 @@
 //! The configuration of a member.
 
+pub(crate) mod budget;
 pub(crate) mod client_limits;
 pub(crate) mod cluster;
+mod container;
 #[cfg(feature = "tls-no-provider")]
 mod credentials;
 mod data;
@@ -27,7 +29,6 @@ use std::time::Duration;
 use quorate_discovery::Discovery;
 use quorate_kv_api::{COMMANDS_VERSION, GUARDED_VERSION, Limits};
 use quorate_mvcc::V2History;
-use quorate_raft_node::core::Tuning;
 use quorate_streams::Dialer;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
@@ -85,14 +86,17 @@ pub struct Config {
     /// Whether the folder is a temporary copy, with links to the table files of the original.
     #[cfg(feature = "durable")]
     pub(crate) is_shadow: bool,
-    pub(crate) cache_size: ByteSize,
-    pub(crate) write_buffer_size: ByteSize,
-    pub(crate) flush_after_size: ByteSize,
+    pub(crate) memory: Option<ByteSize>,
+    pub(crate) cache_size: Option<ByteSize>,
+    pub(crate) write_buffer_size: Option<ByteSize>,
+    pub(crate) flush_after_size: Option<ByteSize>,
     pub(crate) log_keep_entries: u64,
     pub(crate) log_keep_size: ByteSize,
     pub(crate) snapshot_rate_max: Option<ByteSize>,
     pub(crate) auto_compaction: AutoCompaction,
     pub(crate) kept_history: Option<KeptHistory>,
+    /// Whether `kept_history` is the default of replicas, which gives way to the memory budget.
+    pub(crate) is_history_default: bool,
     pub(crate) compact_when_full: bool,
     pub(crate) replace_dead_members: Option<Duration>,
     pub(crate) space_quota: Option<ByteSize>,
@@ -181,14 +185,16 @@ impl Config {
             engine: None,
             #[cfg(feature = "durable")]
             is_shadow: false,
-            cache_size: ByteSize::mib(64),
-            write_buffer_size: ByteSize::mib(64),
-            flush_after_size: ByteSize::mib(32),
+            memory: None,
+            cache_size: None,
+            write_buffer_size: None,
+            flush_after_size: None,
             log_keep_entries: 10_000,
             log_keep_size: ByteSize::mib(64),
             snapshot_rate_max: None,
             auto_compaction: AutoCompaction::Off,
             kept_history: None,
+            is_history_default: false,
             compact_when_full: false,
             replace_dead_members: None,
             space_quota: None,
@@ -462,31 +468,13 @@ impl Config {
         )?;
         within("slow_request", self.slow_request, millisecond, second * 3600)?;
         within("requests_pending_max", self.requests_pending_max, 1, 1_000_000)?;
-        let size = |field, value: ByteSize, least: ByteSize, most: ByteSize| {
-            if (least..=most).contains(&value) {
-                return Ok(());
-            }
-            Err(wrong(field, value.to_string(), format!("{least} to {most}")))
-        };
-        size("cache_size", self.cache_size, ByteSize::mib(1), ByteSize::gib(1024))?;
-        size("write_buffer_size", self.write_buffer_size, ByteSize::mib(1), ByteSize::gib(16))?;
-        size("flush_after_size", self.flush_after_size, ByteSize::kib(64), ByteSize::gib(16))?;
-        within("log_keep_entries", self.log_keep_entries, 0, 10_000_000)?;
-        size("log_keep_size", self.log_keep_size, ByteSize::new(0), ByteSize::gib(16))?;
-        if let Some(rate) = self.snapshot_rate_max {
-            size("snapshot_rate_max", rate, SNAPSHOT_RATE_MIN, ByteSize::new(u64::MAX))?;
-        }
-        let bytes = u64::from(self.limits.request_bytes_max);
-        size("limits.request_bytes_max", ByteSize::new(bytes), ByteSize::kib(1), REQUEST_SIZE_MAX)?;
+        self.validate_sizes()?;
         within("limits.txn_ops_max", self.limits.txn_ops_max, TXN_OPS_MIN, 65_536)?;
         within("limits.lease_ttl_min", self.limits.lease_ttl_min, 0, Limits::LEASE_TTL_MAX)?;
         let day = second * 86_400;
         within("lease_checkpoint_interval", self.lease_checkpoint_interval, second, day)?;
         if let Some(interval) = self.hash_check_interval {
             within("hash_check_interval", interval, second, day * 3_650)?;
-        }
-        if let Some(quota) = self.space_quota {
-            size("space_quota", quota, ByteSize::mib(1), ByteSize::new(u64::MAX))?;
         }
         self.validate_maintenance()
     }
@@ -509,6 +497,34 @@ impl Config {
         }
     }
 
+    fn validate_sizes(&self) -> Result<(), ConfigError> {
+        let size = |field, value: ByteSize, least: ByteSize, most: ByteSize| {
+            if (least..=most).contains(&value) {
+                return Ok(());
+            }
+            Err(wrong(field, value.to_string(), format!("{least} to {most}")))
+        };
+        for (field, value, least, most) in [
+            ("memory", self.memory, budget::MEMORY_MIN, budget::MEMORY_MAX),
+            ("cache_size", self.cache_size, ByteSize::mib(1), ByteSize::gib(1024)),
+            ("write_buffer_size", self.write_buffer_size, ByteSize::mib(1), ByteSize::gib(16)),
+            ("flush_after_size", self.flush_after_size, ByteSize::kib(64), ByteSize::gib(16)),
+            (
+                "snapshot_rate_max",
+                self.snapshot_rate_max,
+                SNAPSHOT_RATE_MIN,
+                ByteSize::new(u64::MAX),
+            ),
+            ("space_quota", self.space_quota, ByteSize::mib(1), ByteSize::new(u64::MAX)),
+        ] {
+            value.map_or(Ok(()), |value| size(field, value, least, most))?;
+        }
+        within("log_keep_entries", self.log_keep_entries, 0, 10_000_000)?;
+        size("log_keep_size", self.log_keep_size, ByteSize::new(0), ByteSize::gib(16))?;
+        let bytes = u64::from(self.limits.request_bytes_max);
+        size("limits.request_bytes_max", ByteSize::new(bytes), ByteSize::kib(1), REQUEST_SIZE_MAX)
+    }
+
     fn validate_client_urls(&self) -> Result<(), ConfigError> {
         within("client_urls (number)", self.client_urls.len(), 0, Limits::MEMBER_URLS_MAX)?;
         let size_max = Limits::MEMBER_TEXT_MAX;
@@ -522,19 +538,6 @@ impl Config {
                 Err(wrong("client_urls", format!("{url:?}"), expected))
             }
             None => Ok(()),
-        }
-    }
-
-    pub(crate) fn tuning(&self) -> Tuning {
-        Tuning {
-            heartbeat_interval: self.heartbeat_interval,
-            election_timeout: self.election_timeout,
-            commands_pending_max: self.requests_pending_max,
-            log_keep_entries: self.log_keep_entries,
-            log_keep_size: self.log_keep_size,
-            snapshot_rate_max: self.snapshot_rate_max,
-            flush_after_size: self.flush_after_size,
-            ..Tuning::default()
         }
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod logins;
 pub(crate) mod long_reads;
 pub(crate) mod machine;
 pub(crate) mod maintenance;
+pub(crate) mod memory;
 pub(crate) mod monitoring;
 pub(crate) mod no_network;
 pub(crate) mod node;
@@ -93,6 +94,7 @@ pub(crate) struct Member {
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
     pub(crate) space_quota: SpaceQuota,
+    pub(crate) memory: memory::MemberMemory,
     /// When the size of the state was last measured for the quota, and the result.
     pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
     pub(crate) room: Arc<room::DiskSpace>,

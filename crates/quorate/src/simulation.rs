@@ -16,6 +16,7 @@ pub use crate::member::maintenance::membership::MemberFacts;
 #[doc(hidden)]
 pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
+pub use crate::member::memory::pool::UnsentResponses;
 #[doc(hidden)]
 pub use crate::member::remote;
 #[doc(hidden)]

@@ -6,6 +6,7 @@ mod checks;
 mod contention;
 mod depot;
 mod determinism;
+mod memory;
 mod network;
 mod planted_bugs;
 mod processes;
@@ -13,6 +14,7 @@ mod promises;
 mod roles;
 #[path = "../../common/sampling.rs"]
 mod sampling;
+mod serving;
 mod watches;
 
 use quorate::Replica;

@@ -10,6 +10,7 @@ use quorate::api::{
 use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
+use crate::calls::large_body::measured;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
 use crate::refusal;
@@ -23,7 +24,7 @@ impl Kv for MemberAccess {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        response(client.range(request)).await
+        response(client.range(request)).await.map(measured)
     }
 
     type RangeStreamStream = BoxStream<'static, Result<RangePart, Status>>;
@@ -67,12 +68,12 @@ impl Kv for MemberAccess {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        response(client.delete_with(request)).await
+        response(client.delete_with(request)).await.map(measured)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        response(client.txn_with(request)).await
+        response(client.txn_with(request)).await.map(measured)
     }
 
     async fn compact(

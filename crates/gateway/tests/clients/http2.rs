@@ -4,6 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use quorate::{ByteSize, Config, MemoryData, Node, Range};
+use quorate_gateway::Gateway;
+
 use crate::TestServer;
 
 const DATA: u8 = 0;
@@ -59,6 +62,23 @@ impl Connection {
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const SERVING: [u8; 2] = [8, 1];
+
+#[test]
+fn an_unread_response_counts_for_the_memory_until_another_read_needs_that() {
+    let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(32));
+    let node = Node::open(config.request_timeout(Duration::from_secs(120))).unwrap();
+    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
+    let served = TestServer { node, gateway };
+    for key in 0..10 {
+        served.node.put(format!("a{key}"), vec![0; 1 << 20]).wait().unwrap();
+    }
+    // It never opens its window again.
+    let mut connection = Connection::to(&served);
+    connection.call(1, b"\x41\x01a", "/etcdserverpb.KV/Range", b"\x0a\x01a\x12\x01b");
+    assert!(served.node.metrics().responses_size >= 10 << 20);
+    assert_eq!(served.node.list(Range::prefix("a")).wait().unwrap().len(), 10);
+    assert_eq!(served.node.metrics().responses_size, 0);
+}
 
 #[test]
 fn invalid_authorities_are_accepted_each_time_they_are_sent() {

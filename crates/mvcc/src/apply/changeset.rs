@@ -280,6 +280,7 @@ impl<'a> Changeset<'a> {
         }
         let size: usize = self.history.iter().map(|(_, record)| record.encoded().len()).sum();
         self.shared.changes_size.fetch_add(size as u64, Ordering::Relaxed);
+        self.shared.changes_count.fetch_add(self.history.len() as u64, Ordering::Relaxed);
         self.versions.drain(VERSIONS, batch);
         self.lease_keys.drain(LEASE_KEYS, batch);
         self.live.drain(LIVE, batch);

@@ -51,6 +51,12 @@ impl RangeReading {
         Ok(Self { source, revision: head.revision, request: request.clone(), walk, is_part })
     }
 
+    /// Returns the memory of the response so far, in bytes. Not for applications.
+    #[doc(hidden)]
+    pub fn response_size(&self) -> u64 {
+        self.walk.as_ref().map_or(0, Walk::response_size)
+    }
+
     /// Reads about `records_max` records, or fewer if they are large. Returns the response when
     /// finished, and `None` after that.
     ///
@@ -112,6 +118,10 @@ impl Walk {
     /// Returns the result of a finished read.
     pub(crate) fn into_found(self) -> FoundKeys {
         self.found
+    }
+
+    pub(crate) fn response_size(&self) -> u64 {
+        self.found.room().map_or(0, |room| room.used())
     }
 
     /// Returns whether any key was found so far.

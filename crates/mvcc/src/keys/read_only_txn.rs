@@ -52,6 +52,12 @@ impl TxnReading {
         })
     }
 
+    /// Returns the memory of the response so far, in bytes. Not for applications.
+    #[doc(hidden)]
+    pub fn response_size(&self) -> u64 {
+        self.walk.as_ref().map_or(self.room.used(), Walk::response_size)
+    }
+
     /// Reads about `records_max` records, or fewer if they are large. Returns the response when
     /// finished; `step` must not be called after that.
     ///

@@ -28,6 +28,10 @@ impl ResponseRoom {
         Self { bytes_left: Limits::RESPONSE_BYTES_MAX, is_wanted }
     }
 
+    pub(crate) fn used(&self) -> u64 {
+        Limits::RESPONSE_BYTES_MAX - self.bytes_left
+    }
+
     pub(crate) fn is_wanted(&self) -> bool {
         self.is_wanted
     }

@@ -56,6 +56,12 @@ impl Reader {
         self.shared().changes_size.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of those changes. Not for applications.
+    #[doc(hidden)]
+    pub fn changes_count(&self) -> u64 {
+        self.shared().changes_count.load(Ordering::Relaxed)
+    }
+
     /// Returns how often the alarms have changed since the store was opened, by commands or
     /// snapshots. To wait for the next change, use
     /// [`Milestone::Cluster`](crate::Milestone::Cluster).

@@ -53,6 +53,7 @@ pub(crate) struct SharedState {
     pub(crate) is_frozen: AtomicBool,
     /// The bytes of all changes since the store was opened.
     pub(crate) changes_size: AtomicU64,
+    pub(crate) changes_count: AtomicU64,
     gc: Mutex<GcProgress>,
     /// The revision up to which all garbage of compactions is removed.
     collected: AtomicI64,
@@ -90,6 +91,7 @@ impl SharedState {
             has_limits: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
             changes_size: AtomicU64::new(0),
+            changes_count: AtomicU64::new(0),
             gc: Mutex::default(),
             collected: AtomicI64::new(collected),
             announcer: Arc::new(announcer),

@@ -71,6 +71,7 @@ struct ConfigFile {
     limits: Option<WrittenLimits>,
     requests_pending_max: Option<usize>,
     engine: Option<Engine>,
+    memory: Option<Size>,
     cache_size: Option<Size>,
     write_buffer_size: Option<Size>,
     flush_after_size: Option<Size>,
@@ -313,7 +314,7 @@ impl ConfigFile {
         set!(config, written, same => log_keep_entries, engine, consensus_on_callers);
         set!(config, written, time => heartbeat_interval, election_timeout, request_timeout);
         set!(config, written, time => slow_request, lease_checkpoint_interval, hash_check_interval);
-        set!(config, written, bytes => cache_size, write_buffer_size, flush_after_size);
+        set!(config, written, bytes => memory, cache_size, write_buffer_size, flush_after_size);
         set!(config, written, bytes => log_keep_size, snapshot_rate_max, space_quota);
         set!(config, written, WrittenCompaction::read => auto_compaction);
         set!(config, written, same => compact_when_full, zone, hold_cluster_version);

@@ -145,7 +145,8 @@ impl Config {
         self
     }
 
-    /// Sets the memory of the block cache of the state store. 1 MiB to 1 TiB. Default: 64 MiB.
+    /// Sets the memory of the block cache of the state store. 1 MiB to 1 TiB.
+    /// Default: an eighth of [`Self::memory`], up to 64 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").cache_size(quorate::ByteSize::mib(256));
@@ -153,12 +154,13 @@ impl Config {
     /// ```
     #[must_use]
     pub fn cache_size(mut self, cache_size: ByteSize) -> Self {
-        self.cache_size = cache_size;
+        self.cache_size = Some(cache_size);
         self
     }
 
     /// Sets how much changed state is kept in memory before it is written to table files. While
-    /// they are written, there may be up to twice as much. 1 MiB to 16 GiB. Default: 64 MiB.
+    /// they are written, there may be up to twice as much. 1 MiB to 16 GiB.
+    /// Default: an eighth of [`Self::memory`], up to 64 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").write_buffer_size(quorate::ByteSize::mib(16));
@@ -166,13 +168,13 @@ impl Config {
     /// ```
     #[must_use]
     pub fn write_buffer_size(mut self, write_buffer_size: ByteSize) -> Self {
-        self.write_buffer_size = write_buffer_size;
+        self.write_buffer_size = Some(write_buffer_size);
         self
     }
 
     /// Sets after how many bytes of log the state is flushed, so that the log can be purged. 64 KiB
     /// to 16 GiB. A larger value means fewer flushes, but a longer recovery that takes more memory.
-    /// Default: 32 MiB.
+    /// Default: an eighth of [`Self::memory`], up to 32 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").flush_after_size(quorate::ByteSize::mib(8));
@@ -180,7 +182,7 @@ impl Config {
     /// ```
     #[must_use]
     pub fn flush_after_size(mut self, flush_after_size: ByteSize) -> Self {
-        self.flush_after_size = flush_after_size;
+        self.flush_after_size = Some(flush_after_size);
         self
     }
 
@@ -259,7 +261,7 @@ impl Config {
     /// Sets how much disk space the state may take. Beyond that, puts fail with
     /// [`KvError::NoSpace`](crate::error::KvError::NoSpace) on all members until the alarm is
     /// cleared. At least 1 MiB. Default: 1 GiB for [`Engine::Checkpoint`], which keeps the state in
-    /// memory; none for [`Engine::RocksDb`].
+    /// memory, or less if [`Self::memory`] is short; none for [`Engine::RocksDb`].
     ///
     /// ```
     /// let config = quorate::Config::new("data").space_quota(quorate::ByteSize::gib(8));

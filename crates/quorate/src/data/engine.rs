@@ -87,9 +87,11 @@ fn open_rocksdb(
     data_id: DataId,
     disk: Option<Arc<dyn Disk>>,
 ) -> Result<Arc<dyn quorate_storage::Engine>, OpenError> {
+    let share = config.budget().for_rocksdb();
+    let write_buffer_size = config.write_buffer_size.unwrap_or(share);
     let options = RocksOptions {
-        block_cache_size: config.cache_size,
-        write_buffer_size: config.write_buffer_size,
+        block_cache_size: config.cache_size.unwrap_or(share),
+        write_buffer_size,
         open_files_max: crate::data::descriptors::table_files_max(),
         data_id: Some(data_id),
         ..RocksOptions::default()
@@ -99,7 +101,7 @@ fn open_rocksdb(
         false => RocksEngine::open_tuned(state, TABLES, quorate_mvcc::SELDOM_READ_TABLES, options)?,
     };
     let rocksdb = Arc::new(rocksdb.on_disk(disk.clone()));
-    let layer_size = ByteSize::new(config.write_buffer_size.bytes() / 2);
+    let layer_size = ByteSize::new(write_buffer_size.bytes() / 2);
     let options = BufferOptions { layer_size, ..BufferOptions::default() };
     Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk)))
 }

@@ -51,7 +51,7 @@ impl OpenData {
         } else if is_missing && data.log.state().last > start.index {
             data.note(Repair::new(path, "it is missing", Remedy::StateReplaced));
         }
-        let store = store.responding_only(data.identity.member_id);
+        let store = config.budget().fit(store).responding_only(data.identity.member_id);
         Ok((data, store.with_v2_history(config.v2_history)))
     }
 

@@ -40,10 +40,10 @@ use crate::member::maintenance::history::HistoryMaintenance;
 use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance};
 use crate::member::maintenance::replacement::VoterReplacer;
 use crate::member::maintenance::scrubber::Scrubber;
+use crate::member::memory::MemberMemory;
 use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::member::monitoring::resources::ResourceMeter;
 use crate::member::repairs::NotedBackup;
-use crate::member::space_quota::SpaceQuota;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
 /// `advance` is called by a thread of the member, or by a simulator.
@@ -155,7 +155,7 @@ impl Maintenance {
         config: &Config,
         store: &Store,
         member: MemberId,
-        quota: SpaceQuota,
+        memory: &MemberMemory,
     ) -> Self {
         let settings = MaintenanceConfig {
             leases: LessorTiming {
@@ -170,10 +170,10 @@ impl Maintenance {
             hash_check_interval: config.hash_check_interval,
         };
         let mut maintenance = Self::new(store, settings);
-        maintenance.history =
-            Some(HistoryMaintenance::new(store.reader(), config.kept_history).within(quota));
+        let history = HistoryMaintenance::new(store.reader(), memory.history).within(memory.quota);
+        maintenance.history = Some(history.counting(memory.history_cost));
         maintenance.is_of_replica = config.replica.is_some();
-        let kept_size = config.kept_history.map(|kept| kept.size.bytes());
+        let kept_size = memory.history.map(|kept| kept.size.bytes());
         maintenance.space = space::SpaceMaintenance::new(config.compact_when_full, kept_size);
         maintenance.replacing_dead_members(config.replace_dead_members)
     }

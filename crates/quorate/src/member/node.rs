@@ -32,6 +32,7 @@ use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::closing::LastCommands;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
+use crate::member::memory::MemberMemory;
 use crate::member::monitoring::inquiry::InquiryState;
 use crate::member::monitoring::problems::Problem;
 use crate::member::no_network::NoNetwork;
@@ -42,7 +43,6 @@ use crate::member::requests::MemberBackend;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
 use crate::member::simulated::DEVICES;
-use crate::member::space_quota::SpaceQuota;
 use crate::member::{Member, join};
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
@@ -132,8 +132,8 @@ impl Node {
         let peers = given.first_peers(&identity, folder.peers().filter(|_| is_lost(&reader)));
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let (boot_id, room) = (draw_number(), Arc::new(DiskSpace::on(disk)));
-        let space_quota = SpaceQuota::new(config.space_quota.or(quota_default));
-        let maintenance = Maintenance::configured(&config, &store, identity.member_id, space_quota);
+        let memory = MemberMemory::new(&config, quota_default);
+        let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
@@ -170,7 +170,8 @@ impl Node {
             audit,
             tokens,
             recent_size: Mutex::default(),
-            space_quota,
+            space_quota: memory.quota,
+            memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),
             foreign_tasks: ForeignTasks::default(),

@@ -5,11 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
-use quorate_kv_api::protocol::Response;
-use quorate_mvcc::{Reader, RequestError};
-
-/// A read in progress. Each call carries out one step; `None` means that it has to be called again.
-pub(crate) type Work = Box<dyn FnMut() -> Result<Option<Response>, RequestError> + Send>;
+use quorate_mvcc::Reader;
 
 /// The state of a member. Clients that outlive the member do not keep it open.
 pub(crate) struct OpenStore {

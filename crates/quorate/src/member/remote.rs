@@ -6,7 +6,6 @@ mod history;
 mod host;
 mod in_flight;
 mod local_member;
-mod pacing;
 mod reservations;
 mod slots;
 #[cfg(test)]

@@ -27,9 +27,8 @@ use crate::client::status::{Consensus, Status};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};
-use crate::member::long_reads::{STEP_RECORDS, SteppedRead, YIELDING_PART};
+use crate::member::long_reads::{ReadStep, SteppedRead, Work, YIELDING_PART};
 use crate::member::monitoring::clocks;
-use crate::member::open_store::Work;
 use crate::member::parked::{LongPoll, PollResult};
 
 /// A reference to a member, which requests in flight can hold.
@@ -187,7 +186,9 @@ impl MemberBackend {
                 let freshness = Freshness::local_if(is_local_txn(&txn), usual);
                 self.stepped(freshness, timeout, move |reader| {
                     let mut reading = guard.pass(reader, || reader.reading(&txn))?;
-                    Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
+                    Ok(move |records| {
+                        Ok((reading.step(records)?.map(Response::from), reading.response_size()))
+                    })
                 })
             }
             Query::Hash(revision) => self.hash(guard, usual, revision, timeout),
@@ -215,7 +216,7 @@ impl MemberBackend {
                 self.stepped(freshness, timeout, move |reader| {
                     let now = member.driver.now();
                     let mut reading = guard.pass(reader, || reader.v2_reading(&read, now))?;
-                    Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::from)))
+                    Ok(estimated(move |records| Ok(reading.step(records)?.map(Response::from))))
                 })
             }
             Query::V2Wait(wait) => self.v2_wait(guard, wait, timeout),
@@ -232,7 +233,7 @@ impl MemberBackend {
     ) -> Pending<Response> {
         let mut hashing = self.stepped(freshness, timeout, move |reader| {
             let mut hashing = guard.pass(reader, || reader.hashing(revision))?;
-            Ok(move || Ok(hashing.step(STEP_RECORDS)?.map(Response::Hash)))
+            Ok(move |records| Ok((hashing.step(records)?.map(Response::Hash), 0)))
         });
         let client = Self::client(&self.member, timeout);
         let due = self.now() + timeout / YIELDING_PART;
@@ -266,7 +267,7 @@ impl MemberBackend {
             let reading = reader.lease_reading_as(backend.caller(), &request, backend.now());
             let mut reading =
                 reading.inspect_err(|it| backend.gate.record(reader, operation, it))?;
-            Ok(move || Ok(reading.step(STEP_RECORDS)?.map(Response::LeaseTimeToLive)))
+            Ok(estimated(move |records| Ok(reading.step(records)?.map(Response::LeaseTimeToLive))))
         })
     }
 
@@ -324,7 +325,9 @@ impl MemberBackend {
         self.stepped(freshness, timeout, move |reader| {
             let begin = || reader.ranging(&range, is_part);
             let mut ranging = gate.pass(reader, Operation::Range(&range), begin)?;
-            Ok(move || Ok(ranging.step(STEP_RECORDS)?.map(Response::Range)))
+            Ok(move |records| {
+                Ok((ranging.step(records)?.map(Response::Range), ranging.response_size()))
+            })
         })
     }
 
@@ -333,10 +336,10 @@ impl MemberBackend {
         &self,
         freshness: Freshness,
         timeout: Duration,
-        begin: impl FnOnce(&Reader) -> Result<W, RequestError> + Send + 'static,
+        begin: impl Fn(&Reader) -> Result<W, RequestError> + Send + 'static,
     ) -> Pending<Response>
     where
-        W: FnMut() -> Result<Option<Response>, RequestError> + Send + 'static,
+        W: FnMut(usize) -> Result<ReadStep, RequestError> + Send + 'static,
     {
         let confirmation = self.ask(freshness, timeout);
         let begin = Box::new(move |reader: &Reader| {
@@ -358,6 +361,17 @@ impl MemberBackend {
     ) -> Pending<Response> {
         let step = ConsensusStep { completion, finish: Some(finish), member: self.member.clone() };
         Pending::waiting(Box::new(step))
+    }
+}
+
+/// Adds a bound to a read that does not count its bytes: a record stands for up to a KiB.
+fn estimated(
+    mut step: impl FnMut(usize) -> Result<Option<Response>, RequestError>,
+) -> impl FnMut(usize) -> Result<ReadStep, RequestError> {
+    let mut size = 0;
+    move |records| {
+        size += records as u64 * 1024;
+        Ok((step(records)?, size))
     }
 }
 

@@ -309,6 +309,7 @@ impl Replicas {
             let quota = config.space_quota.map_or(u64::MAX, ByteSize::bytes);
             let size = ByteSize::new(HISTORY_SIZE.bytes().min(quota / 4));
             *config = config.clone().keep_history(HISTORY_TIME, size).compact_when_full(true);
+            config.is_history_default = true;
         }
         if let Network::Tcp(security) = &config.network {
             config.remote_clients = config.remote_clients.take().or_else(|| match security {

@@ -77,7 +77,8 @@ pub(super) fn raft_config(member: MemberId, tuning: &Tuning, applied: LogPositio
         // The crate draws timeouts from its own generator. With this bound nearly every draw is out
         // of our range, by which we detect it and draw again from our seed.
         max_election_tick: 1 << 40,
-        max_committed_size_per_ready: APPLY_SIZE_MAX,
+        max_committed_size_per_ready: (tuning.unapplied_size_max.bytes() / 8)
+            .clamp(APPLY_SIZE_MAX / 16, APPLY_SIZE_MAX),
         ..raft::Config::default()
     }
 }

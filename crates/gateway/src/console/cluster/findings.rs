@@ -273,7 +273,9 @@ fn single(problem: &Problem) -> Option<Finding> {
         Problem::ClockDiffers { .. } => (false, "Synchronize the clocks."),
         Problem::HistoryForked { .. } | Problem::StartedEmpty { .. } => (true, ""),
         Problem::ArchiveBehind { .. } => (true, "Keep replicas running until that is corrected."),
-        Problem::MemberCopied { .. } | Problem::MemberLostData { .. } => (false, ""),
+        Problem::MemoryShort { .. }
+        | Problem::MemberCopied { .. }
+        | Problem::MemberLostData { .. } => (false, ""),
         _ => (true, "Read the log of the member."),
     };
     Some(Finding::new(is_severe, problem.to_string(), advice))

@@ -14,6 +14,7 @@ use quorate_types::{ByteSize, Instant};
 
 use super::auto_compaction::{Compactor, SLACK_PARTS};
 use crate::config::maintenance::KeptHistory;
+use crate::member::memory::HistoryCost;
 use crate::member::monitoring::clocks;
 use crate::member::space_quota::SpaceQuota;
 
@@ -43,6 +44,7 @@ pub struct HistoryMaintenance {
     reader: Reader,
     kept: Option<KeptHistory>,
     quota: SpaceQuota,
+    pub(super) cost: HistoryCost,
     /// The size of the member's changes at the last look.
     size_seen: u64,
     /// The earliest time of the next look at the store.
@@ -74,6 +76,7 @@ impl HistoryMaintenance {
         Self {
             kept,
             quota: SpaceQuota::default(),
+            cost: HistoryCost::Encoded,
             size_seen: 0,
             next_look: Instant::ZERO,
             next_mark: Instant::ZERO,
@@ -93,6 +96,11 @@ impl HistoryMaintenance {
     #[must_use]
     pub fn within(self, quota: SpaceQuota) -> Self {
         Self { quota, ..self }
+    }
+
+    /// Sets the unit of the kept size, and of the sizes in time marks.
+    pub(crate) fn counting(self, cost: HistoryCost) -> Self {
+        Self { cost, ..self }
     }
 
     /// Returns the size of changes after which a step is due at once, so that fast writers do not
@@ -121,12 +129,12 @@ impl HistoryMaintenance {
         clock: impl FnOnce() -> SystemTime,
     ) -> Result<HistoryWork, StoreError> {
         let mut work = HistoryWork::default();
-        let is_urgent = self.reader.changes_size() - self.size_seen >= self.step_size();
+        let is_urgent = self.cost.of_changes(&self.reader) - self.size_seen >= self.step_size();
         if now < self.next_look && !is_urgent {
             return Ok(work);
         }
         self.next_look = now + LOOK_INTERVAL;
-        self.size_seen = self.reader.changes_size();
+        self.size_seen = self.cost.of_changes(&self.reader);
         let revision = self.reader.revision();
         if self.reader.members().version() < NATIVE_VERSION {
             self.unknown_until = revision;
@@ -134,7 +142,7 @@ impl HistoryMaintenance {
         }
         let time = clock();
         let last = self.reader.last_time_mark()?;
-        let size = self.reader.changes_size();
+        let size = self.cost.of_changes(&self.reader);
         // A leader has counted up to its own proposal.
         if last.revision > self.marked.0 {
             self.marked = (last.revision, size);

@@ -70,6 +70,8 @@ pub struct SpaceMaintenance {
     /// The earliest time of the next compaction, and the size of the changes at the last one.
     compacted: (Instant, u64),
     was_full: bool,
+    /// The earliest time of the next warning about the memory.
+    next_warning: Instant,
 }
 
 impl std::fmt::Debug for SpaceMaintenance {
@@ -97,6 +99,13 @@ impl SpaceMaintenance {
             let fullest = member.room.measured.lock().fullest.unwrap_or(member.member_id);
             let (member, problem) = (member.member_id, Problem::DiskFull);
             defer(Level::WARN, move || warn!(%member, %fullest, %problem, "no room"));
+        }
+        if now >= self.next_warning
+            && let Some(problem) = member.memory.shortage(|| reader.size_bytes())
+        {
+            self.next_warning = now + WARNING_INTERVAL;
+            let member = member.member_id;
+            defer(Level::WARN, move || warn!(%member, %problem, "memory is running out"));
         }
         let facts = SpaceFacts {
             member: member.member_id,
@@ -228,11 +237,14 @@ impl Member {
     }
 
     /// Returns the part of a state of `size` bytes that counts against the quota. History that the
-    /// cluster compacts on its own does not, unless its removal is far behind.
+    /// cluster compacts on its own does not, unless its removal is far behind, or memory is short.
     pub(crate) fn lasting_size(&self, size: u64) -> u64 {
         let Some((lasting, then)) = self.room.history_share.lock().lasting else { return size };
         let Ok(reader) = self.reader() else { return size };
-        if self.room.disk.is_none() || size / 2 > self.space_quota.size().max(LAG_MIN) {
+        if self.room.disk.is_none()
+            || self.memory.limits_state
+            || size / 2 > self.space_quota.size().max(LAG_MIN)
+        {
             return size;
         }
         size.min(lasting.saturating_add(COPIES * (reader.changes_size() - then)))
@@ -241,6 +253,8 @@ impl Member {
 
 /// The pause between counts and between compactions, unless much is written.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// After a count, so many times its duration pass before the next.
 const COUNT_PAUSE_FACTOR: u32 = 20;

@@ -65,6 +65,12 @@ pub struct Metrics {
     pub scrub_age: Option<Duration>,
     /// The age of the newest backup in the [archive](crate::Replicas::archive), if it is known.
     pub archive_age: Option<Duration>,
+    /// The [memory budget](crate::Config::memory) in bytes.
+    pub memory_budget: u64,
+    /// The bytes of large responses that are being read or sent.
+    pub responses_size: u64,
+    /// The number of long reads that wait for memory.
+    pub reads_waiting: usize,
 }
 
 impl Metrics {
@@ -91,6 +97,7 @@ impl Member {
         let connections = self.tcp.as_ref().map(|tcp| tcp.stats());
         #[cfg(feature = "tls-no-provider")]
         let connections = connections.map(|stats| self.add_client_files(stats));
+        let (responses_size, reads_waiting) = self.memory.responses.usage();
         Metrics {
             status: self.status(),
             work: self.driver.metrics(),
@@ -108,6 +115,9 @@ impl Member {
             scrubbed_size: scrubbing.size,
             scrub_age: scrubbing.age(),
             archive_age: self.inquiries.health.lock().archive_age,
+            memory_budget: self.memory.budget.size().bytes(),
+            responses_size: responses_size.bytes(),
+            reads_waiting,
         }
     }
 

@@ -10,7 +10,7 @@ use quorate_raft_node::core::RivalClaim;
 use quorate_raft_node::driver::StopCause;
 use quorate_storage::Repair;
 use quorate_transport::events::defer;
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::{ByteSize, ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
 use crate::client::status::{Progress, Status};
@@ -114,6 +114,14 @@ pub enum Problem {
         /// What was found, for people.
         detail: String,
     },
+    /// The state of the checkpoint engine nearly fills the [memory](crate::Config::memory).
+    #[non_exhaustive]
+    MemoryShort {
+        /// The memory of the state.
+        size: ByteSize,
+        /// What it may take.
+        limit: ByteSize,
+    },
 }
 
 /// What a replica adds to the problems and metrics of its member.
@@ -136,6 +144,7 @@ impl fmt::Display for Problem {
                 write!(f, "no running member has an intact state; start one, or {advice}")
             }
             Self::Repaired(repair) => repair.fmt(f),
+            Self::MemoryShort { size, limit } => describe_shortage(*size, *limit, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
             Self::StartedEmpty { detail } => {
                 write!(f, "the cluster has started empty, although {detail}")
@@ -193,6 +202,16 @@ impl fmt::Display for Problem {
     }
 }
 
+fn describe_shortage(size: ByteSize, limit: ByteSize, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    write!(
+        f,
+        "the state takes {} MiB of memory, and has room for {}; give the member more memory, \
+         delete keys and compact, or convert it to RocksDB",
+        size.bytes() >> 20,
+        limit.bytes() >> 20
+    )
+}
+
 fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let what = match AlarmType::try_from(alarm.alarm) {
         Ok(AlarmType::NoSpace) => "has no space left",
@@ -225,6 +244,7 @@ impl Member {
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
+        problems.extend(self.memory.shortage(|| self.size()));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
         problems.extend(self.inquiries.health.lock().problems.iter().cloned());

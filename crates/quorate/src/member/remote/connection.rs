@@ -18,6 +18,7 @@ use super::history::HistoryCheck;
 use super::in_flight::InFlight;
 use super::{ClientHost, ClientIdentity};
 use crate::client::Client;
+use crate::member::memory::pool::UnsentResponses;
 
 /// The protocol state of one connection.
 pub struct ClientConnection {
@@ -26,6 +27,7 @@ pub struct ClientConnection {
     phase: ConnectionPhase,
     reader: MessageReader,
     queue: FrameQueue,
+    pub(super) unsent: UnsentResponses,
     /// The members that the client knows.
     members: Arc<Vec<MemberContact>>,
     history: HistoryCheck,
@@ -61,6 +63,7 @@ impl ClientConnection {
         let is_full = host.connections.fetch_add(1, Ordering::Relaxed) >= limit;
         let now = host.client.now();
         let mut connection = Self {
+            unsent: UnsentResponses::new(host.responses.clone()),
             host,
             waker,
             phase: ConnectionPhase::AwaitingHello(identity),
@@ -108,19 +111,35 @@ impl ClientConnection {
             self.heartbeat_due.get_or_insert((self.reported + HEARTBEAT_INTERVAL).max(now));
         }
         // Drained first, so that requests which have waited for room go on.
-        self.queue.drain(output, OUTPUT_SIZE_MAX);
+        self.send(output, now);
         self.host.clone().writes.gather(&mut || {
             if let Err(refusal) = self.work(now) {
                 self.refuse(refusal);
             }
         });
         self.queue.follow(&mut self.reader);
-        self.queue.drain(output, OUTPUT_SIZE_MAX);
+        self.send(output, now);
+        if self.unsent.is_in_the_way(now) {
+            self.refuse(for_now(
+                "the client does not read its responses, and others need the memory",
+            ));
+            self.send(output, now);
+        }
         if matches!(self.phase, ConnectionPhase::Closed) {
             return None;
         }
-        let silent = self.heard + SILENCE_MAX;
-        Some(self.heartbeat_due.filter(|_| self.is_welcomed()).map_or(silent, |at| at.min(silent)))
+        let heartbeat = self.heartbeat_due.filter(|_| self.is_welcomed());
+        let check = (!self.unsent.is_empty()).then(|| now + UnsentResponses::CHECK_INTERVAL);
+        [Some(self.heard + SILENCE_MAX), heartbeat, check].into_iter().flatten().min()
+    }
+
+    fn send(&mut self, output: &mut Vec<u8>, now: Instant) {
+        let before = self.queue.size();
+        self.queue.drain(output, OUTPUT_SIZE_MAX);
+        if before - self.queue.size() >= PROGRESS_SIZE_MIN {
+            self.unsent.note_progress(now);
+        }
+        self.unsent.set_size(self.queue.memory(), now);
     }
 
     fn work(&mut self, now: Instant) -> Result<(), Refusal> {
@@ -232,6 +251,9 @@ impl Drop for ClientConnection {
 
 /// What waits in the socket's buffer cannot be overtaken by a short reply.
 const OUTPUT_SIZE_MAX: usize = 128 * 1024;
+
+/// Heartbeats leave even if the client takes no responses.
+const PROGRESS_SIZE_MIN: usize = 4 * 1024;
 
 /// The size of a message besides its request: the constraints, and a change of users.
 const ENVELOPE_SIZE_MAX: usize = 4 * Limits::AUTH_CHANGE_SIZE_MAX as usize;

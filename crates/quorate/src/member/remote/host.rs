@@ -20,6 +20,8 @@ use crate::address;
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::status::Status;
+use crate::config::budget::MemoryBudget;
+use crate::member::memory::pool::ResponsePool;
 
 /// What the handshake of a connection has shown about the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,6 +99,7 @@ pub struct ClientHost {
     pub(super) client: Client,
     pub(super) writes: Arc<dyn TaggedWrites>,
     pub(super) options: HostOptions,
+    pub(super) responses: Arc<ResponsePool>,
     /// The member has reached this revision.
     pub(super) revision: AtomicI64,
     pub(crate) connections: AtomicU32,
@@ -127,10 +130,26 @@ struct ClusterView {
 impl ClientHost {
     /// Creates the host of a member. `client` must be unrestricted.
     pub fn new(client: Client, writes: Arc<dyn TaggedWrites>, options: HostOptions) -> Arc<Self> {
+        Self::within(
+            client,
+            writes,
+            options,
+            ResponsePool::new(MemoryBudget::Unlimited.for_responses()),
+        )
+    }
+
+    /// Creates a host whose replies count for the pool of its member.
+    pub(super) fn within(
+        client: Client,
+        writes: Arc<dyn TaggedWrites>,
+        options: HostOptions,
+        responses: Arc<ResponsePool>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             client,
             writes,
             options,
+            responses,
             revision: AtomicI64::new(0),
             connections: AtomicU32::new(0),
             requests: AtomicUsize::new(0),

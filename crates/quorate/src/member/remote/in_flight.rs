@@ -1,5 +1,6 @@
 //! The requests of one remote client.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +15,6 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
 
 use super::ClientHost;
-use super::pacing::{QueryPacer, ResponseGrowth, has_room};
 use super::reservations::Reservations;
 use super::slots::{RequestSlots, SlotNumber};
 use crate::client::Client;
@@ -22,6 +22,7 @@ use crate::client::backend::{Backend, WatchPermit};
 use crate::client::pending::Pending;
 use crate::client::status::Status;
 use crate::error::Error;
+use crate::member::memory::pool::UnsentResponses;
 
 pub(super) struct InFlight {
     host: Arc<ClientHost>,
@@ -31,7 +32,8 @@ pub(super) struct InFlight {
     /// The constraints of the last restricted request, and the backend that has them.
     narrowed: Option<(Caller, Arc<dyn Backend>)>,
     open: RequestSlots<OpenRequest>,
-    pacer: QueryPacer,
+    /// The queries that wait until the client has taken earlier replies.
+    postponed: VecDeque<SlotNumber>,
     /// The number of open requests of each [`RequestClass`].
     counts: [u32; 3],
     size: usize,
@@ -42,7 +44,6 @@ struct OpenRequest {
     stage: RequestStage,
     class: RequestClass,
     size: usize,
-    growth: ResponseGrowth,
     is_postponed: bool,
     _permit: Option<WatchPermit>,
 }
@@ -83,7 +84,7 @@ impl InFlight {
             client_id,
             narrowed: None,
             open: RequestSlots::new(waker),
-            pacer: QueryPacer::default(),
+            postponed: VecDeque::new(),
             counts: [0; 3],
             size: 0,
             reservations: Reservations::default(),
@@ -128,10 +129,10 @@ impl InFlight {
             Ok(mut request) => {
                 self.remove(id);
                 // Most gets end here.
-                let is_polled = request.growth == ResponseGrowth::AtOnce && has_room(queue);
+                let is_polled = !request.is_write() && self.has_room(queue);
                 let waker = self.open.next_waker();
                 if is_polled && let Poll::Ready(reply) = request.poll(id, waker, &self.host) {
-                    queue.push(Lane::BySize, &reply);
+                    queue.push_reply(reply);
                     return Ok(());
                 }
                 self.counts[request.class as usize] += 1;
@@ -157,9 +158,17 @@ impl InFlight {
     }
 
     fn resume(&mut self, queue: &mut FrameQueue) {
-        while let Some(slot) = self.pacer.resume(queue) {
+        while self.has_room(queue)
+            && let Some(slot) = self.postponed.pop_front()
+        {
             self.poll_one(slot, queue);
         }
+    }
+
+    /// Returns whether few replies are unsent.
+    fn has_room(&self, queue: &FrameQueue) -> bool {
+        queue.backlog() < UnsentResponses::SIZE_MIN
+            || queue.backlog() < QUERY_BACKLOG_MAX && !self.host.responses.is_tight()
     }
 
     /// Frees memory that is kept for further requests.
@@ -168,27 +177,23 @@ impl InFlight {
     }
 
     fn poll_or_postpone(&mut self, slot: SlotNumber, queue: &mut FrameQueue) {
+        let has_room = self.has_room(queue);
         let open = self.open.get_mut(slot).map(|(_, request, _)| request);
         let Some(request) = open.filter(|request| !request.is_postponed) else { return };
-        if self.pacer.admits(slot, request.growth, queue) {
+        // The response to a write exists whether it is polled or not.
+        if has_room || request.is_write() {
             return self.poll_one(slot, queue);
         }
         request.is_postponed = true;
-        self.pacer.postpone(slot, request.growth);
+        self.postponed.push_back(slot);
     }
 
     fn poll_one(&mut self, slot: SlotNumber, queue: &mut FrameQueue) {
         let Some((id, request, waker)) = self.open.get_mut(slot) else { return };
         request.is_postponed = false;
-        let Poll::Ready(reply) = request.poll(id, waker, &self.host) else {
-            if request.growth == ResponseGrowth::InSteps {
-                // A read wakes itself after each step.
-                self.pacer.set_working(slot, self.open.is_woken(slot));
-            }
-            return;
-        };
+        let Poll::Ready(reply) = request.poll(id, waker, &self.host) else { return };
         self.remove(id);
-        queue.push(Lane::BySize, &reply);
+        queue.push_reply(reply);
     }
 
     fn remove(&mut self, id: u64) {
@@ -198,9 +203,8 @@ impl InFlight {
         if request.class != RequestClass::LongPoll {
             self.host.requests.fetch_sub(1, Ordering::SeqCst);
         }
-        self.pacer.set_working(slot, false);
         if request.is_postponed {
-            self.pacer.cancel(slot);
+            self.postponed.retain(|other| *other != slot);
         }
     }
 
@@ -250,8 +254,7 @@ impl InFlight {
             let read = Read { at_least: Some(revision), ..range.into() };
             self.host.client.backend().query(Query::Range(read), timeout)
         });
-        let growth = ResponseGrowth::of(&query);
-        let stage = if barrier.is_none() && has_room(queue) {
+        let stage = if barrier.is_none() && self.has_room(queue) {
             RequestStage::Query(backend.query(query, timeout))
         } else {
             let deadline = self.client.now() + timeout;
@@ -259,7 +262,7 @@ impl InFlight {
             RequestStage::Waiting(Box::new(waiting))
         };
         let request = OpenRequest::new(stage, class, size);
-        Ok(OpenRequest { growth, _permit: permit, ..request })
+        Ok(OpenRequest { _permit: permit, ..request })
     }
 
     fn admit(&self, class: RequestClass, size: usize) -> Result<(), Error> {
@@ -306,9 +309,11 @@ impl Drop for InFlight {
 
 impl OpenRequest {
     fn new(stage: RequestStage, class: RequestClass, size: usize) -> Self {
-        let is_write = matches!(stage, RequestStage::Write(_));
-        let growth = if is_write { ResponseGrowth::Anyway } else { ResponseGrowth::AtOnce };
-        Self { stage, class, size, growth, is_postponed: false, _permit: None }
+        Self { stage, class, size, is_postponed: false, _permit: None }
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(self.stage, RequestStage::Write(_))
     }
 
     fn poll(&mut self, id: u64, waker: &Waker, host: &ClientHost) -> Poll<MemberMessage> {
@@ -395,6 +400,8 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::ForgetClients(_) => false,
     }
 }
+
+const QUERY_BACKLOG_MAX: usize = 4 << 20;
 
 /// A client has at most four renewals in flight for each of its leases.
 const RENEWALS_MAX: u32 = 65_536;

@@ -47,10 +47,11 @@ impl Operator {
             logins: Arc::default(),
             failures,
         });
-        ClientHost::new(
+        ClientHost::within(
             client,
             local.clone(),
             HostOptions { limits, zone, authenticator: Some(local) },
+            self.member.memory.responses.clone(),
         )
     }
 }

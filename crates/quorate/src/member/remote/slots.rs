@@ -81,10 +81,6 @@ impl<R> RequestSlots<R> {
         self.by_id.len()
     }
 
-    pub(super) fn is_woken(&self, number: SlotNumber) -> bool {
-        self.woken.numbers.lock().iter().rev().any(|woken| *woken == number)
-    }
-
     pub(super) fn take_woken(&self) -> Vec<SlotNumber> {
         std::mem::take(&mut *self.woken.numbers.lock())
     }

@@ -36,7 +36,7 @@ struct Network {
 }
 
 fn open() -> Node {
-    Node::open(Config::in_memory(&MemoryData::new())).unwrap()
+    Node::open(Config::in_memory(&MemoryData::new()).memory(crate::ByteSize::mib(32))).unwrap()
 }
 
 impl Network {
@@ -251,6 +251,30 @@ fn few_large_ranges_are_read_at_once_and_a_get_passes_the_others() {
     let found = found.inspect(|range| assert_eq!(range.kvs.len(), 4));
     let begun = found.filter(|range| range.header.revision < revision).count();
     assert!((1..20).contains(&begun), "{begun} ranges had begun");
+}
+
+#[test]
+fn a_client_that_reads_nothing_is_disconnected_when_another_read_needs_the_memory() {
+    let mut network = Network::new(ClientLimits::default());
+    for key in 0..10 {
+        network.node.put(format!("large/{key}"), vec![0; 1 << 20]).wait().unwrap();
+    }
+    network.loses_replies = true;
+    let _unread = network.client.range(crate::Range::prefix("large/"));
+    while network.connections.values().all(|it| it.unsent.is_empty()) {
+        network.step();
+    }
+    let mut stalled = network.disconnect();
+    let mut local = network.node.with_timeout(Duration::from_secs(600)).range(crate::Range::all());
+    let mut output = Vec::new();
+    while stalled.advance(&mut output).is_some() {
+        assert!(local.wait_timeout(Duration::from_millis(10)).is_none(), "it waits for the memory");
+        assert_eq!(network.node.range(crate::Range::all().keys_only()).wait().unwrap().count, 10);
+        output.clear();
+    }
+    assert!(String::from_utf8_lossy(&output).contains("does not read its responses"));
+    assert_eq!(local.wait().unwrap().kvs.len(), 10);
+    assert_eq!(network.node.metrics().responses_size, 0);
 }
 
 #[test]

@@ -169,15 +169,18 @@ impl MemberBackend {
     pub(super) fn watch_now(
         &self,
         guard: GatedRequest,
-        mut query: WatchQuery,
+        query: WatchQuery,
         timeout: Duration,
     ) -> Pending<Response> {
+        let guard = Arc::new(guard);
         self.stepped(Freshness::Local, timeout, move |reader| {
             let reader = reader.clone();
-            Ok(move || {
+            let guard = guard.clone();
+            let mut query = query.clone();
+            Ok(move |_| {
                 let batch = guard.pass(&reader, || reader.watch_part(&query))?;
                 query.from = batch.next;
-                Ok(batch.is_whole().then(|| watch_response(batch)))
+                Ok((batch.is_whole().then(|| watch_response(batch)), 0))
             })
         })
     }

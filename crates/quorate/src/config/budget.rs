@@ -1,0 +1,157 @@
+//! The memory budget of a member, and its division.
+
+use std::path::Path;
+
+use quorate_mvcc::Store;
+use quorate_raft_node::core::Tuning;
+use quorate_types::ByteSize;
+
+use super::{Config, Data, container};
+
+impl Config {
+    /// Sets the memory of the member. Its caches, buffers and queues, and the responses in flight,
+    /// take their sizes from it; those with a setting of their own keep that. 32 MiB to 1 TiB.
+    ///
+    /// Default: half of the container's limit, and 1 GiB without a limit or for data in memory.
+    /// Each member has a budget of its own, so set it if a process has several.
+    ///
+    /// With the [checkpoint engine](crate::settings::Engine::Checkpoint), half of it is the default
+    /// of [`Self::space_quota`]. The page on sizing in the guide has all parts.
+    ///
+    /// ```
+    /// use quorate::{ByteSize, Config};
+    /// assert!(Config::new("data").memory(ByteSize::mib(64)).validate().is_ok());
+    /// assert!(Config::new("data").memory(ByteSize::new(64)).validate().is_err());
+    /// ```
+    #[must_use]
+    pub fn memory(mut self, memory: ByteSize) -> Self {
+        self.memory = Some(memory);
+        self
+    }
+
+    pub(crate) fn budget(&self) -> MemoryBudget {
+        match (self.memory, &self.data) {
+            (Some(size), _) => MemoryBudget::Stated(size),
+            // Tests and simulations run alike on all machines.
+            (None, Data::Memory(_)) => MemoryBudget::Unlimited,
+            (None, _) => container::memory_limit(Path::new("/"))
+                .map_or(MemoryBudget::Unlimited, MemoryBudget::Container),
+        }
+    }
+
+    pub(crate) fn tuning(&self) -> Tuning {
+        let budget = self.budget();
+        let most = Tuning::default();
+        Tuning {
+            heartbeat_interval: self.heartbeat_interval,
+            election_timeout: self.election_timeout,
+            commands_pending_max: self.requests_pending_max,
+            log_keep_entries: self.log_keep_entries,
+            log_keep_size: self.log_keep_size,
+            snapshot_rate_max: self.snapshot_rate_max,
+            flush_after_size: self
+                .flush_after_size
+                .unwrap_or(budget.part(8, most.flush_after_size)),
+            // Writes beyond it are refused, which only a stated budget may cause earlier.
+            commands_pending_size_max: match budget {
+                MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
+                _ => most.commands_pending_size_max,
+            },
+            message_size_max: budget.part(256, most.message_size_max),
+            log_cache_size: budget.part(32, most.log_cache_size),
+            unapplied_size_max: budget.part(8, most.unapplied_size_max),
+            log_read_size: budget.part(64, most.log_read_size),
+            ..most
+        }
+    }
+}
+
+/// What a member knows about the memory that it may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MemoryBudget {
+    Stated(ByteSize),
+    /// With the limit of the whole container.
+    Container(ByteSize),
+    Unlimited,
+}
+
+impl MemoryBudget {
+    pub(crate) fn size(self) -> ByteSize {
+        match self {
+            Self::Stated(size) => size,
+            Self::Container(limit) => ByteSize::new(limit.bytes() / 2).max(MEMORY_MIN),
+            Self::Unlimited => ByteSize::gib(1),
+        }
+    }
+
+    /// Returns the size of RocksDB's cache, and again of its write buffer.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn for_rocksdb(self) -> ByteSize {
+        self.part(8, ByteSize::mib(64))
+    }
+
+    pub(crate) fn for_responses(self) -> ByteSize {
+        self.part(4, MEMORY_MAX)
+    }
+
+    /// Returns the memory of the default history on an engine that keeps it in memory.
+    pub(crate) fn for_history(self) -> ByteSize {
+        self.part(8, MEMORY_MAX)
+    }
+
+    /// Returns the size of a state in memory at which writes are refused. Unless the budget is
+    /// stated, that is only where the process would be killed.
+    pub(crate) fn for_state(self) -> Option<ByteSize> {
+        match self {
+            Self::Stated(_) => Some(self.part(2, MEMORY_MAX)),
+            Self::Container(limit) => {
+                let rest = (limit.bytes() / 2).min(BESIDE_STATE.bytes());
+                Some(ByteSize::new(limit.bytes() - rest))
+            }
+            Self::Unlimited => None,
+        }
+    }
+
+    /// Sets the sizes of the caches and buffers of a state machine.
+    pub(crate) fn fit(self, store: Store) -> Store {
+        store
+            .with_headers_size(self.part(16, ByteSize::mib(32)))
+            .with_recent_events_size(self.part(32, ByteSize::mib(16)))
+            .with_part_size(self.part(32, ByteSize::mib(32)))
+    }
+
+    /// Returns one of so many equal `parts`, but at most the size that is of any use.
+    fn part(self, parts: u64, most: ByteSize) -> ByteSize {
+        ByteSize::new(self.size().bytes() / parts).min(most)
+    }
+}
+
+pub(super) const MEMORY_MIN: ByteSize = ByteSize::mib(32);
+pub(super) const MEMORY_MAX: ByteSize = ByteSize::gib(1024);
+
+/// What the process of a busy member needs besides a state in memory.
+const BESIDE_STATE: ByteSize = ByteSize::mib(96);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::memory::MemoryData;
+
+    #[test]
+    fn a_budget_shrinks_only_what_has_no_setting() {
+        let config = Config::in_memory(&MemoryData::new());
+        assert_eq!(config.tuning(), Tuning::default());
+        let small = config.memory(ByteSize::mib(64));
+        assert_eq!(small.tuning().flush_after_size, ByteSize::mib(8));
+        let stated = small.flush_after_size(ByteSize::mib(32));
+        assert_eq!(stated.tuning().flush_after_size, ByteSize::mib(32));
+    }
+
+    #[test]
+    fn a_state_may_exceed_a_budget_that_is_not_stated() {
+        let budget = MemoryBudget::Container(ByteSize::mib(512));
+        assert_eq!(budget.size(), ByteSize::mib(256));
+        assert_eq!(budget.for_state(), Some(ByteSize::mib(416)));
+        assert_eq!(MemoryBudget::Stated(budget.size()).for_state(), Some(ByteSize::mib(128)));
+    }
+}

@@ -1,0 +1,88 @@
+//! How a running member keeps to its memory budget.
+
+pub(crate) mod pool;
+
+use std::sync::Arc;
+
+use quorate_mvcc::Reader;
+use quorate_types::ByteSize;
+
+use self::pool::{ResponsePool, UnsentResponses};
+use crate::config::Config;
+use crate::config::budget::MemoryBudget;
+use crate::config::maintenance::KeptHistory;
+use crate::member::monitoring::problems::Problem;
+use crate::member::operator::Operator;
+use crate::member::space_quota::SpaceQuota;
+
+/// The limits that follow from the budget and the engine of a member.
+pub(crate) struct MemberMemory {
+    pub(crate) budget: MemoryBudget,
+    pub(crate) responses: Arc<ResponsePool>,
+    pub(crate) quota: SpaceQuota,
+    /// The size that a state in memory should not exceed.
+    state_max: Option<ByteSize>,
+    /// Whether that is the quota.
+    pub(crate) limits_state: bool,
+    pub(crate) history: Option<KeptHistory>,
+    pub(crate) history_cost: HistoryCost,
+}
+
+/// The unit in which the size of the history is counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HistoryCost {
+    Encoded,
+    Memory,
+}
+
+impl MemberMemory {
+    /// Derives the limits. Only an engine that keeps its state in memory has an `engine_quota`.
+    pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>) -> Self {
+        let budget = config.budget();
+        let state_max = engine_quota.and(budget.for_state());
+        let quota = config.space_quota.or(engine_quota.into_iter().chain(state_max).min());
+        let gives_way = config.is_history_default && engine_quota.is_some();
+        let mut history = config.kept_history;
+        if let Some(history) = history.as_mut().filter(|_| gives_way) {
+            history.size = history.size.min(budget.for_history());
+        }
+        Self {
+            budget,
+            responses: ResponsePool::new(budget.for_responses()),
+            quota: SpaceQuota::new(quota),
+            state_max,
+            limits_state: state_max.is_some() && quota == state_max,
+            history,
+            history_cost: if gives_way { HistoryCost::Memory } else { HistoryCost::Encoded },
+        }
+    }
+
+    /// Returns the problem of a state that fills the memory.
+    pub(crate) fn shortage(&self, size: impl FnOnce() -> u64) -> Option<Problem> {
+        let limit = self.state_max?;
+        let size = ByteSize::new(size());
+        let is_short = size.bytes() >= limit.bytes() / 4 * 3 || size >= self.budget.size();
+        is_short.then_some(Problem::MemoryShort { size, limit })
+    }
+}
+
+impl HistoryCost {
+    /// Returns the size of all changes since the store was opened.
+    pub(crate) fn of_changes(self, reader: &Reader) -> u64 {
+        match self {
+            Self::Encoded => reader.changes_size(),
+            Self::Memory => reader.changes_size() + reader.changes_count() * VERSION_SIZE,
+        }
+    }
+}
+
+impl Operator {
+    /// Returns an account for responses that a server has yet to send. Not for applications.
+    #[doc(hidden)]
+    pub fn unsent_responses(&self) -> UnsentResponses {
+        UnsentResponses::new(self.member.memory.responses.clone())
+    }
+}
+
+/// The memory of a version on the checkpoint engine, besides its key and value.
+pub(crate) const VERSION_SIZE: u64 = 250;

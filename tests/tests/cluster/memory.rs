@@ -1,0 +1,82 @@
+//! Tests of the memory budget with the checkpoint engine.
+
+use std::time::Duration;
+
+use quorate::error::KvError;
+use quorate::monitoring::Problem;
+use quorate::settings::Engine;
+use quorate::{ByteSize, Client, Config, Error, Node, Range, Replica, Replicas, Security, put};
+use tempfile::TempDir;
+
+use super::group::wait_for;
+
+const BUDGET: ByteSize = ByteSize::mib(32);
+
+fn config(folder: &TempDir) -> Config {
+    Config::new(folder.path()).engine(Engine::Checkpoint).request_timeout(Duration::from_secs(120))
+}
+
+fn start(config: Config) -> Replica {
+    let replicas = Replicas::list([format!("127.0.0.1:{}", crate::ports::free_port())]).voters(1);
+    let replica = Replica::start(config.over_tcp(Security::Insecure), replicas).expect("it starts");
+    replica.on_ready().wait().expect("it becomes ready");
+    replica
+}
+
+fn put_hundred(db: &Client) -> Result<(), Error> {
+    let txn = (0..100).fold(db.txn(), |txn, key| txn.then(put(format!("k/{key}"), "short")));
+    txn.commit().wait().map(drop)
+}
+
+fn is_short(problems: &[Problem]) -> bool {
+    problems.iter().any(|it| matches!(it, Problem::MemoryShort { .. }))
+}
+
+#[test]
+fn the_default_history_counts_the_memory_of_its_versions_and_a_stated_one_stays() {
+    for is_stated in [false, true] {
+        let folder = TempDir::new().unwrap();
+        let mut config = config(&folder).memory(BUDGET);
+        if is_stated {
+            config = config.keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
+        }
+        let replica = start(config);
+        (0..400).for_each(|_| put_hundred(&replica.client()).unwrap());
+        let store = || replica.operator().unwrap().metrics().store.unwrap();
+        match is_stated {
+            true => assert!(store().size > ByteSize::mib(8) && store().compact_revision < 0),
+            false => wait_for("a compaction", || (store().size < ByteSize::mib(8)).then_some(())),
+        }
+    }
+}
+
+#[test]
+fn a_problem_precedes_the_refusal_and_a_deletion_ends_both() {
+    let folder = TempDir::new().unwrap();
+    let replica = start(config(&folder).memory(BUDGET));
+    let db = replica.operator().unwrap();
+    let mut was_warned = false;
+    let refusal = (0..400).find_map(|key| {
+        let result = db.put(format!("k/{key}"), vec![0; 50_000]).wait();
+        was_warned |= result.is_ok() && is_short(&db.problems());
+        result.err()
+    });
+    assert!(was_warned && matches!(refusal, Some(Error::Refused(KvError::NoSpace))), "{refusal:?}");
+    db.delete_prefix("k/").wait().unwrap();
+    wait_for("room", || db.put("k", "v").wait().ok());
+    wait_for("no problem", || db.problems().is_empty().then_some(()));
+}
+
+#[test]
+fn data_beyond_the_budget_open_and_are_served() {
+    let folder = TempDir::new().unwrap();
+    let node = Node::open(config(&folder)).unwrap();
+    (0..20).for_each(|key| drop(node.put(format!("k/{key}"), vec![0; 1 << 20]).wait().unwrap()));
+    node.close().wait().unwrap();
+    let node = Node::open(config(&folder).memory(BUDGET)).unwrap();
+    assert_eq!(node.list(Range::all()).wait().unwrap().len(), 20);
+    assert!(is_short(&node.problems()));
+    node.close().wait().unwrap();
+    let node = Node::open(config(&folder).memory(BUDGET).space_quota(ByteSize::gib(1))).unwrap();
+    node.put("a stated quota", "wins").wait().unwrap();
+}
