@@ -1,0 +1,37 @@
+//! A control group with a memory limit, below that of this process.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use quorate::ByteSize;
+
+pub(crate) struct Container(PathBuf);
+
+impl Container {
+    /// Creates the group, if the machine has version 1 and lets this process do that.
+    pub(crate) fn new(limit: ByteSize) -> Option<Self> {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let (_, own) = groups.lines().find_map(|line| line.split_once(":memory:"))?;
+        let path = format!("/sys/fs/cgroup/memory{own}/quorate-{}", std::process::id());
+        fs::create_dir(&path).ok()?;
+        let group = Self(path.into());
+        fs::write(group.0.join("memory.limit_in_bytes"), limit.bytes().to_string()).ok()?;
+        fs::write(group.0.join("memory.swappiness"), "0").ok()?;
+        Some(group)
+    }
+
+    /// Returns the command that runs a program in the group.
+    pub(crate) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""]);
+        command.arg(&self.0).arg(program);
+        command
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let _busy = fs::remove_dir(&self.0);
+    }
+}

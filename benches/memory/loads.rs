@@ -1,0 +1,101 @@
+//! What the remote clients do.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use quorate::{Client, ClientCredentials, Connector, Error, Pending, Range, put};
+use quorate_types::SplitMix64;
+
+/// Takes the address of the member, and the factor of the size.
+pub(crate) type Load = fn(&str, usize) -> Result<(), Error>;
+
+pub(crate) const LOADS: [(&str, Load); 6] = [
+    ("idle", |address, _| connect(address)?.put("k", "v").wait().map(drop)),
+    ("lists", lists),
+    ("history", history),
+    ("puts", puts),
+    ("values", values),
+    ("all", all),
+];
+
+pub(crate) fn connect(address: &str) -> Result<Client, Error> {
+    let connector = Connector::new([address], ClientCredentials::insecure());
+    connector.timeout(TIMEOUT).connect().wait()
+}
+
+/// 26 clients each list 10 MB four times at once.
+fn lists(address: &str, factor: usize) -> Result<(), Error> {
+    write(&connect(address)?, "listed", 0..100, 1_000)?;
+    let clients: Vec<Client> =
+        (0..26 * factor).map(|_| connect(address)).collect::<Result<_, _>>()?;
+    let lists = clients.iter().flat_map(|db| [db; 4]).map(|db| db.list(Range::prefix("listed/")));
+    finish(lists, usize::MAX)
+}
+
+/// Overwrites 1,000 values of 16 bytes three million times.
+fn history(address: &str, factor: usize) -> Result<(), Error> {
+    write(&connect(address)?, "status", (0..30_000 * factor).map(|part| part % 10), 16)
+}
+
+/// Makes as many single puts of 256 bytes as ten a second in a day.
+fn puts(address: &str, factor: usize) -> Result<(), Error> {
+    let db = connect(address)?;
+    let random = &mut SplitMix64::new(1);
+    let put = |count: usize| db.put(format!("day/{}", count % 10_000), value(random, 256));
+    finish((0..864_000 * factor).map(put), 512)
+}
+
+/// Stores a million values of 256 bytes, overwrites them, and deletes them.
+fn values(address: &str, factor: usize) -> Result<(), Error> {
+    let db = connect(address)?;
+    let parts = 0..10_000 * factor;
+    let written = write(&db, "value", parts.clone().chain(parts), 256);
+    db.delete_prefix("value/").wait().and(written)
+}
+
+fn all(address: &str, factor: usize) -> Result<(), Error> {
+    std::thread::scope(|scope| {
+        let loads: [Load; 4] = [lists, history, puts, values];
+        let running = loads.map(|load| scope.spawn(move || load(address, factor)));
+        running.into_iter().try_for_each(|it| it.join().expect("no load panics"))
+    })
+}
+
+/// Writes 100 values in one transaction for each part.
+fn write(
+    db: &Client,
+    name: &str,
+    parts: impl Iterator<Item = usize>,
+    size: usize,
+) -> Result<(), Error> {
+    let random = &mut SplitMix64::new(2);
+    let commit = |part: usize| {
+        let puts = (0..100).map(|it| put(format!("{name}/{part:06}{it:02}"), value(random, size)));
+        puts.fold(db.txn(), |txn, put| txn.then(put)).commit()
+    };
+    finish(parts.map(commit), 50)
+}
+
+fn value(random: &mut SplitMix64, size: usize) -> Vec<u8> {
+    let mut value = Vec::with_capacity(size);
+    while value.len() < size {
+        value.extend_from_slice(&random.draw().to_le_bytes());
+    }
+    value
+}
+
+fn finish<T>(
+    requests: impl Iterator<Item = Pending<T>>,
+    in_flight_max: usize,
+) -> Result<(), Error> {
+    let mut in_flight = VecDeque::new();
+    for request in requests {
+        in_flight.push_back(request);
+        if in_flight.len() >= in_flight_max {
+            in_flight.pop_front().map(Pending::wait).transpose()?;
+        }
+    }
+    in_flight.into_iter().try_for_each(|request| request.wait().map(drop))
+}
+
+const TIMEOUT: Duration = Duration::from_secs(300);
