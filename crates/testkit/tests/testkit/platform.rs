@@ -99,6 +99,13 @@ fn further_votes_leave_the_proven_voters_a_quorum() {
 }
 
 #[test]
+fn a_voter_outlasts_the_change_that_takes_its_vote_and_awaits_a_wiped_successor() {
+    for seed in [917, 653] {
+        check(seed, None);
+    }
+}
+
+#[test]
 fn services_without_volumes_recover() {
     check_episode("recover without volumes", 0..60);
 }

@@ -191,8 +191,13 @@ impl Supervisor {
         }
         // One at a time, because each changes what the next may do.
         let are_last = self.has_archive() && !situation.remainder().has_holder;
+        // A change that seems stalled may yet take effect, and needs the former voters for that.
+        let still_votes = |id: u64| {
+            MemberId::from_u64(id).is_some_and(|id| view.consensus.membership.has_voter(id))
+        };
         let is_due = |seat: &&Seat| {
             seat.is_leaving
+                && (seat.is_voter || !still_votes(seat.id))
                 && seat.absent.is_none()
                 && situation.may_stop(seat)
                 && !(are_last && seat.is_voter)
