@@ -88,6 +88,10 @@ impl Situation<'_> {
         let proven = self.seats.iter().filter(|it| it.is_ready() && self.is_proven(it)).count();
         if proven > 0 {
             voters = voters.min(present.max(2 * proven - 1));
+        } else if self.expects_stop()
+            && self.voters().any(|it| it.is_ready() && it.tenure.served.is_some())
+        {
+            voters = voters.min(present);
         }
         if voters < stops.voters && voters.is_multiple_of(2) && self.expects_stop() {
             voters -= 1;
@@ -101,8 +105,11 @@ impl Situation<'_> {
     /// Returns whether a change would end the quorum of proven voters, although the proof of a new
     /// replica is only seconds away.
     pub(super) fn is_premature(&self, change: RoleChange) -> bool {
-        let is_proving =
-            |it: &Seat| it.is_good() && it.tenure.served.is_some() && !self.is_proven(it);
+        // The signal that a readiness has caused may overtake its report.
+        let is_unsure = self.is_new && self.voters().any(|it| it.is_leaving && it.is_alive());
+        let is_proving = |it: &Seat| {
+            it.is_good() && (is_unsure || it.tenure.served.is_some()) && !self.is_proven(it)
+        };
         let counts = |it: &Seat| it.is_alive() && it.impaired.is_none() && self.is_proven(it);
         self.wish.final_stops.is_some_and(|stops| stops.awaits_proof)
             && self.seats.iter().any(is_proving)

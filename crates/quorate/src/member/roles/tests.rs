@@ -142,6 +142,7 @@ fn without_volumes_a_new_replica_waits_for_a_vote_that_leaves_a_proven_quorum() 
         (3, "L0 V0! V0r S0n", None, true),
         (3, "L0 V0! V0p S0n", Some(Swap { learner: 4, voter: 2 }), true),
         (3, "L0r V0r V0r S0n", None, true),
+        (3, "L0r S0n S0n", None, false),
     ] {
         let found = decide(voters, text, "", |it| {
             let final_stops = Some(FinalStops { grace_period: MINUTE, voters, awaits_proof: true });

@@ -92,6 +92,10 @@ pub(super) async fn crash_new_version() {
 
 /// Signals an old pod as soon as a new one is ready, which crashes moments later. Then rolls back.
 pub(super) async fn crash_after_signal() {
+    // No pod would be left, as after `Recreate`.
+    if live().len() == 1 && !shape().has_archive {
+        return;
+    }
     sleep(secs(7)).await;
     disturb();
     let old = live();
