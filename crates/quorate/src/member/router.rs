@@ -68,8 +68,8 @@ impl Node {
     /// pass `Router::new().fallback_service(layer.layer(app))`.
     ///
     /// The server leaves the member its [share](crate::descriptors::Share) of the file descriptors,
-    /// and further connections wait. One that sends no complete header within 75 s is closed. While
-    /// others wait, that takes 1 s, and connections that were unused for 15 s are closed, too.
+    /// and further connections wait. A new one that sends no complete header within 75 s is closed.
+    /// A full server closes it after 1 s, and connections that were unused for 15 s, too.
     ///
     /// The shutdown has three steps:
     ///

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{Method, StatusCode, Version};
+use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
@@ -26,10 +26,14 @@ pub(super) struct HttpConnection(Mutex<HttpActivity>);
 
 struct HttpActivity {
     phase: HttpPhase,
-    /// When the phase began, or the last bytes were sent.
+    /// When the phase began, or the last bytes of a body were moved.
     since: Instant,
     /// The requests whose responses have not ended.
     running: usize,
+    /// Whether bytes wait for the client.
+    is_sending: bool,
+    /// Whether the server had no room for another connection at its last check.
+    is_crowded: bool,
     reader: Option<Waker>,
 }
 
@@ -48,13 +52,14 @@ impl HttpConnection {
     /// Closes the connection if it has been idle for too long, which is less on a full server.
     pub(super) fn close_if_idle(&self, is_full: bool) {
         let mut activity = self.0.lock();
+        activity.is_crowded = is_full;
         let limit = match activity.phase {
             HttpPhase::AwaitingHeader if is_full => HEADER_TIMEOUT_WHEN_FULL,
             HttpPhase::AwaitingHeader => HEADER_TIMEOUT,
             HttpPhase::BetweenRequests | HttpPhase::Unknown if is_full => IDLE_TIMEOUT_WHEN_FULL,
             _ => return,
         };
-        if activity.running == 0 && activity.since.elapsed() >= limit {
+        if activity.running == 0 && !activity.is_sending && activity.since.elapsed() >= limit {
             activity.phase = HttpPhase::Closed;
             let reader = activity.reader.take();
             drop(activity);
@@ -67,10 +72,13 @@ impl HttpConnection {
         let is_http1 = request.version() < Version::HTTP_2;
         let is_tunnel = request.method() == Method::CONNECT;
         let running = RunningRequest::begin(self, is_http1 && request.body().is_end_stream());
-        let response = next.run(request).await;
+        let mut response = next.run(request).await;
         let status = response.status();
         if status == StatusCode::SWITCHING_PROTOCOLS || is_tunnel && status.is_success() {
             running.0.0.lock().phase = HttpPhase::Upgraded;
+        } else if is_http1 && running.0.0.lock().is_crowded {
+            // Busy connections take turns with those that wait.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response.map(|body| Body::new(WatchedBody { body, _running: running }))
     }
@@ -138,14 +146,17 @@ impl<S> WatchedStream<S> {
             phase: HttpPhase::AwaitingHeader,
             since: Instant::now(),
             running: 0,
+            is_sending: false,
+            is_crowded: false,
             reader: None,
         };
         Self { stream, connection: Arc::new(HttpConnection(activity.into())), _permit: permit }
     }
 
     fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        let mut activity = self.connection.0.lock();
+        activity.is_sending = written.is_pending();
         if written.is_ready() {
-            let mut activity = self.connection.0.lock();
             activity.since = Instant::now();
             // Only HTTP/2 sends before a request.
             if activity.phase == HttpPhase::AwaitingHeader {
@@ -174,6 +185,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
                 activity.phase = HttpPhase::AwaitingHeader;
                 activity.since = Instant::now();
             }
+            HttpPhase::Unknown => activity.since = Instant::now(),
             _ => {}
         }
         read
