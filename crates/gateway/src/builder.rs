@@ -8,6 +8,7 @@ use axum::routing::any;
 use quorate::{ByteSize, Operator};
 
 use crate::browsers::{self, BrowserPolicy};
+use crate::calls::large_body::count_http;
 use crate::calls::{CallLimits, ShutdownSignal};
 use crate::console::operations::Operations;
 use crate::console::settings::ConsoleSettings;
@@ -220,6 +221,8 @@ impl Builder {
             http =
                 http.merge(v2::router(operator.clone(), authenticator.clone(), closing, size_max));
         }
+        let http =
+            http.layer(axum::middleware::map_response_with_state(operator.clone(), count_http));
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
         let metrics = pages::watched(operator, counters, authenticator).layer(admission.clone());
         // The console has its own guard, which sets no CORS headers.

@@ -16,7 +16,7 @@ async fn replica(env: Env) -> ServiceResult {
     while timeout(millis(50), env.shutdown()).await.is_err() {
         let Some(metrics) = replica.operator().map(|it| it.metrics()) else { continue };
         // The pool, the oldest read, and the responses of the slowest caller.
-        assert!(metrics.responses_size <= (8 + 4 + 6) << 20, "{}", metrics.responses_size);
+        assert!(metrics.responses_size <= (4 + 4 + 6) << 20, "{}", metrics.responses_size);
         if metrics.reads_waiting > 0 {
             env.reached("reads wait");
         }

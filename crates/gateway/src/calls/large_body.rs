@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
+use axum::extract::State;
 use bytes::Bytes;
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
@@ -50,6 +51,20 @@ pub(super) fn counted(response: Response<Body>, operator: &Operator) -> Response
         tokio::spawn(drop_if_in_the_way(Arc::downgrade(&content), operator.clone()));
         Body::new(LargeBody { content, operator: operator.clone() })
     })
+}
+
+/// Counts a large response of JSON or of the v2 API until it is sent.
+pub(crate) async fn count_http(
+    State(operator): State<Operator>,
+    mut response: axum::response::Response,
+) -> axum::response::Response {
+    let size = response.body().size_hint().exact().unwrap_or(0) as usize;
+    if size < UnsentResponses::SIZE_MIN {
+        return response;
+    }
+    response.headers_mut().insert(http::header::CONTENT_LENGTH, size.into());
+    response.extensions_mut().insert(MessageSize(size));
+    counted(response.map(Body::new), &operator).map(axum::body::Body::new)
 }
 
 /// The server does not poll the body of a client that reads nothing.

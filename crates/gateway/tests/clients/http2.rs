@@ -78,6 +78,13 @@ fn an_unread_response_counts_for_the_memory_until_another_read_needs_that() {
     assert!(served.node.metrics().responses_size >= 10 << 20);
     assert_eq!(served.node.list(Range::prefix("a")).wait().unwrap().len(), 10);
     assert_eq!(served.node.metrics().responses_size, 0);
+
+    let mut json = TcpStream::connect(&served.url()["http://".len()..]).unwrap();
+    let body = r#"{"key":"YQ==","range_end":"Yg=="}"#;
+    let head = "POST /v3/kv/range HTTP/1.1\r\nhost: localhost\r\ncontent-length:";
+    write!(json, "{head} {}\r\n\r\n{body}", body.len()).unwrap();
+    json.read_exact(&mut [0]).unwrap();
+    assert!(served.node.metrics().responses_size >= 10 << 20);
 }
 
 #[test]

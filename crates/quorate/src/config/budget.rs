@@ -91,7 +91,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn for_responses(self) -> ByteSize {
-        self.part(4, MEMORY_MAX)
+        self.part(8, MEMORY_MAX)
     }
 
     /// Returns the memory of the default history on an engine that keeps it in memory.
@@ -105,7 +105,7 @@ impl MemoryBudget {
         match self {
             Self::Stated(_) => Some(self.part(2, MEMORY_MAX)),
             Self::Container(limit) => {
-                let rest = (limit.bytes() / 2).min(BESIDE_STATE.bytes());
+                let rest = (limit.bytes() / 8 * 3).min(BESIDE_STATE.bytes());
                 Some(ByteSize::new(limit.bytes() - rest))
             }
             Self::Unlimited => None,

@@ -37,10 +37,15 @@ pub(crate) enum HistoryCost {
 
 impl MemberMemory {
     /// Derives the limits. Only an engine that keeps its state in memory has an `engine_quota`.
-    pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>) -> Self {
+    pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>, reader: &Reader) -> Self {
         let budget = config.budget();
         let state_max = engine_quota.and(budget.for_state());
-        let quota = config.space_quota.or(engine_quota.into_iter().chain(state_max).min());
+        // A state that is well beyond the estimate has shown that the container can hold it.
+        let is_refuted = |room: &ByteSize| {
+            config.memory.is_none() && reader.size_bytes() > room.bytes() + room.bytes() / 16
+        };
+        let room = state_max.filter(|room| !is_refuted(room));
+        let quota = config.space_quota.or(engine_quota.into_iter().chain(room).min());
         let gives_way = config.is_history_default && engine_quota.is_some();
         let mut history = config.kept_history;
         if let Some(history) = history.as_mut().filter(|_| gives_way) {

@@ -132,7 +132,7 @@ impl Node {
         let peers = given.first_peers(&identity, folder.peers().filter(|_| is_lost(&reader)));
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let (boot_id, room) = (draw_number(), Arc::new(DiskSpace::on(disk)));
-        let memory = MemberMemory::new(&config, quota_default);
+        let memory = MemberMemory::new(&config, quota_default, &reader);
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());

@@ -181,8 +181,9 @@ impl HistoryMaintenance {
             (room / ROOM_PARTS).clamp(self.step_size().min(HELD_SIZE_MAX), HELD_SIZE_MAX)
         };
         let size = room.map_or(HELD_SIZE_MAX, share);
+        let overhead = if self.cost == HistoryCost::Memory { 0 } else { REVISION_OVERHEAD };
         let space = |mark: &TimeMark| {
-            mark.size.saturating_add(mark.revision.unsigned_abs().saturating_mul(REVISION_OVERHEAD))
+            mark.size.saturating_add(mark.revision.unsigned_abs().saturating_mul(overhead))
         };
         if space(last) <= size || self.reader.members().version() < GUARDED_VERSION {
             return Ok(None);

@@ -120,7 +120,7 @@ impl ReadTurn {
         let reserved = state.reserved_size - self.size + wanted;
         let is_oldest = state.reads.keys().next() == Some(&self.number);
         let is_next = state.waiting.keys().next().is_none_or(|first| *first >= self.number);
-        // One slow caller delays only the reads that need more than their half.
+        // One slow caller does not stop a read that stays within its half.
         let largest = state.unsent.last().filter(|_| wanted <= half).map_or(0, |it| it.0);
         let is_granted =
             state.unsent_size - largest <= half && (is_oldest || is_next && reserved <= half);
@@ -180,11 +180,13 @@ impl UnsentResponses {
     }
 
     /// Returns whether the responses must be dropped, because their caller does not take them and
-    /// other reads wait for the memory.
+    /// other reads wait for the memory, or responses that never wait have taken twice the pool.
     pub fn is_in_the_way(&self, now: Instant) -> bool {
         self.size > 0 && now >= self.progressed + STALLED_AFTER && {
             let state = self.pool.state.lock();
+            let beside_largest = state.unsent_size - state.unsent.last().map_or(0, |it| it.0);
             state.unsent_size > self.pool.half && !state.waiting.is_empty()
+                || beside_largest > 4 * self.pool.half
         }
     }
 

@@ -65,7 +65,7 @@ fn reads_that_are_not_polled_lose_their_turn() {
 }
 
 #[test]
-fn a_slow_caller_delays_only_the_largest_reads_and_a_stalled_one_gives_way() {
+fn a_moderate_read_passes_a_slow_caller_and_a_stalled_one_gives_way() {
     let pool = pool();
     let mut slow = unsent(&pool, 50 * MIB);
     let mut turn = ReadTurn::new(pool.clone());
@@ -76,4 +76,12 @@ fn a_slow_caller_delays_only_the_largest_reads_and_a_stalled_one_gives_way() {
     assert!(!slow.is_in_the_way(later));
     drop(slow);
     assert!(is_signalled(&turn) && turn.reserve_step(8 * MIB, later));
+}
+
+#[test]
+fn many_stalled_callers_give_way_although_no_read_waits() {
+    let pool = pool();
+    let mut all = Vec::from_iter((0..100).map(|_| unsent(&pool, MIB)));
+    all.retain(|it| !it.is_in_the_way(START + STALLED_AFTER));
+    assert_eq!(all.len(), 33);
 }
