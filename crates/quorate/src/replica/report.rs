@@ -231,6 +231,9 @@ pub(crate) struct ArchiveHealth {
     /// What is wrong, for people.
     #[prost(string, optional, tag = "2")]
     pub(crate) fault: Option<String>,
+    /// Whether the leader can read the archive and its backups, whatever else fails.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_readable: bool,
 }
 
 /// What a replica records beside its member's data.

@@ -106,6 +106,18 @@ fn a_voter_outlasts_the_change_that_takes_its_vote_and_awaits_a_wiped_successor(
 }
 
 #[test]
+fn voters_that_have_just_restarted_give_a_crashing_version_no_quorum() {
+    check(4399, None);
+}
+
+#[test]
+fn a_failed_put_of_the_leader_lets_no_pod_without_a_permission_pass() {
+    for seed in [95, 3443] {
+        check(seed, None);
+    }
+}
+
+#[test]
 fn services_without_volumes_recover() {
     check_episode("recover without volumes", 0..60);
 }

@@ -191,8 +191,7 @@ impl Situation<'_> {
             let order = |it: &&Seat| (self.seniority(it), it.zone == learner.zone, !it.is_leader);
             let voter = self.displaced_by(&learner.tenure).max_by_key(order)?;
             let is_safe = self.is_proven(learner)
-                || !self.is_proven(voter)
-                    && (voter.tenure.is_restarted || proven > self.wish.voters / 2)
+                || !self.is_proven(voter) && proven > self.wish.voters / 2
                 || proven > self.wish.voters / 2 + 1;
             is_safe.then_some((learner, voter))
         });

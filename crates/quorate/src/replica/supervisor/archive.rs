@@ -168,6 +168,10 @@ impl Supervisor {
             Ok(()) => self.archive.failure = None,
             Err(fault) => self.archive.note_failure(task, fault.cause, now),
         }
+        // A claim may arrive although its put has failed, and is then not repeated.
+        let ArchiveState { catalog, failure, .. } = &mut self.archive;
+        let last = catalog.as_ref().and_then(|it| it.claim.as_ref());
+        failure.take_if(|it| matches!(&it.task, ArchiveTask::Claim(own) if Some(own) == last));
     }
 
     /// Learns the generation of its cluster from its member and from the others.
@@ -315,6 +319,9 @@ impl Supervisor {
             is_overdue.then(|| format!("it has had no backup for over {} s", limit.as_secs()));
         Some(ArchiveHealth {
             age_seconds: age.map(|it| it.as_secs()),
+            is_readable: self.archive.list_fault.is_none()
+                && self.archive.key_fault.is_none()
+                && conflict.is_none(),
             fault: conflict.or(self.archive.fault()).or(self.archive.key_fault.clone()).or(overdue),
         })
     }
@@ -339,7 +346,7 @@ impl Supervisor {
         self.verdict(now)?
             .archive
             .as_ref()
-            .filter(|it| it.fault.is_none() && self.own.ready_ms.is_none())?;
+            .filter(|it| it.is_readable && self.own.ready_ms.is_none())?;
         let conflict = self.archive_conflict(self.own.cluster, self.own.generation);
         let fault =
             self.archive.list_fault.clone().or(conflict).or(self.archive.key_fault.clone())?;
