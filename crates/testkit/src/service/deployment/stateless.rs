@@ -100,7 +100,8 @@ pub(super) async fn play(plan: &ServicePlan) {
         } else {
             sleep(secs(pick(&[1, 5]))).await;
         }
-        CALM_SINCE.set(CALM_SINCE.get().min(now()));
+        // A client needs up to three seconds to leave a member that was killed.
+        CALM_SINCE.set(CALM_SINCE.get().min(now().max(fleet::last_kill() + secs(3))));
         let (name, action) = match name {
             Episode::DeployWithoutVolumes => pick(&actions),
             _ => pick(if own.has_archive { INCIDENTS } else { INCIDENTS_WITHOUT_ARCHIVE }),

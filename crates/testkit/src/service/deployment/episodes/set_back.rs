@@ -120,7 +120,9 @@ async fn restart_diverged(pod: usize) -> Option<usize> {
     pods::start(pod);
     sleep(secs(5)).await;
     reaches(secs(5), || diverged_pod().or(leader()).is_some()).await;
-    (diverged_pod().is_some() || leader().is_none()).then(|| expect_advice(diverged_pod()))
+    // The members may have rejected the copies meanwhile.
+    (diverged_pod().is_some() || leader().is_none())
+        .then(|| expect_advice(diverged_pod().or_else(advised_pod)))
 }
 
 /// Wipes all newer data. The `old` pods go on, even if the others stay away.

@@ -11,7 +11,7 @@ use crate::service::deployment::ledger;
 use crate::service::deployment::pods::{self, pick, readiness};
 use crate::service::deployment::roles::{reaches, recorded};
 use crate::service::deployment::shape::SHAPE;
-use crate::service::executor::{self, SIMULATION, sleep};
+use crate::service::executor::{self, SIMULATION, now, sleep};
 use crate::service::journal::{self, ensure};
 use crate::service::machines::{self, MachineKind, POOL, Volume};
 use crate::service::platform::leader;
@@ -25,6 +25,7 @@ struct Fleet {
     terminating: Vec<usize>,
     version: usize,
     error_count: usize,
+    last_kill: Duration,
 }
 
 /// How the platform ends a pod.
@@ -63,6 +64,11 @@ pub(super) fn note_error() {
 /// Returns how many replicas have stopped with an error.
 pub(super) fn error_count() -> usize {
     FLEET.with_borrow(|fleet| fleet.error_count)
+}
+
+/// Returns when a deleted pod was last killed while it ran.
+pub(super) fn last_kill() -> Duration {
+    FLEET.with_borrow(|fleet| fleet.last_kill)
 }
 
 pub(super) fn create(count: usize) -> Vec<usize> {
@@ -118,6 +124,9 @@ pub(super) fn delete(pod: usize, ending: Ending) {
             "a shutdown ends within the grace period",
             pod,
         );
+        if !has_ended {
+            FLEET.with_borrow_mut(|fleet| fleet.last_kill = now());
+        }
         pods::kill(pod);
         machines::with(pod, |machine| machine.is_wanted = false);
         FLEET.with_borrow_mut(|fleet| fleet.terminating.retain(|it| *it != pod));
