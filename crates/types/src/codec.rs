@@ -157,7 +157,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Makes all lengths include `size` further bytes of the first message with a derive of `prost`.
+    /// Adds `size` further bytes of the first message with a derive of `prost` to all lengths.
     /// That message must end the output, and the caller appends those bytes.
     #[must_use]
     pub fn followed_by(self, size: usize) -> Self {

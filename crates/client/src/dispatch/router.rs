@@ -346,6 +346,8 @@ mod tests {
             router.addresses.set_members(&Vec::from_iter((1..=7).map(contact)));
             let state = &mut router.links.get_mut(&LinkId(1)).unwrap().state;
             (state.leader, state.is_leaving) = (Some(7), true);
+            // It has been served.
+            router.attempts = 0;
             let mut now = Instant::ZERO;
             while router.find(|_, link| link.address == "m7").is_none() {
                 if let Some(id) = router.find(|_, _| true) {

@@ -86,9 +86,10 @@ mod tests {
             let mut reader = MessageReader::default();
             reader.receive(&bytes);
             let read = reader.read(usize::MAX).unwrap();
-            assert!(
-                matches!(read, Some(MemberMessage::Reply(9, Ok(Response::Range(it)))) if it == range)
-            );
+            let Some(MemberMessage::Reply(9, Ok(Response::Range(found)))) = read else {
+                panic!("{count}")
+            };
+            assert!(found == range, "{count}");
         }
     }
 }
