@@ -190,7 +190,9 @@ impl Situation<'_> {
         let pairs = self.learners().filter(|seat| seat.is_ready()).filter_map(|learner| {
             let order = |it: &&Seat| (self.seniority(it), it.zone == learner.zone, !it.is_leader);
             let voter = self.displaced_by(&learner.tenure).max_by_key(order)?;
+            // A voter that cannot become ready would never be proven.
             let is_safe = self.is_proven(learner)
+                || voter.tenure.served.is_none()
                 || !self.is_proven(voter) && proven > self.wish.voters / 2
                 || proven > self.wish.voters / 2 + 1;
             is_safe.then_some((learner, voter))

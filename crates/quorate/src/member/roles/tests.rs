@@ -4,7 +4,8 @@ use super::*;
 /// come `-` for absent, `x` for absent for long, `!` for leaving, `d` for detached, `f` for a full
 /// disk, `F` for one that has long been full, and `?` for unconfirmed. A replica is old, unless it
 /// has `n` for starting, `r` for just ready, `p` for proven, or `u` if it has not reported since it
-/// was just ready. An old one with `c` has restarted. Ids count from 1.
+/// was just ready. An old one with `c` has restarted, and one with `w` has not been ready since.
+/// Ids count from 1.
 fn seats(text: &str) -> Vec<Seat> {
     let seat = |(word, id): (&str, u64)| Seat {
         id,
@@ -23,6 +24,7 @@ fn seats(text: &str) -> Vec<Seat> {
             Some('r') => started(3, Some(2)),
             Some('p') => started(9, Some(8)),
             Some('u') => Tenure { unheard: Duration::from_secs(2), ..started(7, Some(6)) },
+            Some('w') => Tenure { is_restarted: true, ..started(9, None) },
             Some('c') => Tenure { is_restarted: true, ..Tenure::default() },
             _ => Tenure::default(),
         },
@@ -143,6 +145,7 @@ fn without_volumes_a_new_replica_waits_for_a_vote_that_leaves_a_proven_quorum() 
         (3, "L0 V0! V0p S0n", Some(Swap { learner: 4, voter: 2 }), true),
         (3, "L0r V0r V0r S0n", None, true),
         (3, "L0r S0n S0n", None, false),
+        (3, "L0 V0w V0w S0n", Some(Swap { learner: 4, voter: 3 }), true),
     ] {
         let found = decide(voters, text, "", |it| {
             let final_stops = Some(FinalStops { grace_period: MINUTE, voters, awaits_proof: true });
