@@ -286,7 +286,7 @@ impl<T, R> Core<T, R> {
                 self.learn_members(target)?;
                 self.on_applied(position, responses, now)?;
             }
-            Input::Flushed { position } => self.on_flushed(position),
+            Input::Flushed { position } => self.on_flushed(position, now),
             Input::FlushSize { size } => self.flushes.set_flush_size(size),
             Input::Fetched { id, entries } => self.on_fetched(id, &entries),
             Input::SnapshotOpened { to, position, membership } => {
@@ -351,7 +351,7 @@ impl<T, R> Core<T, R> {
         self.measure_lags(now);
         self.limit_in_flight();
         self.serve_demand(now);
-        self.order_flush();
+        self.order_flush(now);
         self.pump_early_responses(now);
         if !self.repairs.is_damaged() {
             self.outputs.readable.extend(self.reads.take_ready(self.applied.index));

@@ -150,6 +150,27 @@ fn the_kept_log_is_limited_by_size_as_well_as_by_count() {
     }
 }
 
+#[test]
+fn a_purge_waits_for_a_follower_that_responds() {
+    let tuning = Tuning { log_keep_entries: 5, flush_after_entries: 20, ..Tuning::default() };
+    for (absence, count, snapshots) in [(0, 30, 0), (500, 30, 1), (0, 50, 1)] {
+        let mut cluster = Cluster::with(3, tuning.clone());
+        let leader = cluster.elect();
+        let (slow, _) = others(leader);
+        cluster.cut(slow);
+        for number in 0..count {
+            cluster.propose(leader, &format!("{number}"));
+            cluster.settle();
+        }
+        cluster.run_for(Duration::from_millis(absence));
+        cluster.heal();
+        cluster.run_for(Duration::from_secs(2));
+        assert_eq!(cluster.applied(slow), cluster.applied(leader));
+        assert_eq!(cluster.probe(slow).counters.snapshots_installed, snapshots, "{count} entries");
+        assert!(cluster.probe(leader).log_start.index.get() >= 15, "the purge follows");
+    }
+}
+
 /// A snapshot takes longer than a log of the usual length lasts under this load.
 #[test]
 fn a_follower_catches_up_with_one_snapshot_under_constant_load() {

@@ -1,6 +1,6 @@
 //! When to flush the state, and to purge the log after that.
 
-use quorate_types::{LogIndex, LogPosition};
+use quorate_types::{Instant, LogIndex, LogPosition, MemberId};
 
 use crate::core::{Core, Tuning};
 
@@ -112,7 +112,11 @@ impl<T, R> Core<T, R> {
         }
     }
 
-    pub(in crate::core) fn order_flush(&mut self) {
+    pub(in crate::core) fn order_flush(&mut self, now: Instant) {
+        if let Some(through) = self.retention.postponed.filter(|it| !self.overtakes(*it, now)) {
+            self.retention.postponed = None;
+            self.purge_through(through);
+        }
         if !self.appends.replacing() {
             self.purge_damaged();
         }
@@ -122,7 +126,7 @@ impl<T, R> Core<T, R> {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M58))]
-    pub(in crate::core) fn on_flushed(&mut self, position: LogPosition) {
+    pub(in crate::core) fn on_flushed(&mut self, position: LogPosition, now: Instant) {
         self.flushes.finish(position.index);
         self.notify_all_removed();
         if self.appends.holding() {
@@ -130,7 +134,24 @@ impl<T, R> Core<T, R> {
         }
         let through = self.purgeable(position);
         assert!(through <= position.index, "{through} is purged, {position} durable");
-        self.purge_through(through);
+        let earlier = self.retention.postponed.take();
+        if self.overtakes(through, now) {
+            self.retention.postponed = Some(through);
+            self.purge_through(earlier.unwrap_or_default().min(through));
+        } else {
+            self.purge_through(through);
+        }
+    }
+
+    /// Returns whether a purge would cost a follower a snapshot that is merely behind in a burst.
+    fn overtakes(&self, through: LogIndex, now: Instant) -> bool {
+        let purged = self.raw.store().start().index.get()..through.get();
+        let responds = |id: u64| {
+            let silence = MemberId::from_u64(id).and_then(|peer| self.peers.silence(peer, now));
+            silence.is_some_and(|(time, _)| time < self.tuning.heartbeat_interval * 2)
+        };
+        let mut followers = self.raw.raft.prs().iter();
+        self.leads() && followers.any(|(id, it)| purged.contains(&it.matched) && responds(*id))
     }
 
     fn purge_through(&mut self, through: LogIndex) {

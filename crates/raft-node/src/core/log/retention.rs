@@ -17,6 +17,8 @@ pub(crate) struct Retention {
     /// The last index that each of these followers has, or will have once it has installed its
     /// latest snapshot.
     held: BTreeMap<MemberId, LogIndex>,
+    /// The end of a purge that waits for a responding follower, at most until the next flush.
+    pub(super) postponed: Option<LogIndex>,
 }
 
 impl Retention {
@@ -32,6 +34,7 @@ impl Retention {
 
     pub(crate) fn release_all(&mut self) {
         self.held.clear();
+        self.postponed = None;
     }
 
     /// Returns the last entry up to `flushed` that no follower needs. For each peer, `standing`
