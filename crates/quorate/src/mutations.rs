@@ -77,8 +77,13 @@ seed! { in holds_back:
         waits_for_vote && is_of_no_use)
 }
 
-// member/roles/final_stops.rs
-seed! { in renew_voter: mutant!(M471, self.is_proven(learner), true) }
+// member/roles/proofs.rs
+seed! { in is_proven:
+    mutant!(M471, tenure.served >= Some(self.probation() + tenure.unheard), true)
+}
+seed! { in waits_its_turn:
+    mutant!(M477, it.is_older(tenure), it.is_restarted && tenure.is_restarted)
+}
 
 // member/roles/final_stops.rs
 seed! { in feasible_wish: mutant!(M472, holders > 0, false) }

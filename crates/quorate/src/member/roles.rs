@@ -3,6 +3,7 @@
 
 pub(crate) mod final_stops;
 mod plans;
+mod proofs;
 #[cfg(test)]
 mod tests;
 
@@ -163,6 +164,11 @@ impl Seat {
 impl Situation<'_> {
     /// Returns the next change, if there is a safe one. After it, a quorum of the voters is alive.
     pub(crate) fn next_change(&self) -> Option<Decision> {
+        self.wanted_changes().find(|(change, _)| !self.is_premature(*change))
+    }
+
+    /// Returns the changes that leave a living quorum, from the most urgent one.
+    fn wanted_changes(&self) -> impl Iterator<Item = Decision> {
         let steps = [
             Self::hand_over,
             Self::follow_move,
@@ -170,6 +176,7 @@ impl Situation<'_> {
             Self::add_voter,
             Self::replace_voter,
             Self::make_room,
+            Self::recruit_proven,
             Self::recruit_successor,
             Self::renew_voter,
             Self::recruit,
@@ -180,9 +187,7 @@ impl Situation<'_> {
             Self::reduce_standbys,
         ];
         let decisions = steps.into_iter().filter_map(|step| step(self));
-        decisions
-            .into_iter()
-            .find(|(change, _)| self.keeps_quorum(*change) && !self.is_premature(*change))
+        decisions.filter(|(change, _)| self.keeps_quorum(*change))
     }
 
     /// Returns whether a member that is shutting down may stop now.
@@ -241,7 +246,8 @@ impl Situation<'_> {
 
     fn reduce_voters(&self) -> Option<Decision> {
         let reason = "there are more voters than wanted";
-        let worst = self.voters().max_by_key(|seat| self.voter_cost(seat))?;
+        let is_spare = |seat: &Seat| !self.is_premature(RoleChange::Demote(seat.id));
+        let worst = self.voters().max_by_key(|seat| (is_spare(seat), self.voter_cost(seat)))?;
         match worst.is_leader {
             _ if self.voters().count() <= self.wish.voters => None,
             true => Some((RoleChange::Transfer(self.best_leader()?.id), reason)),

@@ -294,12 +294,13 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M460, M, "", "client/src/client/confirmation.rs", Caches),
     recipe(Mutant::M461, M, "", "client/src/client/watch/follower.rs", Caches),
     recipe(Mutant::M470, M, "", "quorate/src/member/roles/final_stops.rs", Platform),
-    recipe(Mutant::M471, M, "", "quorate/src/member/roles/final_stops.rs", Platform),
+    recipe(Mutant::M471, M, "", "quorate/src/member/roles/proofs.rs", Platform),
     recipe(Mutant::M472, M, "", "quorate/src/member/roles/final_stops.rs", Platform),
     recipe(Mutant::M473, M, "", "quorate/src/replica/supervisor/archive.rs", Platform),
     recipe(Mutant::M474, M, "", "quorate/src/replica/supervisor/generations.rs", Platform),
     recipe(Mutant::M475, M, "", "quorate/src/tools/successor.rs", Platform),
     recipe(Mutant::M476, M, "", "quorate/src/replica/supervisor/generations.rs", Platform),
+    recipe(Mutant::M477, M, "", "quorate/src/member/roles/proofs.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -38,7 +38,7 @@ pub fn episode(name: &str) -> Option<usize> {
 pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
         M161, M163, M411, M415, M416, M417, M418, M419, M420, M421, M422, M470, M471, M472, M473,
-        M474, M475, M476,
+        M474, M475, M476, M477,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
@@ -47,7 +47,7 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
         M417 | M418 | M420 | M421 => "set a quorum back",
         M422 => "meet another service",
         M419 => "slow all down",
-        M470 | M471 | M472 | M473 | M474 | M475 | M476 => "deploy without volumes",
+        M470 | M471 | M472 | M473 | M474 | M475 | M476 | M477 => "deploy without volumes",
         _ => return None,
     })
 }

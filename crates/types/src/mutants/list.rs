@@ -581,4 +581,6 @@ mutants! {
     M475,
     /// The last replicas stop before their final backup.
     M476,
+    /// All pods of an untried version are ready at once.
+    M477,
 }

@@ -12,7 +12,7 @@ pub(crate) struct FinalStops {
     pub(crate) grace_period: Duration,
     /// The number of voters if there are enough replicas.
     pub(crate) voters: usize,
-    /// Whether a stopping voter still has the time to wait until a new one is proven.
+    /// Whether the quorum can stay with proven voters until a new one is proven.
     pub(crate) awaits_proof: bool,
 }
 
@@ -56,8 +56,12 @@ impl Tenure {
     /// Returns whether the platform may stop this replica because the `other` one is ready, or
     /// whether it has crashed and the other one has not.
     pub(crate) fn precedes(&self, other: &Self) -> bool {
+        !other.is_restarted && (self.is_restarted || self.is_older(other))
+    }
+
+    /// Returns whether it may be of an earlier version.
+    pub(super) fn is_older(&self, other: &Self) -> bool {
         match self.template.as_ref().zip(other.template.as_ref()) {
-            _ if self.is_restarted || other.is_restarted => !other.is_restarted,
             Some((own, its)) => own != its && self.age > other.age.saturating_add(AGE_ERROR_MAX),
             None => self.served.is_some_and(|served| served > other.age),
         }
@@ -66,7 +70,7 @@ impl Tenure {
 
 impl Situation<'_> {
     /// Returns the wish with as many voters as the replicas allow. A voter has been waiting to stop
-    /// for the time `pressed`.
+    /// for the time `pressed`, which is [`Duration::MAX`] if no replica can get ready.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M472))]
     pub(crate) fn feasible_wish(&self, pressed: Duration) -> Wish {
         let wish = self.wish.clone();
@@ -85,8 +89,13 @@ impl Situation<'_> {
         let has_dead_votes = !self.has_successor() && self.voters().any(|it| self.has_ended(it));
         let shrinks = shrinks || holders >= 3 && is_known && has_dead_votes;
         let mut voters = stops.voters.min(if shrinks { holders } else { holders.max(present) });
-        let proven = self.seats.iter().filter(|it| it.is_ready() && self.is_proven(it)).count();
-        if proven > 0 {
+        let proven = self.seats.iter().filter(|it| self.is_reliable(it)).count();
+        let is_late = leaving().any(|seat| seat.is_late);
+        let can_retreat = self.voters().any(|it| self.is_reliable(it));
+        let awaits_proof = pressed < Duration::MAX && (!is_late || can_retreat);
+        if awaits_proof && is_late {
+            voters = voters.min(2 * proven - 1);
+        } else if proven > 0 {
             voters = voters.min(present.max(2 * proven - 1));
         } else if self.expects_stop()
             && self.voters().any(|it| it.is_ready() && it.tenure.served.is_some())
@@ -96,25 +105,9 @@ impl Situation<'_> {
         if voters < stops.voters && voters.is_multiple_of(2) && self.expects_stop() {
             voters -= 1;
         }
-        let awaits_proof =
-            pressed < self.probation() + PROOF_DELAY && !leaving().any(|seat| seat.is_late);
+
         let final_stops = Some(FinalStops { awaits_proof, ..stops });
         Wish { voters, standbys: wish.standbys + stops.voters - voters, final_stops, ..wish }
-    }
-
-    /// Returns whether a change would end the quorum of proven voters, although the proof of a new
-    /// replica is only seconds away.
-    pub(super) fn is_premature(&self, change: RoleChange) -> bool {
-        // The signal that a readiness has caused may overtake its report.
-        let is_unsure = self.is_new && self.voters().any(|it| it.is_leaving && it.is_alive());
-        let is_proving = |it: &Seat| {
-            it.is_good() && (is_unsure || it.tenure.served.is_some()) && !self.is_proven(it)
-        };
-        let counts = |it: &Seat| it.is_alive() && it.impaired.is_none() && self.is_proven(it);
-        self.wish.final_stops.is_some_and(|stops| stops.awaits_proof)
-            && self.seats.iter().any(is_proving)
-            && self.voters().filter(|it| counts(it)).count() > self.voters().count() / 2
-            && !self.has_quorum_after(change, counts)
     }
 
     /// Returns whether the cluster would not survive the stops that the readiness of a starting
@@ -130,6 +123,7 @@ impl Situation<'_> {
         // Without older replicas its readiness stops none, and no replica would serve.
         let is_of_no_use = self.learners().any(|seat| seat.is_slow)
             && !self.seats.iter().any(|it| it.is_alive() && it.tenure.precedes(tenure));
+        let is_of_no_use = is_of_no_use || seat.is_some_and(Seat::is_ready) && self.lacks_proof();
         waits_for_vote || self.is_improving() && !is_of_no_use
     }
 
@@ -183,17 +177,16 @@ impl Situation<'_> {
     }
 
     /// Gives a vote to a replica that will outlast the voter.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M471))]
     pub(super) fn renew_voter(&self) -> Option<Decision> {
         (self.voters().count() == self.wish.voters).then_some(())?;
-        let proven = self.voters().filter(|it| it.is_ready() && self.is_proven(it)).count();
+        let proven = self.voters().filter(|it| self.is_reliable(it)).count();
         let pairs = self.learners().filter(|seat| seat.is_ready()).filter_map(|learner| {
             let order = |it: &&Seat| (self.seniority(it), it.zone == learner.zone, !it.is_leader);
             let voter = self.displaced_by(&learner.tenure).max_by_key(order)?;
             // A voter that cannot become ready would never be proven.
-            let is_safe = self.is_proven(learner)
+            let is_safe = self.is_reliable(learner)
                 || voter.tenure.served.is_none()
-                || !self.is_proven(voter) && proven > self.wish.voters / 2
+                || !self.is_reliable(voter) && proven > self.wish.voters / 2
                 || proven > self.wish.voters / 2 + 1;
             is_safe.then_some((learner, voter))
         });
@@ -233,16 +226,6 @@ impl Situation<'_> {
         let later = self.voters().filter(|it| seat.tenure.precedes(&it.tenure));
         let count = if self.is_young(&seat.tenure) { later.count() } else { usize::MAX };
         self.is_rolling().then_some((seat.tenure.is_restarted, count))
-    }
-
-    /// Returns whether a member should get a vote only if no proven one can take it.
-    pub(super) fn is_on_probation(&self, seat: &Seat) -> bool {
-        self.is_rolling() && !self.is_proven(seat)
-    }
-
-    /// Orders members from the one that is least likely to crash.
-    pub(super) fn risk(&self, seat: &Seat) -> Option<(bool, bool)> {
-        self.is_rolling().then(|| (seat.tenure.is_restarted, !self.is_proven(seat)))
     }
 
     /// Returns whether a member is of no more use, although it would be awaited with a volume.
@@ -306,20 +289,8 @@ impl Situation<'_> {
     fn is_young(&self, tenure: &Tenure) -> bool {
         self.wish.final_stops.is_some_and(|stops| tenure.served < Some(stops.grace_period * 2))
     }
-
-    fn is_proven(&self, seat: &Seat) -> bool {
-        seat.tenure.served >= Some(self.probation() + seat.tenure.unheard)
-    }
-
-    fn probation(&self) -> Duration {
-        self.wish.final_stops.map_or(PROBATION, |stops| PROBATION.min(stops.grace_period / 3))
-    }
 }
 
-/// A version that cannot run mostly crashes within this time.
-const PROBATION: Duration = Duration::from_secs(5);
-/// The time in which a proof reaches the leader.
-const PROOF_DELAY: Duration = Duration::from_secs(1);
 /// The absence of a member counts from an election timeout of silence.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// The time within which a member that may stop has finished its requests.

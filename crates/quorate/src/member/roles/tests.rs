@@ -5,7 +5,7 @@ use super::*;
 /// disk, `F` for one that has long been full, and `?` for unconfirmed. A replica is old, unless it
 /// has `n` for starting, `r` for just ready, `p` for proven, or `u` if it has not reported since it
 /// was just ready. An old one with `c` has restarted, and one with `w` has not been ready since.
-/// Ids count from 1.
+/// With `!!` its grace period is nearly over. Ids count from 1.
 fn seats(text: &str) -> Vec<Seat> {
     let seat = |(word, id): (&str, u64)| Seat {
         id,
@@ -18,6 +18,7 @@ fn seats(text: &str) -> Vec<Seat> {
         is_caught_up: true,
         impaired: word.contains(['f', 'F']).then(|| MINUTE * u32::from(word.contains('F'))),
         is_leaving: word.contains('!'),
+        is_late: word.contains("!!"),
         is_detached: word.contains('d'),
         tenure: match word.chars().last() {
             Some('n') => started(1, None),
@@ -126,7 +127,7 @@ fn a_voter_stops_only_when_no_other_replica_can_do_better() {
 
 #[test]
 fn without_volumes_a_new_replica_waits_for_a_vote_that_leaves_a_proven_quorum() {
-    use RoleChange::{Promote, Swap};
+    use RoleChange::{Demote, Promote, Swap};
     for (voters, text, expected, is_last_held) in [
         (3, "L0 V0 V0 S0n", Some(Swap { learner: 4, voter: 3 }), true),
         (3, "L0 V0 S0 V0n", None, false),
@@ -138,9 +139,13 @@ fn without_volumes_a_new_replica_waits_for_a_vote_that_leaves_a_proven_quorum() 
         (3, "L0 S0n", None, false),
         (3, "L0 S0n S0n", None, false),
         (2, "L0 V0 S0n", None, false),
-        (3, "L0! S0r", None, true),
+        (3, "L0! S0r", None, false),
         (3, "L0! S0p", Some(Promote(2)), true),
-        (3, "L0! S0n", Some(Promote(2)), true),
+        (3, "L0! S0n", None, false),
+        (3, "L0!! S0n", Some(Promote(2)), true),
+        (3, "L0 V0! V0-r S0n", None, true),
+        (3, "L0 V0! S0n V0n", None, false),
+        (3, "L0 V0!! V0r S0n", Some(Demote(3)), true),
         (3, "L0 V0! V0r S0n", None, true),
         (3, "L0 V0! V0p S0n", Some(Swap { learner: 4, voter: 2 }), true),
         (3, "L0r V0r V0r S0n", None, true),

@@ -347,6 +347,10 @@ impl Supervisor {
             .archive
             .as_ref()
             .filter(|it| it.is_readable && self.own.ready_ms.is_none())?;
+        let is_unread = self.archive.catalog.is_none() && self.archive.list_fault.is_none();
+        if is_unread && self.has_archive() && now < self.launched + FIRST_LISTING_WITHIN {
+            return Some(WaitCause::Joining);
+        }
         let conflict = self.archive_conflict(self.own.cluster, self.own.generation);
         let fault =
             self.archive.list_fault.clone().or(conflict).or(self.archive.key_fault.clone())?;
@@ -405,6 +409,8 @@ fn shortened(cause: String) -> String {
 
 /// The time between two listings while a replica waits for the archive.
 const EAGER_INTERVAL: Duration = Duration::from_secs(1);
+/// A new replica waits so long to learn whether its settings of the archive work.
+const FIRST_LISTING_WITHIN: Duration = Duration::from_secs(10);
 const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// A damaged backup is read again after this time, because the operator may have replaced it.
 const DAMAGE_MEMORY: Duration = Duration::from_secs(300);

@@ -34,6 +34,8 @@ pub(super) struct Leadership {
     pub(super) impaired_since: BTreeMap<u64, Instant>,
     /// The members that may stop, with the nonces of their replicas. They count as absent.
     pub(super) released: BTreeSet<(u64, u64)>,
+    /// When each starting replica, by its nonce, last got its turn to be ready.
+    cleared_since: BTreeMap<u64, Instant>,
     /// The membership on which the last change was based, and until when its effect is awaited.
     awaited: Option<(u64, Instant)>,
     /// The learner that is about to be removed.
@@ -69,6 +71,7 @@ impl Leadership {
             absent_since: BTreeMap::new(),
             impaired_since: BTreeMap::new(),
             released: BTreeSet::new(),
+            cleared_since: BTreeMap::new(),
             awaited: None,
             detaching: None,
             plans: Vec::new(),
@@ -132,7 +135,9 @@ impl Supervisor {
             if state.awaited.is_none() && is_free && !is_early && self.diverged(now).is_none() {
                 self.decide(&situation, view, &mut state, step);
             }
+            let held = self.held(view, &mut state, &situation, now);
             verdicts = self.verdicts(view, &state, &situation, now);
+            verdicts.values_mut().for_each(|it| it.is_held = held.contains(&it.nonce));
         }
         let is_busy = self.directory.fresh(now).any(|it| it.is_leaving) || self.own.is_leaving;
         if is_busy || verdicts.is_empty() || !is_settled(view) {
@@ -257,6 +262,49 @@ impl Supervisor {
         step.host.propose(MembersChangeRequest { after: view.members.changed(), changes }.into());
     }
 
+    /// Returns the nonces of the starting replicas that must not be ready yet.
+    fn held(
+        &self,
+        view: &MemberView,
+        state: &mut Leadership,
+        situation: &Situation<'_>,
+        now: Instant,
+    ) -> BTreeSet<u64> {
+        let reports = self.askers(MEMORY, now).chain([&self.own]);
+        let starting = reports.filter(|it| it.is_without_volume && it.ready_ms.is_none());
+        let starting: BTreeMap<u64, &Report> = starting.map(|it| (it.nonce, it)).collect();
+        let cleared = &mut state.cleared_since;
+        cleared.retain(|nonce, _| starting.contains_key(nonce));
+        let is_other = |it: &&Report| {
+            !it.is_leaving
+                && it.cluster == self.own.cluster
+                && view.members.get(it.member).is_none()
+        };
+        let others = self.askers(FRESH, now).take_while(|_| !starting.is_empty()).filter(is_other);
+        let others = Vec::from_iter(others.map(|it| self.tenure(it, now)));
+        let mut held = BTreeSet::new();
+        let mut starting = Vec::from_iter(starting);
+        starting.sort_by_key(|(nonce, _)| cleared.get(nonce).copied());
+        for (nonce, report) in starting {
+            let id = if report.member == 0 { nonce } else { report.member };
+            let tenure = self.tenure(report, now);
+            // One that cannot get ready for another reason must not keep its turn.
+            let is_one_cleared = cleared.iter().any(|(it, at)| *it != nonce && now < *at + FRESH);
+            if report.cluster != self.own.cluster
+                || !is_settled(view)
+                || situation.holds_back(id, &tenure)
+                || situation.waits_its_turn(&tenure, &others, is_one_cleared)
+            {
+                held.insert(nonce);
+            } else if tenure.unheard < FRESH
+                && cleared.get(&nonce).is_none_or(|at| now >= *at + FRESH)
+            {
+                cleared.insert(nonce, now);
+            }
+        }
+        held
+    }
+
     fn verdicts(
         &self,
         view: &MemberView,
@@ -283,13 +331,10 @@ impl Supervisor {
             // The leader stays until the others have heard of it.
             let delay = if report.leads() { SIGNALS_WITHIN } else { Duration::ZERO };
             let is_archived = state.archived_since.is_some_and(|since| now >= since + delay);
-            let is_starting = report.is_without_volume && report.ready_ms.is_none();
+
             Verdict {
                 nonce: report.nonce,
-                is_held: is_starting
-                    && (!is_own
-                        || !is_settled(view)
-                        || situation.holds_back(id, &self.tenure(report, now))),
+
                 archive: archive.clone(),
                 admission: self.admission(report, view),
                 is_removed: is_removed && is_settled(view),

@@ -1,5 +1,6 @@
 //! A Deployment: its pods have random names and no volumes, and may have an archive.
 
+mod bad_versions;
 mod fleet;
 mod incidents;
 mod restarts;
@@ -33,8 +34,8 @@ const ROLLOUTS: &[Action] = &[
     ("a rolling update", || Box::pin(rollouts::roll())),
     ("a rolling update", || Box::pin(rollouts::roll())),
     ("a blue-green switch", || Box::pin(rollouts::switch())),
-    ("a version that crashes", || Box::pin(rollouts::crash_new_version())),
-    ("a version that crashes after a signal", || Box::pin(rollouts::crash_after_signal())),
+    ("a version that crashes", || Box::pin(bad_versions::crash_unseen())),
+    ("a version that crashes after a signal", || Box::pin(bad_versions::crash_after_signals())),
     ("scaling", || Box::pin(rollouts::scale())),
     ("the loss of a machine", || Box::pin(rollouts::lose_machine())),
 ];

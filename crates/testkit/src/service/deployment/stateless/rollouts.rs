@@ -1,6 +1,6 @@
 //! Changes during which some pods always run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::fleet::{self, Ending, PROGRESS_WITHIN, create, delete, is_ready, live, states};
 use super::{MAY_RESTORE, shape};
@@ -9,10 +9,9 @@ use crate::service::deployment::conditions::disturb;
 use crate::service::deployment::pods::{self, chance, pick};
 use crate::service::deployment::roles::reaches;
 use crate::service::deployment::shape::SHAPE;
-use crate::service::executor::{now, sleep};
+use crate::service::executor::sleep;
 use crate::service::journal::ensure;
-use crate::service::machines;
-use crate::sim::{millis, secs};
+use crate::sim::secs;
 
 /// Deletes an old pod whenever enough are ready. Terminating ones do not count.
 pub(super) async fn roll() {
@@ -57,59 +56,6 @@ pub(super) async fn switch() {
     ensure(copies.borrow().len() <= limit, "a switch makes a bounded number of copies", &copies);
     let is_aborted = ending == Ending::Signal && chance(20);
     (if is_aborted { green } else { blue }).into_iter().for_each(|pod| delete(pod, ending));
-}
-
-/// Starts pods that crash before the platform has seen them ready, and takes them back.
-pub(super) async fn crash_new_version() {
-    // The old version may not have proven itself yet.
-    sleep(secs(pick(&[0, 5]))).await;
-    disturb();
-    fleet::change_version();
-    let keeps_folders = chance(50);
-    let lasts = pods::up_to(secs(2));
-    let mut ready_since =
-        BTreeMap::from_iter(create(pick(&[1, 2, 4])).into_iter().map(|pod| (pod, None)));
-    let end = now() + secs(12);
-    while now() < end {
-        for (pod, since) in std::mem::take(&mut ready_since) {
-            let since = since.or(is_ready(pod).then(now));
-            if since.is_none_or(|since| now() < since + lasts) {
-                ready_since.insert(pod, since);
-            } else if keeps_folders {
-                pods::kill(pod);
-                machines::start(pod);
-                ready_since.insert(pod, None);
-            } else {
-                delete(pod, Ending::Kill);
-                ready_since.insert(create(1)[0], None);
-            }
-        }
-        sleep(millis(100)).await;
-    }
-    ready_since.into_keys().for_each(|pod| delete(pod, Ending::Kill));
-    sleep(secs(4)).await;
-}
-
-/// Signals an old pod as soon as a new one is ready, which crashes moments later. Then rolls back.
-pub(super) async fn crash_after_signal() {
-    // No pod would be left, as after `Recreate`.
-    if live().len() == 1 && !shape().has_archive {
-        return;
-    }
-    sleep(secs(7)).await;
-    disturb();
-    let old = live();
-    fleet::change_version();
-    let mut new = create(1);
-    let goes_on = reaches(PROGRESS_WITHIN, || is_ready(new[0])).await;
-    ensure(goes_on, "a rollout goes on", states());
-    delete(pick(&old), Ending::Signal);
-    new.extend(create(usize::from(old.len() > 1)));
-    sleep(pods::up_to(secs(2))).await;
-    new.into_iter().for_each(|pod| delete(pod, Ending::Kill));
-    MAY_RESTORE.set(shape().has_archive);
-    fleet::change_version();
-    create(1);
 }
 
 pub(super) async fn scale() {
