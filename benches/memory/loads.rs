@@ -3,19 +3,21 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate::{Client, ClientCredentials, Connector, Error, Pending, Range, put};
+use quorate::{Client, ClientCredentials, Connector, Error, Pending, Range, Watch, put};
 use quorate_types::SplitMix64;
 
 /// Takes the address of the member, and the factor of the size.
 pub(crate) type Load = fn(&str, usize) -> Result<(), Error>;
 
-pub(crate) const LOADS: [(&str, Load); 6] = [
+pub(crate) const LOADS: [(&str, Load); 8] = [
     ("idle", |address, _| connect(address)?.put("k", "v").wait().map(drop)),
     ("lists", lists),
     ("history", history),
     ("puts", puts),
     ("values", values),
     ("all", all),
+    ("uploads", uploads),
+    ("watches", watches),
 ];
 
 pub(crate) fn connect(address: &str) -> Result<Client, Error> {
@@ -26,8 +28,7 @@ pub(crate) fn connect(address: &str) -> Result<Client, Error> {
 /// 26 clients each list 10 MB four times at once.
 fn lists(address: &str, factor: usize) -> Result<(), Error> {
     write(&connect(address)?, "listed", 0..100, 1_000)?;
-    let clients: Vec<Client> =
-        (0..26 * factor).map(|_| connect(address)).collect::<Result<_, _>>()?;
+    let clients = crowd(address, factor)?;
     let lists = clients.iter().flat_map(|db| [db; 4]).map(|db| db.list(Range::prefix("listed/")));
     finish(lists, usize::MAX)
 }
@@ -53,6 +54,33 @@ fn values(address: &str, factor: usize) -> Result<(), Error> {
     db.delete_prefix("value/").wait().and(written)
 }
 
+/// 26 clients each put 16 values of 500 KB at once.
+fn uploads(address: &str, factor: usize) -> Result<(), Error> {
+    let clients = crowd(address, factor)?;
+    let value = value(&mut SplitMix64::new(3), 500_000);
+    let puts = (0..16).flat_map(|_| &clients).map(|db| db.put("upload", value.clone()));
+    finish(puts, usize::MAX)
+}
+
+/// 26 clients each watch the deletion of 10 MB, with the previous values.
+fn watches(address: &str, factor: usize) -> Result<(), Error> {
+    let db = connect(address)?;
+    write(&db, "watched", 0..100, 1_000)?;
+    let watch = |db: &Client| db.watch(Watch::prefix("watched/").prev_kv()).wait();
+    let watchers: Vec<_> = crowd(address, factor)?.iter().map(watch).collect::<Result<_, _>>()?;
+    db.delete_prefix("watched/").wait()?;
+    std::thread::scope(|scope| {
+        let running =
+            watchers.into_iter().map(|mut it| scope.spawn(move || it.next().transpose().map(drop)));
+        Vec::from_iter(running).into_iter().try_for_each(|it| it.join().expect("none panics"))
+    })
+}
+
+fn crowd(address: &str, factor: usize) -> Result<Vec<Client>, Error> {
+    (0..26 * factor).map(|_| connect(address)).collect()
+}
+
+/// Runs the lists, the history, the puts and the values at once.
 fn all(address: &str, factor: usize) -> Result<(), Error> {
     std::thread::scope(|scope| {
         let loads: [Load; 4] = [lists, history, puts, values];

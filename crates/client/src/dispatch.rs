@@ -45,13 +45,23 @@ pub struct DispatchOptions {
     pub seed: u128,
     /// The time over which clients spread their reconnections; `None` for the default.
     pub reconnection_spread: Option<Duration>,
+    /// The bytes of writes in flight, unless the member allows fewer.
+    pub writes_size_max: u64,
 }
 
 impl DispatchOptions {
     /// Creates the default settings.
     pub fn new(addresses: Vec<String>, seed: u128) -> Self {
         let timeout = Duration::from_secs(7);
-        Self { addresses, zone: None, login: None, timeout, seed, reconnection_spread: None }
+        Self {
+            addresses,
+            zone: None,
+            login: None,
+            timeout,
+            seed,
+            reconnection_spread: None,
+            writes_size_max: u64::MAX,
+        }
     }
 }
 

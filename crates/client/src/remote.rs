@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_streams::Dialer;
+use quorate_types::ByteSize;
 use quorate_types::threads::draw_number;
 
 use self::credentials::ClientCredentials;
@@ -55,6 +56,7 @@ pub struct Connector {
     credentials: ClientCredentials,
     zone: Option<String>,
     timeout: Option<Duration>,
+    memory: Option<ByteSize>,
     dialer: Dialer,
 }
 
@@ -65,7 +67,14 @@ impl Connector {
         credentials: ClientCredentials,
     ) -> Self {
         let addresses = addresses.into_iter().map(Into::into).collect();
-        Self { addresses, credentials, zone: None, timeout: None, dialer: Dialer::default() }
+        Self {
+            addresses,
+            credentials,
+            zone: None,
+            timeout: None,
+            memory: None,
+            dialer: Dialer::default(),
+        }
     }
 
     /// Sets the zone of the client. Local reads prefer the members of that zone.
@@ -77,6 +86,14 @@ impl Connector {
     /// Sets the timeout of connecting and of requests; see [`Client::with_timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the memory of the client. Writes in flight may take half of it, and further ones fail
+    /// with [`Error::Overloaded`](crate::Error::Overloaded); a single write may have any size.
+    /// Results and cached prefixes are the application's. By default, only the member limits them.
+    pub fn memory(mut self, memory: ByteSize) -> Self {
+        self.memory = Some(memory);
         self
     }
 
@@ -116,6 +133,7 @@ impl Connector {
         let seed = u128::from(draw_number()) << 64 | u128::from(draw_number());
         let mut options = DispatchOptions::new(self.addresses, seed);
         options.zone = self.zone;
+        options.writes_size_max = self.memory.map_or(u64::MAX, |it| it.bytes() / 2);
         options.login = self.credentials.login.clone();
         options.timeout = self.timeout.unwrap_or(options.timeout);
         options.reconnection_spread = reconnection_spread;

@@ -25,7 +25,10 @@ export function showCluster({ root, session, signal }) {
       members(cluster, mayChange),
       h("div", "bar", h("h2", {}, `Store at member ${session.member}`),
         mayChange && button("Compact history", () => askCompact(), "small")),
-      figures(cluster),
+      figures(store(cluster)),
+      h("div", "bar", h("h2", {}, `Memory at member ${session.member}`),
+        h("span", "muted small", `budget ${size(cluster.memoryBudget)}`)),
+      figures(memory(cluster)),
       h("p", "muted small", `Quorate ${session.version} · `,
         `cluster ${cluster.clusterId} · term ${number(cluster.term)}`),
     ];
@@ -141,17 +144,37 @@ function health({ state, silent }) {
 }
 
 /** @param {Cluster} cluster */
-function figures(cluster) {
+function store(cluster) {
   const { quota, compacted } = cluster;
   const quotaText = quota > 0 ? `of a quota of ${size(quota)}` : "no quota";
   const history = compacted > 0 ? `history from ${number(compacted)}` : "with the whole history";
-  const all = [
+  return [
     ["Revision", number(cluster.revision), history],
     ["Database", size(cluster.size), quotaText],
     ["Log", size(cluster.logSize), "at this member"],
     ["Leases", number(cluster.leases), "in the cluster"],
     ["Watches", number(cluster.watches), "at this member"],
   ];
+}
+
+/** @param {Cluster} cluster */
+function memory({ memoryParts }) {
+  /** @type {Record<string, [string, string]>} */
+  const texts = {
+    engine: ["Engine", "data, cache and write buffer"],
+    keys: ["Keys", "recently written"],
+    events: ["Events", "the newest, for watches"],
+    requests: ["Requests", "writes in flight"],
+    responses: ["Responses", "being read or sent"],
+  };
+  return memoryParts.map(([part, bytes]) => {
+    const [name, note] = texts[part] ?? [part, ""];
+    return [name, size(bytes), note];
+  });
+}
+
+/** @param {string[][]} all */
+function figures(all) {
   return h("dl", "figures", ...all.map(([name, value, note]) =>
     h("div", "card", h("dt", {}, name), h("dd", "figure", value), h("dd", "muted small", note))));
 }

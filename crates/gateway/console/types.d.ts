@@ -67,6 +67,9 @@ interface Cluster {
   size: number;
   logSize: number;
   quota: number;
+  memoryBudget: number;
+  /** The name and the bytes of each part. */
+  memoryParts: [string, number][];
   leases: number;
   watches: number;
   members: Member[];

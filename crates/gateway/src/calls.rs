@@ -1,6 +1,7 @@
 //! Common handling of all calls: deadlines, loss of the leader, and shutdown.
 
 pub(crate) mod large_body;
+pub(crate) mod large_request;
 
 use std::pin::Pin;
 use std::sync::Arc;

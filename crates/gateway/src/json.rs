@@ -6,18 +6,20 @@ mod response;
 mod schema;
 mod websocket;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http_body_util::Limited;
 use quorate::error::KvError;
 use quorate::settings::Limits;
 use tonic::Status;
 use tower::ServiceExt as _;
 
+use crate::calls::large_request::ReceivedRequest;
 use crate::login::attempts::CommonName;
 use crate::refusal;
 use crate::services::Services;
@@ -84,8 +86,10 @@ impl JsonHandler {
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
     async fn frames(self, call: JsonMethod, body: Body) -> Result<Body, Status> {
         if !call.takes_stream() {
-            let text = to_bytes(body, self.body_size_max).await.map_err(|_| too_large())?;
-            return self.frame(&call, &text).map(Body::from);
+            let mut body = Limited::new(body, self.body_size_max);
+            let text = ReceivedRequest::read(&mut body, self.services.operator(), |_| usize::MAX);
+            let text = text.await.map_err(|it| it.status(|_| too_large()))?;
+            return self.frame(&call, &text.bytes).map(Body::from);
         }
         let objects = JsonObjects::new(body, self.body_size_max);
         let texts = stream::try_unfold(objects, |mut objects| async move {

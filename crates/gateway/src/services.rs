@@ -23,12 +23,15 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame};
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Full};
+use quorate::Operator;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{BoxError, Service};
 
 use crate::calls::CallLimits;
+use crate::calls::large_request::ReceivedRequest;
 use crate::console::operations::Operations;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
@@ -83,17 +86,36 @@ impl Services {
         let supervision = Arc::new(supervision);
         Self(Arc::new(ServiceTable { kv: bounded!(KvServer), others, txn_limits, supervision }))
     }
+
+    pub(crate) fn operator(&self) -> &Operator {
+        &self.0.supervision.operator
+    }
 }
 
 impl ServiceTable {
+    /// Passes a put or a transaction on, once it has arrived.
+    async fn write(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let operator = &self.supervision.operator;
+        let (mut head, mut rest) = request.into_parts();
+        let received =
+            ReceivedRequest::read(&mut rest, operator, |it| self.txn_limits.wanted_size(it));
+        let received = received.await.map_err(|it| it.status(|broken| broken))?;
+        if head.uri.path().ends_with("/Txn") {
+            self.txn_limits.check(&received.bytes)?;
+        }
+        let body = Full::new(received.pass_on(&mut head.extensions));
+        let Ok(response) = self.kv.clone().call(Request::from_parts(head, body)).await;
+        Ok(response)
+    }
+
     /// Passes a call to its service.
     async fn dispatch(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(KV));
         let result = match path {
-            Some(method) if method.starts_with('/') => match self.txn_limits.check(request).await {
-                Ok(request) => self.kv.clone().call(request).await,
-                Err(refused) => return refused.into_http(),
-            },
+            Some("/Put" | "/Txn") => {
+                return self.write(request).await.unwrap_or_else(Status::into_http);
+            }
+            Some(method) if method.starts_with('/') => self.kv.clone().call(request).await,
             _ => self.others.clone().call(request).await,
         };
         match result {

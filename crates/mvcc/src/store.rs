@@ -293,6 +293,7 @@ impl Store {
         let _writer = shared.damage.writer.lock();
         shared.damage.check()?;
         self.check_running()?;
+        self.headers.exchange(&self.shared.headers);
         let outcomes_before = outcomes.len();
         self.apply_run(entries, outcomes).map_err(|failure| {
             outcomes.truncate(outcomes_before);

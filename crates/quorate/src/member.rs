@@ -57,7 +57,7 @@ use crate::member::monitoring::inquiry::InquiryState;
 use crate::member::monitoring::problems::Problem;
 use crate::member::open_store::OpenStore;
 use crate::member::repairs::RepairLog;
-use crate::member::space_quota::SpaceQuota;
+
 use crate::member::tokens::TokenStore;
 
 /// The result of a command, as consensus returns it.
@@ -93,7 +93,6 @@ pub(crate) struct Member {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
-    pub(crate) space_quota: SpaceQuota,
     pub(crate) memory: memory::MemberMemory,
     /// When the size of the state was last measured for the quota, and the result.
     pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
@@ -162,7 +161,7 @@ impl Member {
     /// Returns whether the store has used so much of its quota or disk that space is needed soon.
     pub(crate) fn is_short_of_space(&self) -> bool {
         let size = self.size();
-        self.room.limit(size, self.space_quota).is_some_and(|limit| size >= limit / 2)
+        self.room.limit(size, self.memory.quota).is_some_and(|limit| size >= limit / 2)
     }
 
     /// Returns the size of the state, or a recent one while that is far below the quota. RocksDB
@@ -171,7 +170,7 @@ impl Member {
         let now = self.driver.now();
         if let Some((at, size)) = *self.recent_size.lock()
             && now.saturating_since(at) < SIZE_AGE_MAX
-            && size.saturating_add(SIZE_MARGIN) < self.space_quota.size()
+            && size.saturating_add(SIZE_MARGIN) < self.memory.quota.size()
         {
             return size;
         }

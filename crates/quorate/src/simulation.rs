@@ -17,6 +17,8 @@ pub use crate::member::maintenance::membership::MemberFacts;
 pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 pub use crate::member::memory::pool::UnsentResponses;
+pub use crate::member::memory::requests::RequestAccount;
+pub use crate::member::memory::watches::noting_deferral;
 #[doc(hidden)]
 pub use crate::member::remote;
 #[doc(hidden)]

@@ -7,6 +7,8 @@
 mod content;
 mod group;
 mod keys;
+#[cfg(feature = "durable")]
+pub(crate) mod rewrite;
 mod rows;
 mod value;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_types::ByteSize;
 
 use crate::space::SpaceNeeds;
 use crate::{Repair, ScrubStep, StorageError, WriteBatch, WriteOp};
@@ -236,6 +237,10 @@ pub trait Engine: Send + Sync {
     /// otherwise put off. Not for applications.
     #[doc(hidden)]
     fn reclaim(&self) {}
+
+    /// Changes the sizes of the cache and of the write buffer, if it has any. Not for applications.
+    #[doc(hidden)]
+    fn resize(&self, _cache: ByteSize, _write_buffer: ByteSize) {}
 
     /// Verifies about `size_max` bytes on the disk, concurrently with all other calls. `from` is
     /// empty, or the result of the previous step. Not for applications.

@@ -12,13 +12,13 @@
 //!
 //! `docs/disk_format.md` describes the folder.
 
-mod cache_share;
 mod ends;
 mod engine;
 mod error;
 mod generation;
 mod ingest;
 mod manifest;
+mod memory;
 mod options;
 mod pointer;
 mod remover;

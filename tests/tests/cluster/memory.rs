@@ -1,11 +1,15 @@
 //! Tests of the memory budget with the checkpoint engine.
 
+use std::task::Waker;
 use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::monitoring::Problem;
 use quorate::settings::Engine;
-use quorate::{ByteSize, Client, Config, Error, Node, Range, Replica, Replicas, Security, put};
+use quorate::{
+    ByteSize, Client, ClientCredentials, Config, Connector, Error, Node, Range, Replica, Replicas,
+    Security, put,
+};
 use tempfile::TempDir;
 
 use super::group::wait_for;
@@ -79,4 +83,20 @@ fn data_beyond_the_budget_open_and_are_served() {
     node.close().wait().unwrap();
     let node = Node::open(config(&folder).memory(BUDGET).space_quota(ByteSize::gib(1))).unwrap();
     node.put("a stated quota", "wins").wait().unwrap();
+}
+
+#[test]
+fn a_worker_refuses_writes_beyond_its_memory() {
+    let folder = TempDir::new().unwrap();
+    let replica = start(config(&folder));
+    let operator = replica.operator().unwrap();
+    let address = operator.members().wait().unwrap().members.remove(0).peer_urls;
+    let connector = Connector::new(address, ClientCredentials::insecure()).memory(ByteSize::mib(1));
+    let db = connector.timeout(Duration::from_secs(120)).connect().wait().unwrap();
+    let mut other = operator.request_account();
+    assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
+    let first = db.put("k", vec![0; 1 << 20]);
+    assert!(matches!(db.put("k", "v").wait(), Err(Error::Overloaded)));
+    drop(other);
+    first.wait().unwrap();
 }

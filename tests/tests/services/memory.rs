@@ -1,7 +1,8 @@
-//! Many large reads at replicas with little memory.
+//! Many large reads and writes at replicas with little memory.
 
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use quorate::{ByteSize, Client, Error, Range, Replica};
+use quorate::{ByteSize, Client, Error, Range, Replica, Watch, put};
 use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{Sim, millis, secs};
 use tokio::time::{sleep, timeout};
@@ -20,8 +21,21 @@ async fn replica(env: Env) -> ServiceResult {
         if metrics.reads_waiting > 0 {
             env.reached("reads wait");
         }
+        // The pool, one more request, and the window of each client.
+        assert!(metrics.requests_size <= 8 << 20, "{}", metrics.requests_size);
+        if metrics.writers_waiting > 0 {
+            env.reached("writers wait");
+        }
     }
     Ok(replica.shutdown().await?)
+}
+
+async fn connect(env: Env) -> Client {
+    loop {
+        if let Ok(db) = env.connect().await {
+            return db.with_timeout(secs(30));
+        }
+    }
 }
 
 async fn load(db: &Client) -> Result<(), Error> {
@@ -43,11 +57,7 @@ async fn list(env: Env, db: &Client) -> Result<(), Error> {
 fn large_reads_stay_within_the_pool_and_succeed_after_the_faults() {
     for seed in sampling::seeds(0..6) {
         let sim = Sim::new("lists").replicas(3, replica).clients(6, async |env| {
-            let db = loop {
-                if let Ok(db) = env.connect().await {
-                    break db.with_timeout(secs(30));
-                }
-            };
+            let db = connect(env).await;
             while !env.shared(|is_loaded: &mut bool| *is_loaded) {
                 if env.number() == 0 && load(&db).await.is_ok() {
                     env.shared(|is_loaded: &mut bool| *is_loaded = true);
@@ -62,5 +72,42 @@ fn large_reads_stay_within_the_pool_and_succeed_after_the_faults() {
             Ok(())
         });
         sim.run_for(secs(8)).seeds(seed..seed + 1).must_reach("reads wait").run();
+    }
+}
+
+/// Writes three revisions of 800 KB at once and a small one, which its watch must show whole.
+async fn upload(env: Env, db: &Client) -> Result<(), Error> {
+    let prefix = format!("up/{}/{}/", env.number(), env.random(0..1 << 40));
+    let mut watcher = db.watch(Watch::prefix(prefix.clone())).await?.stream();
+    let write = |size: usize| {
+        let puts = (0..40).map(|key| put(format!("{prefix}{key}"), vec![1; size]));
+        puts.fold(db.txn(), |txn, put| txn.then(put)).commit()
+    };
+    let written = join_all([1, 20_000, 20_000, 20_000].map(write)).await;
+    written.into_iter().try_for_each(|it| it.map(drop))?;
+    let mut count = 0;
+    while count < 160 {
+        count += watcher.next().await.expect("the watch goes on")?.events.len();
+        assert_eq!(count % 40, 0, "no revision is split");
+    }
+    assert_eq!(count, 160);
+    Ok(())
+}
+
+#[test]
+fn large_writes_and_their_events_take_turns_and_succeed_after_the_faults() {
+    for seed in sampling::seeds(0..6) {
+        let sim = Sim::new("uploads").replicas(3, replica).clients(6, async |env| {
+            let db = connect(env).await;
+            sleep(millis(env.random(0..4_000))).await;
+            let _disturbed = timeout(millis(env.random(0..4_000)), upload(env, &db)).await;
+            while !env.faults_over() {
+                sleep(millis(20)).await;
+            }
+            sleep(secs(10)).await;
+            upload(env, &db).await.expect("no write is refused on a healthy cluster");
+            Ok(())
+        });
+        sim.run_for(secs(8)).seeds(seed..seed + 1).must_reach("writers wait").run();
     }
 }

@@ -227,7 +227,8 @@ impl RequestTable {
         };
         let Some(floor) = self.sequences.first_key() else { return self.count < self.count_max };
         self.count < self.count_max
-            && self.size + write.payload.len() <= self.size_max
+            && (self.size + write.payload.len() <= self.size_max
+                || Command::is_urgent(&write.payload))
             && self.sequence_last + 1 - floor < RECEIPTS_PER_CLIENT_MAX
     }
 

@@ -43,6 +43,7 @@ pub(super) struct Session {
     /// Whether the last welcome had no revision that a quorum has confirmed.
     is_unconfirmed: bool,
     hello: Hello,
+    writes_size_max: u64,
     cluster: Option<u64>,
     /// The data folder of each member.
     data_ids: BTreeMap<u64, u64>,
@@ -70,6 +71,7 @@ impl Session {
             user: None,
             cluster_version: RECEIPTS_VERSION,
             hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
+            writes_size_max: options.writes_size_max,
             is_retired: false,
             is_login_stale: false,
             is_unconfirmed: false,
@@ -227,7 +229,8 @@ impl Session {
         self.user = welcome.user;
         self.is_login_stale = false;
         self.requests.count_max = welcome.requests_max as usize;
-        self.requests.size_max = usize::try_from(welcome.requests_size_max).unwrap_or(usize::MAX);
+        let size_max = welcome.requests_size_max.min(self.writes_size_max);
+        self.requests.size_max = usize::try_from(size_max).unwrap_or(usize::MAX);
         self.note(id, welcome.heartbeat);
         let link = self.router.links.get_mut(&id).expect("it has delivered the welcome");
         self.router.addresses.welcomed(&link.address, welcome.member, welcome.zone.as_ref());

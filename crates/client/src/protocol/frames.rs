@@ -58,6 +58,7 @@ pub struct FrameQueue {
     /// The payload that the other side has not acknowledged, and what this side has not.
     sent_size: usize,
     received_size: usize,
+    is_withholding: bool,
 }
 
 #[derive(Debug)]
@@ -161,6 +162,16 @@ impl FrameQueue {
             self.sent_size.saturating_sub(std::mem::take(&mut reader.acknowledged_size));
     }
 
+    /// Returns whether the other side has sent enough for an acknowledgement.
+    pub fn owes_acknowledgement(&self) -> bool {
+        self.received_size >= ACKNOWLEDGED_SIZE
+    }
+
+    /// Sets whether the ordered lane of the other side has to stop at the end of its window.
+    pub fn withhold_acknowledgements(&mut self, is_withholding: bool) {
+        self.is_withholding = is_withholding;
+    }
+
     /// Returns whether the ordered lane has a frame that may be sent. Frames that fill the
     /// buffers of the network would delay the other lane.
     fn can_send_ordered(&self) -> bool {
@@ -170,7 +181,7 @@ impl FrameQueue {
 
     /// Appends frames to `output` while it is shorter than `size_max`. The lanes take turns.
     pub fn drain(&mut self, output: &mut Vec<u8>, size_max: usize) {
-        while self.received_size >= ACKNOWLEDGED_SIZE && output.len() < size_max {
+        while self.owes_acknowledgement() && !self.is_withholding && output.len() < size_max {
             self.received_size -= ACKNOWLEDGED_SIZE;
             put_frame(ACKNOWLEDGEMENT, &[], output);
         }
@@ -221,6 +232,8 @@ pub struct MessageReader {
     frame_end: usize,
     /// The parts so far of a long message.
     long: Vec<u8>,
+    /// The number of complete ones before it.
+    long_count: u64,
     /// The memory of the last tiny message, which serves again unless a part of that is kept.
     reused: BytesMut,
     last_size: usize,
@@ -260,6 +273,11 @@ impl MessageReader {
         M::decode(bytes).map(Some).ok_or(FrameError::Malformed)
     }
 
+    /// Returns the number of the long message of which a part has arrived.
+    pub fn arriving(&self) -> Option<u64> {
+        (!self.long.is_empty()).then_some(self.long_count)
+    }
+
     /// Returns the size of the last message.
     pub fn last_size(&self) -> usize {
         self.last_size
@@ -287,6 +305,7 @@ impl MessageReader {
             self.position += payload.len();
             self.long.extend_from_slice(payload);
             if kind == LAST_PART {
+                self.long_count += 1;
                 return Ok(Some(std::mem::take(&mut self.long).into()));
             }
         }

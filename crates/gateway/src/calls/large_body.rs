@@ -14,7 +14,7 @@ use quorate::simulation::UnsentResponses;
 use tonic::Status;
 use tonic::body::Body;
 
-/// Marks a large response with the size of its message.
+/// Marks a large response with the size of its message, and a stream with 0.
 #[derive(Clone, Copy)]
 struct MessageSize(usize);
 
@@ -26,6 +26,8 @@ struct LargeBody {
 }
 
 struct UnsentBody {
+    /// Whether a task checks that its client reads.
+    is_observed: bool,
     body: Body,
     /// The rest of the last frame of `body`.
     rest: Bytes,
@@ -41,15 +43,22 @@ pub(crate) fn measured<T: prost::Message>(mut response: tonic::Response<T>) -> t
     response
 }
 
+/// Marks a stream, each of whose large messages counts.
+pub(crate) fn streamed<T>(stream: T) -> tonic::Response<T> {
+    let mut response = tonic::Response::new(stream);
+    response.extensions_mut().insert(MessageSize(0));
+    response
+}
+
 /// Counts a marked response until it is sent.
 pub(super) fn counted(response: Response<Body>, operator: &Operator) -> Response<Body> {
     let Some(&MessageSize(size)) = response.extensions().get() else { return response };
-    let mut account = operator.unsent_responses();
-    account.set_size(size, operator.now());
+    let account = operator.unsent_responses();
     response.map(|body| {
-        let content = Arc::new(Mutex::new(Some(UnsentBody { body, rest: Bytes::new(), account })));
-        tokio::spawn(drop_if_in_the_way(Arc::downgrade(&content), operator.clone()));
-        Body::new(LargeBody { content, operator: operator.clone() })
+        let large = LargeBody { content: Arc::default(), operator: operator.clone() };
+        let unsent = UnsentBody { is_observed: false, body, rest: Bytes::new(), account };
+        large.count(large.content.lock().insert(unsent), size);
+        Body::new(large)
     })
 }
 
@@ -72,8 +81,20 @@ async fn drop_if_in_the_way(content: Weak<Mutex<Option<UnsentBody>>>, operator: 
     loop {
         tokio::time::sleep(UnsentResponses::CHECK_INTERVAL).await;
         let Some(content) = content.upgrade() else { return };
-        if content.lock().take_if(|it| it.account.is_in_the_way(operator.now())).is_some() {
-            return;
+        let mut content = content.lock();
+        content.take_if(|it| it.account.is_in_the_way(operator.now()));
+        let Some(unsent) = &mut *content else { return };
+        if unsent.account.is_empty() {
+            return unsent.is_observed = false;
+        }
+    }
+}
+
+impl LargeBody {
+    fn count(&self, unsent: &mut UnsentBody, size: usize) {
+        unsent.account.set_size(size, self.operator.now());
+        if !unsent.account.is_empty() && !std::mem::replace(&mut unsent.is_observed, true) {
+            tokio::spawn(drop_if_in_the_way(Arc::downgrade(&self.content), self.operator.clone()));
         }
     }
 }
@@ -87,20 +108,27 @@ impl HttpBody for LargeBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut content = self.content.lock();
-        let Some(UnsentBody { body, rest, account }) = &mut *content else {
+        let Some(unsent) = &mut *content else {
             let text = "the client has not read its response, and others needed the memory";
             return Poll::Ready(Some(Err(Status::unavailable(text))));
         };
-        if rest.is_empty() {
-            match ready!(Pin::new(body).poll_frame(context)?).map(Frame::into_data) {
-                Some(Ok(data)) => *rest = data,
+        if unsent.rest.is_empty() {
+            match ready!(Pin::new(&mut unsent.body).poll_frame(context)?).map(Frame::into_data) {
+                Some(Ok(data)) if data.len() < UnsentResponses::SIZE_MIN => {
+                    return Poll::Ready(Some(Ok(Frame::data(data))));
+                }
+                Some(Ok(data)) => unsent.rest = data,
                 Some(Err(trailers)) => return Poll::Ready(Some(Ok(trailers))),
                 None => return Poll::Ready(None),
             }
+            self.count(unsent, unsent.rest.len());
         }
-        account.note_progress(self.operator.now());
+        unsent.account.note_progress(self.operator.now());
         // A slice would keep the whole message in the server's buffer.
-        let part = Bytes::copy_from_slice(&rest.split_to(rest.len().min(PART_SIZE)));
+        let part = Bytes::copy_from_slice(&unsent.rest.split_to(unsent.rest.len().min(PART_SIZE)));
+        if unsent.rest.is_empty() {
+            self.count(unsent, 0);
+        }
         Poll::Ready(Some(Ok(Frame::data(part))))
     }
 }

@@ -91,6 +91,8 @@ pub(super) async fn describe(
         "size": space.size,
         "logSize": consensus.log_size.bytes(),
         "quota": space.quota,
+        "memoryBudget": metrics.memory_budget,
+        "memoryParts": metrics.memory_parts(),
         "leases": store.leases,
         "watches": metrics.watches,
         "isOfReplicas": operator.is_of_replica(),

@@ -11,6 +11,7 @@ use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
 use crate::calls::large_body::measured;
+use crate::calls::large_request::WriteTurn;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
 use crate::refusal;
@@ -58,8 +59,10 @@ impl Kv for MemberAccess {
         Ok(Response::new(parts.boxed()))
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, mut request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let turn = WriteTurn::of(&mut request);
         let (client, request) = self.admit(request).await?;
+        let client = turn.take(client).await?;
         response(client.put_with(request)).await
     }
 
@@ -71,8 +74,10 @@ impl Kv for MemberAccess {
         response(client.delete_with(request)).await.map(measured)
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, mut request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        let turn = WriteTurn::of(&mut request);
         let (client, request) = self.admit(request).await?;
+        let client = if request.is_read_only() { client } else { turn.take(client).await? };
         response(client.txn_with(request)).await.map(measured)
     }
 

@@ -9,6 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::calls::large_body::streamed;
 use crate::proto::etcdserverpb::watch_server::Watch;
 use crate::proto::etcdserverpb::{WatchRequest, WatchResponse};
 use crate::services::access::MemberAccess;
@@ -32,6 +33,6 @@ impl Watch for MemberAccess {
         let responses = unfold(watching, |mut watching| async move {
             watching.next().await.map(|response| (response, watching))
         });
-        Ok(Response::new(responses.boxed()))
+        Ok(streamed(responses.boxed()))
     }
 }

@@ -2,8 +2,10 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::task::Waker;
 use std::time::Duration;
 
+use quorate::monitoring::Metrics;
 use quorate::{ByteSize, Config, MemoryData, Node, Range};
 use quorate_gateway::Gateway;
 
@@ -85,6 +87,56 @@ fn an_unread_response_counts_for_the_memory_until_another_read_needs_that() {
     write!(json, "{head} {}\r\n\r\n{body}", body.len()).unwrap();
     json.read_exact(&mut [0]).unwrap();
     assert!(served.node.metrics().responses_size >= 10 << 20);
+}
+
+#[test]
+fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
+    let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(32));
+    let node = Node::open(config.request_timeout(Duration::from_secs(120))).unwrap();
+    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
+    let served = TestServer { node, gateway };
+    let until = |holds: fn(Metrics) -> bool| {
+        let pause = || served.node.after(Duration::from_millis(5)).wait().is_ok();
+        assert!((0..12_000).any(|_| pause() && holds(served.node.metrics())));
+    };
+    let mut watch = Connection::to(&served);
+    watch.call(1, b"\x41\x01a", "/etcdserverpb.Watch/Watch", b"\x0a\x03\x0a\x01a");
+    let mut other = served.node.operator().request_account();
+    assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
+
+    let mut json = TcpStream::connect(&served.url()["http://".len()..]).unwrap();
+    let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "AAAA".repeat(400_000));
+    let head = "POST /v3/kv/put HTTP/1.1\r\nhost: localhost\r\ncontent-length:";
+    write!(json, "{head} {}\r\n\r\n{body}", body.len()).unwrap();
+    until(|it| it.writers_waiting == 1);
+    Connection::to(&served).call(1, b"\x41\x01a", "/etcdserverpb.KV/Put", b"\x0a\x01b");
+    drop(other);
+    until(|it| it.requests_size == 0 && it.responses_size > 1 << 20);
+    drop(watch);
+    until(|it| it.responses_size == 0);
+}
+
+#[test]
+fn a_progress_notification_follows_the_events_that_wait_for_memory() {
+    let served = TestServer::new();
+    let mut unsent = [(); 2].map(|()| served.node.operator().unsent_responses());
+    unsent.iter_mut().for_each(|it| it.set_size(1 << 30, served.node.now()));
+    served.node.put("a", vec![0; 40_000]).wait().unwrap();
+    let mut watch = Connection::to(&served);
+    let fields = b"\x83\x86\x04\x19/etcdserverpb.Watch/Watch\x41\x01a\x0f\x10\x10application/grpc";
+    watch.send(HEADERS, 4, 1, fields);
+    // A watch from the first revision, and then a request for progress.
+    watch.send(DATA, 0, 1, b"\0\0\0\0\x07\x0a\x05\x0a\x01a\x18\x01");
+    assert_eq!(watch.receive().0, DATA);
+    watch.send(DATA, 0, 1, b"\0\0\0\0\x02\x1a\0");
+    served.node.after(Duration::from_millis(300)).wait().unwrap();
+    drop(unsent);
+    let mut bytes = watch.receive().1;
+    let size = u32::from_be_bytes(bytes[1..5].try_into().unwrap()) as usize;
+    assert!(size > 40_000, "the event comes first");
+    while bytes.len() <= 5 + size {
+        bytes.extend(watch.receive().1);
+    }
 }
 
 #[test]

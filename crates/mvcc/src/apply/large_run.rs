@@ -75,11 +75,12 @@ impl Changeset<'_> {
             self.undo(revision, &record)?;
             self.relieve()?;
         }
+        // Each scan would otherwise step over the tombstones of all changes that are undone.
+        let mut end = None;
         while self.parted().is_some_and(|parted| parted > last) {
-            let changes = self.newest(last)?;
-            if changes.is_empty() {
-                break;
-            }
+            let changes = self.newest(last, end)?;
+            let Some((oldest, _)) = changes.last() else { break };
+            end = Some(*oldest);
             for (revision, record) in changes {
                 self.undo(revision, &record)?;
                 self.erase_history(revision);
@@ -90,10 +91,15 @@ impl Changeset<'_> {
         Ok(())
     }
 
-    /// Returns some of the changes written after the main revision `last`, newest first.
-    fn newest(&self, last: i64) -> Result<Vec<(Revision, HistoryRecord)>, StoreError> {
+    /// Returns some of the changes between the main revision `last` and `end`, newest first.
+    fn newest(
+        &self,
+        last: i64,
+        end: Option<Revision>,
+    ) -> Result<Vec<(Revision, HistoryRecord)>, StoreError> {
         let start = Revision::new(last + 1, 0).to_key().to_vec();
-        let range = KeyRange { start: start.into(), end: None };
+        let range =
+            KeyRange { start: start.into(), end: end.map(|it| it.to_key().to_vec().into()) };
         let view = self.shared.engine().view()?;
         let mut changes = Vec::new();
         let mut size = 0;

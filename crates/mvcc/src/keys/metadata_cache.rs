@@ -2,6 +2,7 @@
 //! puts.
 
 use std::hint::black_box;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_types::ByteSize;
 
@@ -22,6 +23,14 @@ pub(crate) struct MetadataCache {
     slots_max: usize,
 }
 
+/// What other threads know and want of the writer's cache, in bytes.
+#[derive(Default)]
+pub(crate) struct HeadersMemory {
+    pub(crate) used: AtomicU64,
+    /// A new limit; 0 for none.
+    pub(crate) wanted: AtomicU64,
+}
+
 /// A cached key.
 #[derive(Debug)]
 struct CacheEntry {
@@ -39,6 +48,8 @@ pub(crate) const HEADERS_SIZE: ByteSize = ByteSize::mib(32);
 pub(crate) const PRELOADED_MAX: usize = 32;
 /// Longer keys are not cached, so that the number of entries limits the memory.
 const KEY_LEN_MAX: usize = 128;
+/// With the overhead of the allocator.
+const KEY_SIZE_USUAL: usize = 48;
 
 /// The number of slots in a row. With four, few keys are evicted before the table is full.
 const WAYS: usize = 4;
@@ -98,6 +109,15 @@ impl MetadataCache {
             self.grow();
         }
         self.insert(CacheEntry { checksum, key: key.into(), header });
+    }
+
+    /// Takes a new limit, and reports the size with keys of a usual length.
+    pub(crate) fn exchange(&mut self, memory: &HeadersMemory) {
+        if let size @ 1.. = memory.wanted.swap(0, Ordering::Relaxed) {
+            *self = Self::new(ByteSize::new(size));
+        }
+        let used = size_of_val(&self.slots[..]) + self.entries_count * KEY_SIZE_USUAL;
+        memory.used.store(used as u64, Ordering::Relaxed);
     }
 
     /// Clears the cache, because the content of the engine was replaced.

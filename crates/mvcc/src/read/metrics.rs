@@ -20,6 +20,10 @@ pub struct StoreMetrics {
     pub size: ByteSize,
     /// The engine's memory usage.
     pub memory: ByteSize,
+    /// The approximate memory of the cached versions of recently written keys.
+    pub headers_memory: ByteSize,
+    /// The approximate memory of the newest events.
+    pub events_memory: ByteSize,
     /// The number of leases.
     pub leases: usize,
     /// The number of watches that have received all events and wait for new ones.
@@ -38,6 +42,8 @@ impl Reader {
             swept: self.collected(),
             size: ByteSize::new(self.size_bytes()),
             memory: ByteSize::new(shared.engine().memory_bytes()),
+            headers_memory: ByteSize::new(shared.headers.used.load(Ordering::Relaxed)),
+            events_memory: shared.announcer().recent_size(),
             leases: shared.lessor().count(),
             watches_waiting: shared.announcer().waiting_count(),
             tree: shared.v2().counts(),
@@ -60,6 +66,19 @@ impl Reader {
     #[doc(hidden)]
     pub fn changes_count(&self) -> u64 {
         self.shared().changes_count.load(Ordering::Relaxed)
+    }
+
+    /// Changes the sizes of the store's caches. Not for applications.
+    #[doc(hidden)]
+    pub fn resize_caches(&self, headers: ByteSize, events: ByteSize) {
+        self.shared().headers.wanted.store(headers.bytes(), Ordering::Relaxed);
+        self.shared().announcer().set_recent_size(events);
+    }
+
+    /// Changes the sizes of the engine's cache and write buffer. Not for applications.
+    #[doc(hidden)]
+    pub fn resize_engine(&self, cache: ByteSize, write_buffer: ByteSize) {
+        self.shared().engine().resize(cache, write_buffer);
     }
 
     /// Returns how often the alarms have changed since the store was opened, by commands or

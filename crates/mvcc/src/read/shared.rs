@@ -14,6 +14,7 @@ use crate::expiry::ExpiryClock;
 use crate::history::timeline::TrimProgress;
 use crate::keys::counts::KeyCounts;
 use crate::keys::garbage_index::GarbageIndex;
+use crate::keys::metadata_cache::HeadersMemory;
 use crate::keys::record::Revision;
 use crate::lease::Lessor;
 use crate::members::comparison::HashComparison;
@@ -54,6 +55,7 @@ pub(crate) struct SharedState {
     /// The bytes of all changes since the store was opened.
     pub(crate) changes_size: AtomicU64,
     pub(crate) changes_count: AtomicU64,
+    pub(crate) headers: HeadersMemory,
     gc: Mutex<GcProgress>,
     /// The revision up to which all garbage of compactions is removed.
     collected: AtomicI64,
@@ -92,6 +94,7 @@ impl SharedState {
             is_frozen: AtomicBool::new(false),
             changes_size: AtomicU64::new(0),
             changes_count: AtomicU64::new(0),
+            headers: HeadersMemory::default(),
             gc: Mutex::default(),
             collected: AtomicI64::new(collected),
             announcer: Arc::new(announcer),

@@ -97,6 +97,10 @@ impl Announcer {
         self.state.lock().recent.set_size_max(size_max);
     }
 
+    pub(crate) fn recent_size(&self) -> ByteSize {
+        self.state.lock().recent.size()
+    }
+
     /// Records which waiters match events of a run that is too large for memory. They are woken
     /// when the run is published.
     pub(crate) fn announce(&self, records: &[(Revision, HistoryRecord)]) {

@@ -80,6 +80,10 @@ impl RecentEvents {
         Self { moments: VecDeque::new(), size: 0, size_max: size_max.bytes() }
     }
 
+    pub(crate) fn size(&self) -> ByteSize {
+        ByteSize::new(self.size)
+    }
+
     pub(crate) fn set_size_max(&mut self, size_max: ByteSize) {
         self.size_max = size_max.bytes();
         self.shrink();

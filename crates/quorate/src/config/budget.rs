@@ -9,11 +9,11 @@ use quorate_types::ByteSize;
 use super::{Config, Data, container};
 
 impl Config {
-    /// Sets the memory of the member. Its caches, buffers and queues, and the responses in flight,
+    /// Sets the memory of the member. Its caches, buffers and queues, and what is in flight,
     /// take their sizes from it; those with a setting of their own keep that. 32 MiB to 1 TiB.
     ///
     /// Default: half of the container's limit, and 1 GiB without a limit or for data in memory.
-    /// Each member has a budget of its own, so set it if a process has several.
+    /// The members of a process share that half.
     ///
     /// With the [checkpoint engine](crate::settings::Engine::Checkpoint), half of it is the default
     /// of [`Self::space_quota`]. The page on sizing in the guide has all parts.
@@ -34,8 +34,11 @@ impl Config {
             (Some(size), _) => MemoryBudget::Stated(size),
             // Tests and simulations run alike on all machines.
             (None, Data::Memory(_)) => MemoryBudget::Unlimited,
-            (None, _) => container::memory_limit(Path::new("/"))
-                .map_or(MemoryBudget::Unlimited, MemoryBudget::Container),
+            (None, _) => {
+                container::memory_limit(Path::new("/")).map_or(MemoryBudget::Unlimited, |limit| {
+                    MemoryBudget::Container { limit, members: 1 }
+                })
+            }
         }
     }
 
@@ -52,11 +55,9 @@ impl Config {
             flush_after_size: self
                 .flush_after_size
                 .unwrap_or(budget.part(8, most.flush_after_size)),
-            // Writes beyond it are refused, which only a stated budget may cause earlier.
-            commands_pending_size_max: match budget {
-                MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
-                _ => most.commands_pending_size_max,
-            },
+            commands_pending_size_max: budget
+                .for_waiting_requests()
+                .min(most.commands_pending_size_max),
             message_size_max: budget.part(256, most.message_size_max),
             log_cache_size: budget.part(32, most.log_cache_size),
             unapplied_size_max: budget.part(8, most.unapplied_size_max),
@@ -70,8 +71,11 @@ impl Config {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemoryBudget {
     Stated(ByteSize),
-    /// With the limit of the whole container.
-    Container(ByteSize),
+    /// With the limit of the whole container, and the number of members that share it.
+    Container {
+        limit: ByteSize,
+        members: u64,
+    },
     Unlimited,
 }
 
@@ -79,15 +83,38 @@ impl MemoryBudget {
     pub(crate) fn size(self) -> ByteSize {
         match self {
             Self::Stated(size) => size,
-            Self::Container(limit) => ByteSize::new(limit.bytes() / 2).max(MEMORY_MIN),
+            Self::Container { limit, members } => {
+                ByteSize::new(limit.bytes() / 2 / members).max(MEMORY_MIN)
+            }
             Self::Unlimited => ByteSize::gib(1),
         }
     }
 
     /// Returns the size of RocksDB's cache, and again of its write buffer.
-    #[cfg(feature = "rocksdb")]
     pub(crate) fn for_rocksdb(self) -> ByteSize {
         self.part(8, ByteSize::mib(64))
+    }
+
+    pub(crate) fn for_headers(self) -> ByteSize {
+        self.part(16, ByteSize::mib(32))
+    }
+
+    pub(crate) fn for_events(self) -> ByteSize {
+        self.part(32, ByteSize::mib(16))
+    }
+
+    /// Returns the size of the writes that may pass through consensus at once.
+    pub(crate) fn for_requests(self) -> ByteSize {
+        self.part(32, ByteSize::mib(32))
+    }
+
+    /// Returns the size beyond which writes are refused, which only a stated budget makes small.
+    pub(crate) fn for_waiting_requests(self) -> ByteSize {
+        let share = self.part(4, MEMORY_MAX);
+        match self {
+            Self::Stated(_) => share,
+            _ => share.max(Tuning::default().commands_pending_size_max),
+        }
     }
 
     pub(crate) fn for_responses(self) -> ByteSize {
@@ -104,7 +131,7 @@ impl MemoryBudget {
     pub(crate) fn for_state(self) -> Option<ByteSize> {
         match self {
             Self::Stated(_) => Some(self.part(2, MEMORY_MAX)),
-            Self::Container(limit) => {
+            Self::Container { limit, .. } => {
                 let rest = (limit.bytes() / 8 * 3).min(BESIDE_STATE.bytes());
                 Some(ByteSize::new(limit.bytes() - rest))
             }
@@ -115,8 +142,8 @@ impl MemoryBudget {
     /// Sets the sizes of the caches and buffers of a state machine.
     pub(crate) fn fit(self, store: Store) -> Store {
         store
-            .with_headers_size(self.part(16, ByteSize::mib(32)))
-            .with_recent_events_size(self.part(32, ByteSize::mib(16)))
+            .with_headers_size(self.for_headers())
+            .with_recent_events_size(self.for_events())
             .with_part_size(self.part(32, ByteSize::mib(32)))
     }
 
@@ -149,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_state_may_exceed_a_budget_that_is_not_stated() {
-        let budget = MemoryBudget::Container(ByteSize::mib(512));
+        let budget = MemoryBudget::Container { limit: ByteSize::mib(512), members: 1 };
         assert_eq!(budget.size(), ByteSize::mib(256));
         assert_eq!(budget.for_state(), Some(ByteSize::mib(416)));
         assert_eq!(MemoryBudget::Stated(budget.size()).for_state(), Some(ByteSize::mib(128)));

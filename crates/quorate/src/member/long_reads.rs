@@ -101,7 +101,7 @@ impl SteppedRead {
         let (response, size) = self.read()?;
         self.size = size;
         if response.is_none() && size >= RESERVED_SIZE_MIN && self.turn.is_none() {
-            self.turn = Some(ReadTurn::new(self.member.memory.responses.clone()));
+            self.turn = Some(ReadTurn::new(self.member.memory.pools.responses.clone()));
             if !self.reserve_step() {
                 // Any number of reads may wait here, so they keep neither data nor a view.
                 self.stage = ReadStage::Permitted;
@@ -117,7 +117,7 @@ impl SteppedRead {
             let step = loan.step(|work| work(STEP_RECORDS)).ok_or_else(|| member.stopped())?;
             return step.map_err(|error| member.read_error(error));
         }
-        let is_short = self.turn.is_none() && member.memory.responses.is_tight();
+        let is_short = self.turn.is_none() && member.memory.pools.responses.is_tight();
         let records = if is_short { SHORT_STEP_RECORDS } else { STEP_RECORDS };
         let reader = member.reader()?;
         let mut work = (self.begin)(&reader).map_err(|error| member.read_error(error))?;

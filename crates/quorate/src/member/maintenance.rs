@@ -41,6 +41,7 @@ use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance}
 use crate::member::maintenance::replacement::VoterReplacer;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
+use crate::member::memory::sharing::{BudgetShare, SHARING_MEMBERS};
 use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::member::monitoring::resources::ResourceMeter;
 use crate::member::repairs::NotedBackup;
@@ -318,6 +319,7 @@ pub(crate) fn run(
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
     let mut backup = NotedBackup::open(&member.repairs, folder);
+    let share = BudgetShare::take(&member.memory, &SHARING_MEMBERS);
     while driver.stop_cause().is_none() {
         let now = driver.now();
         // From here on, a nudge ends the next wait.
@@ -332,6 +334,7 @@ pub(crate) fn run(
         #[cfg(feature = "tls-no-provider")]
         certificate.look(member, now);
         resources.look(member, now);
+        share.iter().for_each(|share| share.adjust(&maintenance.reader));
         member.given.remember(folder);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
         backup.look(&member.repairs, folder);

@@ -1,13 +1,18 @@
 //! How a running member keeps to its memory budget.
 
 pub(crate) mod pool;
+pub(crate) mod requests;
+pub(crate) mod sharing;
+pub(crate) mod watches;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_mvcc::Reader;
 use quorate_types::ByteSize;
 
 use self::pool::{ResponsePool, UnsentResponses};
+use self::requests::{RequestAccount, RequestPool};
 use crate::config::Config;
 use crate::config::budget::MemoryBudget;
 use crate::config::maintenance::KeptHistory;
@@ -17,8 +22,12 @@ use crate::member::space_quota::SpaceQuota;
 
 /// The limits that follow from the budget and the engine of a member.
 pub(crate) struct MemberMemory {
-    pub(crate) budget: MemoryBudget,
-    pub(crate) responses: Arc<ResponsePool>,
+    /// It changes with the number of members in the process.
+    budget: Mutex<MemoryBudget>,
+    pub(crate) pools: MemoryPools,
+    /// The settings that keep their size whatever the budget.
+    cache_size: Option<ByteSize>,
+    write_buffer_size: Option<ByteSize>,
     pub(crate) quota: SpaceQuota,
     /// The size that a state in memory should not exceed.
     state_max: Option<ByteSize>,
@@ -26,6 +35,13 @@ pub(crate) struct MemberMemory {
     pub(crate) limits_state: bool,
     pub(crate) history: Option<KeptHistory>,
     pub(crate) history_cost: HistoryCost,
+}
+
+/// The memory of all that is in flight between a member and its callers.
+#[derive(Clone)]
+pub(crate) struct MemoryPools {
+    pub(crate) requests: Arc<RequestPool>,
+    pub(crate) responses: Arc<ResponsePool>,
 }
 
 /// The unit in which the size of the history is counted.
@@ -52,8 +68,10 @@ impl MemberMemory {
             history.size = history.size.min(budget.for_history());
         }
         Self {
-            budget,
-            responses: ResponsePool::new(budget.for_responses()),
+            budget: budget.into(),
+            pools: MemoryPools::new(budget),
+            cache_size: config.cache_size,
+            write_buffer_size: config.write_buffer_size,
             quota: SpaceQuota::new(quota),
             state_max,
             limits_state: state_max.is_some() && quota == state_max,
@@ -62,12 +80,25 @@ impl MemberMemory {
         }
     }
 
+    pub(crate) fn budget(&self) -> MemoryBudget {
+        *self.budget.lock()
+    }
+
     /// Returns the problem of a state that fills the memory.
     pub(crate) fn shortage(&self, size: impl FnOnce() -> u64) -> Option<Problem> {
         let limit = self.state_max?;
         let size = ByteSize::new(size());
-        let is_short = size.bytes() >= limit.bytes() / 4 * 3 || size >= self.budget.size();
+        let is_short = size.bytes() >= limit.bytes() / 4 * 3 || size >= self.budget().size();
         is_short.then_some(Problem::MemoryShort { size, limit })
+    }
+}
+
+impl MemoryPools {
+    pub(crate) fn new(budget: MemoryBudget) -> Self {
+        Self {
+            requests: RequestPool::new(budget),
+            responses: ResponsePool::new(budget.for_responses()),
+        }
     }
 }
 
@@ -82,10 +113,16 @@ impl HistoryCost {
 }
 
 impl Operator {
+    /// Returns an account for a request that a server receives. Not for applications.
+    #[doc(hidden)]
+    pub fn request_account(&self) -> RequestAccount {
+        RequestAccount::new(self.member.memory.pools.requests.clone())
+    }
+
     /// Returns an account for responses that a server has yet to send. Not for applications.
     #[doc(hidden)]
     pub fn unsent_responses(&self) -> UnsentResponses {
-        UnsentResponses::new(self.member.memory.responses.clone())
+        UnsentResponses::new(self.member.memory.pools.responses.clone())
     }
 }
 

@@ -170,7 +170,6 @@ impl Node {
             audit,
             tokens,
             recent_size: Mutex::default(),
-            space_quota: memory.quota,
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),

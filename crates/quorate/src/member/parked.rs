@@ -36,7 +36,7 @@ pub(crate) struct LongPoll<F> {
 
 impl<F> LongPoll<F> {
     /// Creates a wait of at most `timeout`. `attempt` is passed whether the time is over, and must
-    /// complete then.
+    /// complete then, or have a timer of its own.
     pub(crate) fn new(member: Arc<Member>, timeout: Duration, attempt: F) -> Self {
         let deadline = member.driver.now() + timeout;
         let signal = Arc::new(Signal::default());

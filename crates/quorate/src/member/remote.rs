@@ -5,6 +5,7 @@ mod greeting;
 mod history;
 mod host;
 mod in_flight;
+mod intake;
 mod local_member;
 mod reservations;
 mod slots;

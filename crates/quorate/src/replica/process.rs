@@ -396,6 +396,7 @@ impl Runner {
     fn connector(&self) -> Option<Connector> {
         let connector = Connector::new([""; 0], self.replicas.credentials.clone()?);
         let connector = connector.dialer(self.config.dialer.clone());
+        let connector = self.config.memory.into_iter().fold(connector, Connector::memory);
         Some(self.config.zone.iter().fold(connector, Connector::zone))
     }
 

@@ -52,6 +52,12 @@ impl Content {
         &self.tables[index].1
     }
 
+    #[cfg(feature = "durable")]
+    pub(crate) fn replace(&mut self, table: Table, btree: BTree) {
+        let index = self.index_of(table);
+        Arc::make_mut(&mut self.tables)[index].1 = btree;
+    }
+
     /// Returns the tables with their names.
     pub(crate) fn tables(&self) -> impl Iterator<Item = (&str, &BTree)> {
         self.tables.iter().map(|(name, btree)| (&**name, btree))

@@ -1,6 +1,7 @@
 //! The engine: writes, freezing and spilling.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,7 +39,8 @@ use crate::{Engine, Repair, Restore, ScrubStep, StorageError, Table, View, Write
 /// ```
 pub struct BufferedEngine {
     shared: Arc<WriteBuffer>,
-    options: BufferOptions,
+    layer_size: AtomicU64,
+    spills_in_background: bool,
     disk: Option<Arc<dyn Disk>>,
 }
 
@@ -105,7 +107,12 @@ impl BufferedEngine {
             below,
             latch: FailureLatch::default(),
         };
-        Ok(Self { shared: Arc::new(buffer), options, disk: None })
+        Ok(Self {
+            shared: Arc::new(buffer),
+            layer_size: options.layer_size.bytes().into(),
+            spills_in_background: options.spills_in_background,
+            disk: None,
+        })
     }
 
     /// Makes changes stay in memory, unless they are flushed, while `disk` has no room for them.
@@ -126,7 +133,7 @@ impl BufferedEngine {
     ) -> Result<(), StorageError> {
         let buffer = &self.shared;
         let size = buffer.layers.read().active.memory_bytes();
-        let layer_size = self.options.layer_size.bytes();
+        let layer_size = self.layer_size.load(Ordering::Relaxed);
         if size < layer_size || size == 0 {
             return Ok(());
         }
@@ -151,7 +158,7 @@ impl BufferedEngine {
         }
         buffer.spill()?;
         buffer.freeze(writer);
-        if self.options.spills_in_background && writer.is_none() {
+        if self.spills_in_background && writer.is_none() {
             let buffer = Arc::clone(buffer);
             // A failure is latched, and the next call reports it.
             let spill = move || drop(buffer.spill());
@@ -291,6 +298,11 @@ impl Engine for BufferedEngine {
         let buffered = self.shared.buffered_size();
         let SpaceNeeds { flush, total } = self.shared.below.space_needs();
         SpaceNeeds { flush: flush + buffered, total: total + buffered }
+    }
+
+    fn resize(&self, cache: ByteSize, write_buffer: ByteSize) {
+        self.layer_size.store(write_buffer.bytes() / 2, Ordering::Relaxed);
+        self.shared.below.resize(cache, write_buffer);
     }
 
     fn reclaim(&self) {

@@ -14,6 +14,7 @@ use super::file::{self, FileWriter, Label};
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
 use crate::btree::Content;
+use crate::btree::rewrite::TableRewrite;
 use crate::descriptors::WaitPolicy;
 use crate::files::{create_folder, evict, is_removed, lock_file, sync_folder};
 use crate::latch::FailureLatch;
@@ -164,6 +165,12 @@ impl OpenCheckpoint {
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         Ok(Label { number, data_id: self.data_id })
+    }
+
+    /// Begins a new content of a table.
+    pub(super) fn rewrite(&self, table: Table) -> TableRewrite {
+        let content = &self.current.read().content;
+        TableRewrite::of(content.btree(content.index_of(table)))
     }
 
     /// Writes a checkpoint of the present content, unless the last one has it.

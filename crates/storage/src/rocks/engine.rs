@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate_types::ByteSize;
 use quorate_types::DataId;
 
 use super::generation::Generation;
@@ -232,7 +233,7 @@ impl OpenEngine {
     ) -> Result<(), StorageError> {
         self.persist(unflushed, |current| current.write(ops))?;
         unflushed.append(ops.clone());
-        if unflushed.size() > self.options.unflushed_size_max {
+        if unflushed.size() > self.options.memory.unflushed_size_max() {
             self.flush(unflushed)?;
         }
         Ok(())
@@ -411,6 +412,10 @@ impl Engine for RocksEngine {
 
     fn size_bytes(&self) -> u64 {
         self.shared.current.read().size_bytes()
+    }
+
+    fn resize(&self, cache: ByteSize, write_buffer: ByteSize) {
+        self.shared.options.memory.resize(cache, write_buffer);
     }
 
     fn memory_bytes(&self) -> u64 {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +17,7 @@ use rocksdb::{
 
 use super::ends::TableEnds;
 use super::error::{translate, translate_scrubbed};
+use super::memory::EngineMemory;
 use super::options::DbOptions;
 use super::remover::{OldGeneration, Remover};
 use super::torn_end::cut_torn_end;
@@ -41,9 +42,7 @@ pub(super) struct Generation {
     /// They move before a write, and after an ingestion.
     ends: Mutex<Arc<TableEnds>>,
     pub(super) waits: WaitPolicy,
-    pub(super) row_cache_size: usize,
-    /// The bytes in the caches of its views.
-    pub(super) cached_size: Arc<AtomicUsize>,
+    pub(super) memory: Arc<EngineMemory>,
 }
 
 impl Generation {
@@ -88,9 +87,8 @@ impl Generation {
             merges: AtomicBool::new(merges),
             keys_size: Mutex::default(),
             ends: Mutex::default(),
-            cached_size: Arc::default(),
             waits: options.waits.clone(),
-            row_cache_size: options.row_cache_size,
+            memory: options.memory.clone(),
         };
         generation.cover_files()?;
         generation.begin_to_count()?;
@@ -389,11 +387,7 @@ impl Generation {
     /// which all tables share, and of the caches of views.
     pub(super) fn memory_bytes(&self) -> u64 {
         let names = ["rocksdb.cur-size-all-mem-tables", "rocksdb.estimate-table-readers-mem"];
-        let cache = self
-            .tables
-            .first()
-            .map_or(0, |first| self.property(*first, "rocksdb.block-cache-usage"));
-        self.sum(&names) + cache + self.cached_size.load(Ordering::Relaxed) as u64
+        self.sum(&names) + self.memory.cached_size() as u64
     }
 
     /// Returns the sum of properties over all tables.

@@ -1,11 +1,14 @@
 //! Options of the engine, and the options of RocksDB derived from them.
 
+use std::sync::Arc;
+
 use quorate_types::{ByteSize, DataId};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, DBCompressionType,
     LogLevel, Options,
 };
 
+use super::memory::{EngineMemory, in_bytes};
 use crate::descriptors::WaitPolicy;
 use crate::{StorageError, Table};
 
@@ -84,15 +87,12 @@ pub(super) struct DbOptions {
     pub(super) ingested_size_min: usize,
     /// Whether the folder is a temporary copy with symbolic links to the original table files.
     pub(super) has_links: bool,
-    /// Unflushed changes of this size in bytes are flushed.
-    pub(super) unflushed_size_max: usize,
     /// The size in bytes at which a compaction begins another file.
     pub(super) file_size: u64,
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
     pub(super) waits: WaitPolicy,
-    /// The memory in bytes for the rows that the gets of a view have found, and again for scans.
-    pub(super) row_cache_size: usize,
+    pub(super) memory: Arc<EngineMemory>,
     /// Tables that are written far more than read.
     pub(super) seldom_read: Vec<Table>,
 }
@@ -100,13 +100,11 @@ pub(super) struct DbOptions {
 impl DbOptions {
     /// Derives the options for a disk of `capacity` bytes. `options` must be valid.
     pub(super) fn new(options: &RocksOptions, capacity: u64) -> Self {
-        let size = |size: ByteSize| usize::try_from(size.bytes()).unwrap_or(usize::MAX);
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
-        let row_cache_size = (size(options.block_cache_size) / 8).min(ROW_CACHE_SIZE_MAX);
-        let cache = Cache::new_lru_cache(size(options.block_cache_size) - 2 * row_cache_size);
         let write_buffer_size =
             if options.is_disk_full { WRITE_BUFFER_SIZE_MAX } else { options.write_buffer_size };
 
+        let memory = Arc::new(EngineMemory::new(options.block_cache_size, write_buffer_size));
         let mut database = database_options();
         database.set_atomic_flush(true);
         database.set_paranoid_checks(true);
@@ -116,7 +114,7 @@ impl DbOptions {
         // By default, RocksDB opens table files on 16 threads, and aborts the process if it cannot
         // start them.
         database.set_max_file_opening_threads(1);
-        database.set_db_write_buffer_size(size(write_buffer_size));
+        database.set_db_write_buffer_size(in_bytes(write_buffer_size));
         // Manifests are small, and preallocated space for them would be missing on a full disk.
         database.set_manifest_preallocation_size(64 << 10);
         // The manifest is read completely at each flush.
@@ -131,7 +129,7 @@ impl DbOptions {
         let table = format!("memtable_max_range_deletions={range_deletions_max}");
         let table = Options::default().get_options_from_string(table);
         let mut table = table.expect("RocksDB knows its own option");
-        table.set_write_buffer_size(size(write_buffer_size));
+        table.set_write_buffer_size(in_bytes(write_buffer_size));
         table.set_disable_auto_compactions(options.is_disk_full);
         // RocksDB either accepts a write or refuses it, but never delays the writer.
         table.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES_MAX);
@@ -142,7 +140,7 @@ impl DbOptions {
         // compaction.
         table.add_compact_on_deletion_collector_factory(0, 0, REMOVALS_RATIO);
         table.set_compression_type(DBCompressionType::Lz4);
-        table.set_block_based_table_factory(&block_options(&cache));
+        table.set_block_based_table_factory(&block_options(&memory.blocks));
         // Small files keep compactions small. From 16 GiB on, these are RocksDB's defaults.
         let file_size = (capacity / FILES_PER_DISK).clamp(FILE_SIZE_MIN, FILE_SIZE_MAX);
         table.set_target_file_size_base(file_size);
@@ -151,13 +149,12 @@ impl DbOptions {
         Self {
             database,
             table,
-            ingested_size_min: size(write_buffer_size) / INGESTED_SHARE,
+            ingested_size_min: in_bytes(write_buffer_size) / INGESTED_SHARE,
             has_links: false,
-            unflushed_size_max: size(write_buffer_size),
             file_size,
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
-            row_cache_size,
+            memory,
             seldom_read: Vec::new(),
         }
     }
@@ -241,8 +238,6 @@ const SELDOM_READ_LEVEL_GROWTH: f64 = 5.0;
 pub(super) const REMOVALS_RATIO: f64 = 0.75;
 /// Files are ingested from this fraction of the write buffer on: 512 KiB by default.
 const INGESTED_SHARE: usize = 128;
-/// An old view keeps its rows, so they must be few beside the write buffer that it also keeps.
-const ROW_CACHE_SIZE_MAX: usize = 16 << 20;
 
 const FILES_PER_DISK: u64 = 256;
 const FILE_SIZE_MIN: u64 = ByteSize::kib(256).bytes();

@@ -6,15 +6,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::cache_share::CacheShare;
+use super::memory::{CacheRoom, CacheVerdict};
 use crate::{KeyIndex, Table};
 
-/// Keeps the first rows that fit, and starts again after many more misses than it has rows. So it
-/// follows the keys in use, and costs little if they are too many.
 pub(super) struct RowCache {
-    content: RwLock<CachedRows>,
-    size_max: usize,
-    share: CacheShare,
+    content: RwLock<(CachedRows, CacheRoom)>,
 }
 
 #[derive(Default)]
@@ -22,8 +18,6 @@ struct CachedRows {
     index: KeyIndex,
     rows: Vec<CachedRow>,
     bytes: Vec<u8>,
-    /// The rows that have not fitted.
-    misses: usize,
 }
 
 /// The value follows the key in the bytes.
@@ -34,12 +28,12 @@ struct CachedRow {
 }
 
 impl RowCache {
-    pub(super) fn new(size_max: usize, share: CacheShare) -> Self {
-        Self { content: RwLock::default(), size_max, share }
+    pub(super) fn new(room: CacheRoom) -> Self {
+        Self { content: RwLock::new((CachedRows::default(), room)) }
     }
 
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Bytes> {
-        let CachedRows { index, rows, bytes, .. } = &*self.content.try_read()?;
+        let CachedRows { index, rows, bytes } = &self.content.try_read()?.0;
         let number = index.find(index.hash(key), |number| {
             let row = &rows[number as usize];
             row.table == table && bytes[row.key.clone()] == *key
@@ -55,17 +49,12 @@ impl RowCache {
             return;
         }
         let Some(mut content) = self.content.try_write() else { return };
-        let CachedRows { index, rows, bytes, misses } = &mut *content;
-        let memory = bytes.len() + size + (rows.len() + 1) * ROW_OVERHEAD;
-        if memory > self.size_max {
-            *misses += 1;
-            if *misses >= rows.len() * MISSES_PER_ROW {
-                *content = CachedRows::default();
-                self.share.set(0);
-            }
-            return;
-        }
-        self.share.set(memory);
+        let (cached, room) = &mut *content;
+        let CachedRows { index, rows, bytes } = match room.offer(size + ROW_OVERHEAD) {
+            CacheVerdict::Keep => cached,
+            CacheVerdict::Skip => return,
+            CacheVerdict::Restart => return *cached = CachedRows::default(),
+        };
         index.insert(index.hash(key), rows.len() as u32);
         rows.push(CachedRow {
             table,
@@ -83,15 +72,13 @@ const ROW_SIZE_MAX: usize = 4 << 10;
 /// The memory of a row in the list and in the index.
 const ROW_OVERHEAD: usize = 64;
 
-const MISSES_PER_ROW: usize = 8;
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn rows_of_different_tables_are_kept_apart() {
-        let cache = RowCache::new(1000, CacheShare::default());
+        let cache = RowCache::new(CacheRoom::new(1000, Default::default()));
         cache.offer(Table("a"), b"k", b"first");
         assert_eq!(cache.get(Table("b"), b"k"), None);
         cache.offer(Table("b"), b"k", b"");
@@ -101,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_follows_the_keys_in_use() {
-        let cache = RowCache::new(10 * (ROW_OVERHEAD + 2), CacheShare::default());
+        let cache = RowCache::new(CacheRoom::new(10 * (ROW_OVERHEAD + 2), Default::default()));
         let hits = |keys: Range<u8>| {
             let is_hit = |key: &u8| {
                 let found = cache.get(Table("a"), &[*key]).inspect(|it| assert_eq!(it[..], [!key]));
@@ -113,6 +100,6 @@ mod tests {
             keys.filter(is_hit).count()
         };
         assert_eq!([hits(0..20), hits(0..20)], [0, 10]);
-        assert!((0..=MISSES_PER_ROW).any(|_| hits(50..60) == 10));
+        assert!((0..=8).any(|_| hits(50..60) == 10));
     }
 }

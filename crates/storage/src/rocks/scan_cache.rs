@@ -9,24 +9,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::cache_share::CacheShare;
+use super::memory::{CacheRoom, CacheVerdict};
 use crate::ranges::{Ranges, following, is_empty};
 use crate::{KeyRange, StorageError, Table};
 
 type Row = (Bytes, Bytes);
 
-/// Keeps the first pages that fit, and starts again after many more have not fitted.
 pub(super) struct ScanCache {
     content: RwLock<CachedPages>,
-    size_max: usize,
-    share: CacheShare,
 }
 
-#[derive(Default)]
 struct CachedPages {
     tables: BTreeMap<Table, TablePages>,
-    /// The memory of all pages that were offered, whether they have fitted or not.
-    offered: usize,
+    room: CacheRoom,
 }
 
 #[derive(Default)]
@@ -44,8 +39,8 @@ struct RowPage {
 }
 
 impl ScanCache {
-    pub(super) fn new(size_max: usize, share: CacheShare) -> Self {
-        Self { content: RwLock::default(), size_max, share }
+    pub(super) fn new(room: CacheRoom) -> Self {
+        Self { content: RwLock::new(CachedPages { tables: BTreeMap::new(), room }) }
     }
 
     /// Scans `range`, and reads with `open` what no page has.
@@ -65,21 +60,20 @@ impl ScanCache {
         let end = range.end.as_deref().map(Bytes::copy_from_slice);
         let range = KeyRange { start: Bytes::copy_from_slice(&range.start), end };
         let mut content = self.content.write();
-        let CachedPages { tables, offered } = &mut *content;
+        let CachedPages { tables, room } = &mut *content;
         let known = tables.entry(table).or_default();
         let Some(mut rows) = rows else { return known.scanned.remember(&range) };
         if known.around(&range.start).is_some() || known.next_start(&range).is_some() {
             return;
         }
         let bounds = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
-        *offered += PAGE_OVERHEAD + bounds + rows.iter().map(row_size).sum::<usize>();
-        if *offered <= self.size_max {
-            self.share.set(*offered);
-            rows.shrink_to_fit();
-            known.pages.insert(range.start.clone(), Arc::new(RowPage { range, rows }));
-        } else if *offered / OFFERED_FACTOR > self.size_max {
-            *content = CachedPages::default();
-            self.share.set(0);
+        match room.offer(PAGE_OVERHEAD + bounds + rows.iter().map(row_size).sum::<usize>()) {
+            CacheVerdict::Keep => {
+                rows.shrink_to_fit();
+                known.pages.insert(range.start.clone(), Arc::new(RowPage { range, rows }));
+            }
+            CacheVerdict::Skip => {}
+            CacheVerdict::Restart => tables.clear(),
         }
     }
 }
@@ -227,9 +221,6 @@ const PAGE_SIZE: usize = 64 << 10;
 /// The first and last rows of a page keep blocks that they share with other rows.
 const PAGE_OVERHEAD: usize = 4 << 10;
 
-/// The cache starts again when so many times its size has been offered.
-const OFFERED_FACTOR: usize = 8;
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
@@ -269,7 +260,7 @@ mod tests {
 
     #[test]
     fn rows_are_kept_by_their_second_long_scan() {
-        let cache = ScanCache::new(1 << 20, CacheShare::default());
+        let cache = ScanCache::new(CacheRoom::new(1 << 20, Default::default()));
         let limits = [10, 10, 10, 100, 100, 100, 200, 200, 200];
         let found = limits.map(|limit| reads(&cache, &KeyRange::all(), limit));
         assert_eq!(found, [10, 10, 10, 100, 100, 0, 100, 100, 0]);
@@ -277,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_follows_the_ranges_in_use() {
-        let cache = ScanCache::new(200_000, CacheShare::default());
+        let cache = ScanCache::new(CacheRoom::new(200_000, Default::default()));
         let found = [0; 3].map(|_| reads(&cache, &range(0, 500), usize::MAX));
         assert!((200..400).contains(&found[2]), "{found:?}");
         assert!((0..20).any(|_| reads(&cache, &range(700, 800), usize::MAX) == 0));
@@ -292,7 +283,7 @@ mod tests {
             scans in vec((0..2_usize, 0..1_000_u16, 0..1_500_u16, 0..4_000_u16), 30),
             turns in vec((0..4_usize, 0..200_usize, any::<bool>()), 80),
         ) {
-            let cache = ScanCache::new(size, CacheShare::default());
+            let cache = ScanCache::new(CacheRoom::new(size, Default::default()));
             let begin = |(table, first, end, damaged): (usize, u16, u16, u16)| {
                 let (table, range) = (TABLES[table], range(first, end));
                 let error = || StorageError::Locked { path: "table".into() };

@@ -14,7 +14,6 @@ use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{DBRawIterator, ErrorKind, Snapshot};
 use self_cell::self_cell;
 
-use super::cache_share::CacheShare;
 use super::ends::TableEnds;
 use super::generation::{Generation, range_options};
 use super::row_cache::RowCache;
@@ -53,9 +52,9 @@ impl RocksView {
     pub(super) fn new(generation: Arc<Generation>) -> Self {
         let snapshot = OwnedSnapshot::new(generation, |it| it.database().snapshot());
         let ends = snapshot.borrow_owner().ends();
-        let Generation { row_cache_size, cached_size, .. } = &**snapshot.borrow_owner();
-        let found = RowCache::new(*row_cache_size, CacheShare::of(cached_size));
-        let scanned = ScanCache::new(*row_cache_size, CacheShare::of(cached_size));
+        let memory = &snapshot.borrow_owner().memory;
+        let found = RowCache::new(memory.room());
+        let scanned = ScanCache::new(memory.room());
         Self { snapshot, ends, empty: RwLock::default(), found, scanned }
     }
 

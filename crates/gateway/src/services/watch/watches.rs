@@ -1,6 +1,6 @@
 //! The active watches of one stream.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate::api::WatchResponse;
+use quorate::simulation::noting_deferral;
 use quorate::{Error, Watcher};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -16,6 +17,10 @@ use tokio::sync::OwnedSemaphorePermit;
 #[derive(Default)]
 pub(super) struct WatchSet {
     running: BTreeMap<i64, ActiveWatch>,
+    /// The watches whose next events wait for memory. They are behind, but not in the queue.
+    deferred: BTreeSet<i64>,
+    /// Whether a mark waits for them.
+    is_mark_due: bool,
     bells: Arc<WakeQueue>,
 }
 
@@ -75,6 +80,7 @@ impl WatchSet {
 
     /// Removes a watch; returns whether it existed.
     pub(super) fn remove(&mut self, id: i64) -> bool {
+        self.deferred.remove(&id);
         self.running.remove(&id).is_some()
     }
 
@@ -95,21 +101,25 @@ impl WatchSet {
         self.running.values().map(|running| running.watcher.next_revision())
     }
 
-    /// Returns whether a watch in the queue may have events up to `revision`.
+    /// Returns whether a watch may have events up to `revision`.
     pub(super) fn is_behind(&self, revision: i64) -> bool {
         let rung = self.bells.rung.lock();
-        rung.iter().any(|rung| match rung {
-            WakeSource::Watch(id) => self
-                .running
-                .get(id)
-                .is_some_and(|running| running.watcher.next_revision() <= revision),
-            WakeSource::Mark => false,
-        })
+        !self.deferred.is_empty()
+            || rung.iter().any(|rung| match rung {
+                WakeSource::Watch(id) => self
+                    .running
+                    .get(id)
+                    .is_some_and(|running| running.watcher.next_revision() <= revision),
+                WakeSource::Mark => false,
+            })
     }
 
     /// Adds a mark, which is returned after all watches woken so far have been polled.
-    pub(super) fn mark(&self) {
-        self.bells.ring(WakeSource::Mark);
+    pub(super) fn mark(&mut self) {
+        self.is_mark_due = !self.deferred.is_empty();
+        if !self.is_mark_due {
+            self.bells.ring(WakeSource::Mark);
+        }
     }
 
     /// Waits for the next result. It can be cancelled without loss.
@@ -130,13 +140,19 @@ impl WatchSet {
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<WatchUpdate> {
+        if self.is_mark_due {
+            self.mark();
+        }
         self.bells.stream.register(context.waker());
         for _ in 0..TURN_MAX {
             let Some(rung) = self.bells.rung.lock().pop_front() else { return Poll::Pending };
             let WakeSource::Watch(id) = rung else { return Poll::Ready(WatchUpdate::Mark) };
             // A cancelled watch may be woken once more.
             let Some(running) = self.running.get_mut(&id) else { continue };
-            if let Poll::Ready(Some(received)) = running.poll() {
+            let (polled, is_deferred) = noting_deferral(|| running.poll());
+            self.deferred.extend(is_deferred.then_some(id));
+            if let Poll::Ready(Some(received)) = polled {
+                self.deferred.remove(&id);
                 if received.is_err() {
                     self.running.remove(&id);
                 }

@@ -110,7 +110,7 @@ impl SpaceMaintenance {
         let facts = SpaceFacts {
             member: member.member_id,
             leads: member.driver.leadership().leads,
-            quota: member.space_quota,
+            quota: member.memory.quota,
             room: &member.room,
         };
         let work = self.step(&facts, reader, now)?;
@@ -243,7 +243,7 @@ impl Member {
         let Ok(reader) = self.reader() else { return size };
         if self.room.disk.is_none()
             || self.memory.limits_state
-            || size / 2 > self.space_quota.size().max(LAG_MIN)
+            || size / 2 > self.memory.quota.size().max(LAG_MIN)
         {
             return size;
         }

@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -19,7 +19,7 @@ use quorate_types::{ByteSize, Instant};
 
 /// Decides which reads may go on. It reads no clock.
 pub(crate) struct ResponsePool {
-    half: u64,
+    size: AtomicU64,
     state: Mutex<PoolState>,
     is_tight: AtomicBool,
 }
@@ -58,7 +58,20 @@ pub struct UnsentResponses {
 
 impl ResponsePool {
     pub(crate) fn new(size: ByteSize) -> Arc<Self> {
-        Arc::new(Self { half: size.bytes() / 2, state: Mutex::default(), is_tight: false.into() })
+        Arc::new(Self {
+            size: size.bytes().into(),
+            state: Mutex::default(),
+            is_tight: false.into(),
+        })
+    }
+
+    pub(crate) fn resize(&self, size: ByteSize) {
+        self.size.store(size.bytes(), Ordering::Relaxed);
+        self.publish(self.state.lock(), true);
+    }
+
+    fn half(&self) -> u64 {
+        self.size.load(Ordering::Relaxed) / 2
     }
 
     /// Returns whether a further long read would probably have to wait.
@@ -81,8 +94,8 @@ impl ResponsePool {
     /// Ends a change. If that `may_help`, the first read that waits asks again.
     fn publish(&self, state: MutexGuard<'_, PoolState>, may_help: bool) {
         let is_tight = !state.waiting.is_empty()
-            || state.reserved_size + STEP_SIZE > self.half
-            || state.unsent_size > self.half;
+            || state.reserved_size > 0 && state.reserved_size + STEP_SIZE > self.half()
+            || state.unsent_size > self.half();
         self.is_tight.store(is_tight, Ordering::Relaxed);
         let first = state.waiting.values().next().filter(|_| may_help).cloned();
         drop(state);
@@ -112,7 +125,7 @@ impl ReadTurn {
     /// Reserves a further step for a response that has `size` bytes. If that returns `false`, ask
     /// again at the signal, and at the latest after [`ASKING_INTERVAL`].
     pub(crate) fn reserve_step(&mut self, size: u64, now: Instant) -> bool {
-        let half = self.pool.half;
+        let half = self.pool.half();
         let wanted = size + STEP_SIZE;
         let mut state = self.pool.state.lock();
         state.reads.insert(self.number, now);
@@ -185,12 +198,13 @@ impl UnsentResponses {
         self.size > 0 && now >= self.progressed + STALLED_AFTER && {
             let state = self.pool.state.lock();
             let beside_largest = state.unsent_size - state.unsent.last().map_or(0, |it| it.0);
-            state.unsent_size > self.pool.half && !state.waiting.is_empty()
-                || beside_largest > 4 * self.pool.half
+            state.unsent_size > self.pool.half() && !state.waiting.is_empty()
+                || beside_largest > 4 * self.pool.half()
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns whether nothing is counted.
+    pub fn is_empty(&self) -> bool {
         self.size == 0
     }
 }

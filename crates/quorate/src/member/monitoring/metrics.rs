@@ -14,6 +14,7 @@ use quorate_mvcc::StoreMetrics;
 use quorate_raft_node::driver::DriverMetrics;
 use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
+use quorate_types::ByteSize;
 
 use crate::client::status::Status;
 use crate::data::descriptors;
@@ -71,9 +72,28 @@ pub struct Metrics {
     pub responses_size: u64,
     /// The number of long reads that wait for memory.
     pub reads_waiting: usize,
+    /// The bytes of large writes from the network that wait, or pass through consensus.
+    pub requests_size: u64,
+    /// The number of remote clients and of calls at the gateway whose writes wait for memory.
+    pub writers_waiting: usize,
 }
 
 impl Metrics {
+    /// Returns the bytes of memory by the name of their part. Not for applications.
+    #[doc(hidden)]
+    pub fn memory_parts(&self) -> [(&'static str, u64); 5] {
+        let of_store =
+            |part: fn(StoreMetrics) -> ByteSize| self.store.map_or(0, |it| part(it).bytes());
+        [
+            ("engine", of_store(|it| it.memory)),
+            ("keys", of_store(|it| it.headers_memory)),
+            ("events", of_store(|it| it.events_memory)),
+            // Both count the large writes from the network that consensus has.
+            ("requests", self.requests_size.max(self.work.callers_size.bytes())),
+            ("responses", self.responses_size),
+        ]
+    }
+
     /// Returns the number of successful requests of a kind: `Put`, `DeleteRange`, `Txn`,
     /// `LeaseGrant` and so on; `read` for all reads that a quorum has confirmed.
     ///
@@ -97,14 +117,15 @@ impl Member {
         let connections = self.tcp.as_ref().map(|tcp| tcp.stats());
         #[cfg(feature = "tls-no-provider")]
         let connections = connections.map(|stats| self.add_client_files(stats));
-        let (responses_size, reads_waiting) = self.memory.responses.usage();
+        let (responses_size, reads_waiting) = self.memory.pools.responses.usage();
+        let (requests_size, writers_waiting) = self.memory.pools.requests.usage();
         Metrics {
             status: self.status(),
             work: self.driver.metrics(),
             connections,
             store: self.reader().ok().map(|reader| reader.metrics()),
             watches: self.watches.load(Ordering::Relaxed),
-            space_quota: self.space_quota.size(),
+            space_quota: self.memory.quota.size(),
             descriptors_used: descriptors::used(),
             descriptors_limit: descriptors::limit(),
             prefixes: self.usage().unwrap_or_default(),
@@ -115,9 +136,11 @@ impl Member {
             scrubbed_size: scrubbing.size,
             scrub_age: scrubbing.age(),
             archive_age: self.inquiries.health.lock().archive_age,
-            memory_budget: self.memory.budget.size().bytes(),
+            memory_budget: self.memory.budget().size().bytes(),
             responses_size: responses_size.bytes(),
             reads_waiting,
+            requests_size,
+            writers_waiting,
         }
     }
 

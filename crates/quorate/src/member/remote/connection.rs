@@ -16,6 +16,7 @@ use quorate_types::Instant;
 use super::greeting::{for_now, greet};
 use super::history::HistoryCheck;
 use super::in_flight::InFlight;
+use super::intake::WriteIntake;
 use super::{ClientHost, ClientIdentity};
 use crate::client::Client;
 use crate::member::memory::pool::UnsentResponses;
@@ -28,6 +29,7 @@ pub struct ClientConnection {
     reader: MessageReader,
     queue: FrameQueue,
     pub(super) unsent: UnsentResponses,
+    intake: WriteIntake,
     /// The members that the client knows.
     members: Arc<Vec<MemberContact>>,
     history: HistoryCheck,
@@ -63,7 +65,8 @@ impl ClientConnection {
         let is_full = host.connections.fetch_add(1, Ordering::Relaxed) >= limit;
         let now = host.client.now();
         let mut connection = Self {
-            unsent: UnsentResponses::new(host.responses.clone()),
+            intake: WriteIntake::new(&host.memory.requests, waker.clone()),
+            unsent: UnsentResponses::new(host.memory.responses.clone()),
             host,
             waker,
             phase: ConnectionPhase::AwaitingHello(identity),
@@ -118,6 +121,12 @@ impl ClientConnection {
             }
         });
         self.queue.follow(&mut self.reader);
+        let turn_end = match &self.phase {
+            ConnectionPhase::Serving(open) => {
+                self.intake.regulate(open.writes_size, &self.reader, &mut self.queue, now)
+            }
+            _ => None,
+        };
         self.send(output, now);
         if self.unsent.is_in_the_way(now) {
             self.refuse(for_now(
@@ -130,7 +139,7 @@ impl ClientConnection {
         }
         let heartbeat = self.heartbeat_due.filter(|_| self.is_welcomed());
         let check = (!self.unsent.is_empty()).then(|| now + UnsentResponses::CHECK_INTERVAL);
-        [Some(self.heard + SILENCE_MAX), heartbeat, check].into_iter().flatten().min()
+        [Some(self.heard + SILENCE_MAX), heartbeat, check, turn_end].into_iter().flatten().min()
     }
 
     fn send(&mut self, output: &mut Vec<u8>, now: Instant) {
@@ -240,6 +249,8 @@ impl ClientConnection {
         }
         self.queue.push(Lane::Quick, last);
         self.phase = ConnectionPhase::Closed;
+        // The socket may stay open for a while, and must not keep its turn.
+        self.intake = WriteIntake::new(&self.host.memory.requests, self.waker.clone());
     }
 }
 

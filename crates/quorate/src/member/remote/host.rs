@@ -21,7 +21,7 @@ use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::status::Status;
 use crate::config::budget::MemoryBudget;
-use crate::member::memory::pool::ResponsePool;
+use crate::member::memory::MemoryPools;
 
 /// What the handshake of a connection has shown about the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,7 +99,7 @@ pub struct ClientHost {
     pub(super) client: Client,
     pub(super) writes: Arc<dyn TaggedWrites>,
     pub(super) options: HostOptions,
-    pub(super) responses: Arc<ResponsePool>,
+    pub(super) memory: MemoryPools,
     /// The member has reached this revision.
     pub(super) revision: AtomicI64,
     pub(crate) connections: AtomicU32,
@@ -130,26 +130,21 @@ struct ClusterView {
 impl ClientHost {
     /// Creates the host of a member. `client` must be unrestricted.
     pub fn new(client: Client, writes: Arc<dyn TaggedWrites>, options: HostOptions) -> Arc<Self> {
-        Self::within(
-            client,
-            writes,
-            options,
-            ResponsePool::new(MemoryBudget::Unlimited.for_responses()),
-        )
+        Self::within(client, writes, options, MemoryPools::new(MemoryBudget::Unlimited))
     }
 
-    /// Creates a host whose replies count for the pool of its member.
+    /// Creates a host whose requests and replies count for the pools of its member.
     pub(super) fn within(
         client: Client,
         writes: Arc<dyn TaggedWrites>,
         options: HostOptions,
-        responses: Arc<ResponsePool>,
+        memory: MemoryPools,
     ) -> Arc<Self> {
         Arc::new(Self {
             client,
             writes,
             options,
-            responses,
+            memory,
             revision: AtomicI64::new(0),
             connections: AtomicU32::new(0),
             requests: AtomicUsize::new(0),

@@ -37,6 +37,7 @@ pub(super) struct InFlight {
     /// The number of open requests of each [`RequestClass`].
     counts: [u32; 3],
     size: usize,
+    pub(super) writes_size: usize,
     reservations: Reservations,
 }
 
@@ -87,6 +88,7 @@ impl InFlight {
             postponed: VecDeque::new(),
             counts: [0; 3],
             size: 0,
+            writes_size: 0,
             reservations: Reservations::default(),
         }
     }
@@ -137,6 +139,7 @@ impl InFlight {
                 }
                 self.counts[request.class as usize] += 1;
                 self.size += request.size;
+                self.writes_size += if request.is_write() { request.size } else { 0 };
                 if request.class != RequestClass::LongPoll {
                     self.host.requests.fetch_add(1, Ordering::SeqCst);
                 }
@@ -168,7 +171,7 @@ impl InFlight {
     /// Returns whether few replies are unsent.
     fn has_room(&self, queue: &FrameQueue) -> bool {
         queue.backlog() < UnsentResponses::SIZE_MIN
-            || queue.backlog() < QUERY_BACKLOG_MAX && !self.host.responses.is_tight()
+            || queue.backlog() < QUERY_BACKLOG_MAX && !self.host.memory.responses.is_tight()
     }
 
     /// Frees memory that is kept for further requests.
@@ -200,6 +203,7 @@ impl InFlight {
         let Some((slot, request)) = self.open.remove(id) else { return };
         self.counts[request.class as usize] -= 1;
         self.size -= request.size;
+        self.writes_size -= if request.is_write() { request.size } else { 0 };
         if request.class != RequestClass::LongPoll {
             self.host.requests.fetch_sub(1, Ordering::SeqCst);
         }

@@ -51,7 +51,7 @@ impl Operator {
             client,
             local.clone(),
             HostOptions { limits, zone, authenticator: Some(local) },
-            self.member.memory.responses.clone(),
+            self.member.memory.pools.clone(),
         )
     }
 }

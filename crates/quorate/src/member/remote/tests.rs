@@ -448,3 +448,39 @@ fn a_member_speaks_the_newest_version_that_both_sides_know() {
         ));
     }
 }
+
+#[test]
+fn a_large_write_waits_at_its_client_while_small_requests_pass() {
+    let mut network = Network::new(ClientLimits::default());
+    let mut other = network.node.operator.request_account();
+    assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
+    for _ in 0..10 {
+        network.finish(network.client.put("small", vec![0; 30_000])).unwrap();
+    }
+    let large = network.client.put("large", vec![0; 1 << 20]);
+    (0..50).for_each(|_| network.step());
+    assert_eq!(network.node.metrics().writers_waiting, 1);
+    assert_eq!(network.finish(network.client.get("large")).unwrap(), None);
+    drop(other);
+    network.finish(large).unwrap();
+    assert_eq!(network.node.metrics().requests_size, 0);
+}
+
+#[test]
+fn large_events_wait_for_memory_and_small_ones_pass() {
+    let node = open();
+    let mut watcher = node.watch(crate::Watch::all()).wait().unwrap();
+    let mut unsent = [(); 2].map(|()| node.operator.unsent_responses());
+    unsent.iter_mut().for_each(|it| it.set_size(1 << 30, node.now()));
+    node.put("small", "v").wait().unwrap();
+    let puts = (0..9).map(|key| crate::put(key.to_string(), vec![0; 10_000]));
+    puts.fold(node.txn(), |txn, put| txn.then(put)).commit().wait().unwrap();
+    assert_eq!(watcher.next().unwrap().unwrap().events.len(), 1);
+    let large = std::thread::spawn(move || watcher.next().unwrap().unwrap());
+    while node.metrics().reads_waiting == 0 {
+        assert!(!large.is_finished());
+        node.after(Duration::from_millis(1)).wait().unwrap();
+    }
+    drop(unsent);
+    assert_eq!(large.join().unwrap().events.len(), 9);
+}

@@ -39,7 +39,7 @@ impl MemberBackend {
     /// Returns the write that a command counts as for the quota and for rates, if that is another.
     fn counted_write(&self, command: &mut Command) -> Result<Option<Command>, Error> {
         let member = &self.member;
-        let counted = member.space_quota.counted_write(&*member.reader()?, command);
+        let counted = member.memory.quota.counted_write(&*member.reader()?, command);
         if let Command::GuardedRestore(request) = command {
             member.measure_room();
             // Counting a restore takes time, and one cannot be much larger than the state.
@@ -55,7 +55,7 @@ impl MemberBackend {
         if !member.has_room_for(command.space_cost()) || !member.has_room_for_copies(command)? {
             return Err(KvError::NoSpace.into());
         }
-        let is_full = member.space_quota.lacks_room(command, || member.size_for_quota());
+        let is_full = member.memory.quota.lacks_room(command, || member.size_for_quota());
         // Its transactions are then sent one by one, and the first ones may fit.
         if is_full && matches!(command, Command::Group(_)) {
             return Err(KvError::NoSpace.into());
@@ -83,7 +83,7 @@ impl MemberBackend {
         let Ok(reader) = self.member.reader() else { return Ok(()) };
         let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
         let size = || self.member.size_for_quota();
-        let share = self.member.space_quota.check_old_versions(&reader, command, size);
+        let share = self.member.memory.quota.check_old_versions(&reader, command, size);
         let rates = Rates::of(&prefixes, command);
         if rates.is_empty() && share.is_ok() {
             return Ok(());

@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::GatedRequest;
 use crate::member::long_reads::{STEP_RECORDS, YIELDING_PART};
+use crate::member::memory::watches::{SMALL_SIZE_MAX, WatchTurn, small_batch};
 use crate::member::parked::{LongPoll, PollResult};
 
 impl MemberBackend {
@@ -43,6 +44,7 @@ impl MemberBackend {
         mut query: WatchQuery,
         timeout: Duration,
     ) -> Pending<Response> {
+        let mut turn = WatchTurn::default();
         let mut subscription: Option<Subscription> = None;
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             // The subscription has advanced with the store during the wait.
@@ -52,12 +54,15 @@ impl MemberBackend {
             if let Some(stopped) = member.stop_error() {
                 return PollResult::Ended(Err(stopped));
             }
-            let signal = signal.clone();
-            let wake = Box::new(move || signal.fire());
-            let look = |reader: &Reader| next_events(reader, &mut query, is_over, wake);
+            let mut look = |reader: &Reader| {
+                // Events that wait for memory keep their turn beyond the timeout.
+                let batch = turn.read(member, reader, &query, signal)?;
+                let Some(batch) = batch else { return Ok(WatchStep::Waiting(None)) };
+                next_step(reader, &mut query, batch, is_over, signal.clone())
+            };
             match member.reader().map(|reader| guard.pass(&reader, || look(&reader))) {
                 Ok(Ok(WatchStep::Waiting(registered))) => {
-                    subscription = Some(registered);
+                    subscription = registered;
                     PollResult::Waiting
                 }
                 Ok(Ok(WatchStep::More)) => PollResult::Again,
@@ -173,12 +178,22 @@ impl MemberBackend {
         timeout: Duration,
     ) -> Pending<Response> {
         let guard = Arc::new(guard);
+        let pool = self.member.memory.pools.responses.clone();
         self.stepped(Freshness::Local, timeout, move |reader| {
             let reader = reader.clone();
             let guard = guard.clone();
             let mut query = query.clone();
+            let mut is_sparing = pool.is_tight();
             Ok(move |_| {
-                let batch = guard.pass(&reader, || reader.watch_part(&query))?;
+                let read = || match is_sparing {
+                    true => small_batch(&reader, &query),
+                    false => reader.watch_part(&query).map(Some),
+                };
+                let Some(batch) = guard.pass(&reader, read)? else {
+                    // With this size, the next step waits for its turn.
+                    is_sparing = false;
+                    return Ok((None, SMALL_SIZE_MAX));
+                };
                 query.from = batch.next;
                 Ok((batch.is_whole().then(|| watch_response(batch)), 0))
             })
@@ -195,18 +210,19 @@ enum WatchStep {
     Update(WatchBatch),
     /// No events so far, and there are more records to examine.
     More,
-    Waiting(Subscription),
+    /// For events, or else for memory.
+    Waiting(Option<Subscription>),
 }
 
-/// Examines some records for the next events of a watch, and advances it. With `is_over`, does not
-/// wait for events and returns the position instead.
-fn next_events(
+/// Advances a watch past a batch. With `is_over`, does not wait for events and returns the position
+/// instead.
+fn next_step(
     reader: &Reader,
     query: &mut WatchQuery,
+    batch: WatchBatch,
     is_over: bool,
-    wake: Box<dyn FnOnce() + Send>,
+    signal: Arc<Signal>,
 ) -> Result<WatchStep, RequestError> {
-    let batch = reader.watch_part(query)?;
     if !batch.events.is_empty() || is_over {
         return Ok(WatchStep::Update(batch.so_far()));
     }
@@ -214,7 +230,8 @@ fn next_events(
     if !batch.is_whole() {
         return Ok(WatchStep::More);
     }
-    Ok(reader.wait_for_events(query, wake)?.map_or(WatchStep::More, WatchStep::Waiting))
+    let waiting = reader.wait_for_events(query, Box::new(move || signal.fire()))?;
+    Ok(if waiting.is_some() { WatchStep::Waiting(waiting) } else { WatchStep::More })
 }
 
 fn watch_response(batch: WatchBatch) -> Response {

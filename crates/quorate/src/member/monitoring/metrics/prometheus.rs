@@ -186,6 +186,14 @@ impl Metrics {
         text.gauge("quorate_memory_budget_bytes", "memory budget", self.memory_budget);
         text.gauge("quorate_responses_bytes", "large responses in flight", self.responses_size);
         text.gauge("quorate_reads_waiting", "long reads that wait for memory", self.reads_waiting);
+        text.gauge("quorate_writers_waiting", "writers that wait for memory", self.writers_waiting);
+        text.labelled(
+            "quorate_memory_bytes",
+            "gauge",
+            "memory in use",
+            "part",
+            self.memory_parts(),
+        );
         text.gauge("quorate_leases", "active leases", store.leases);
         text.gauge("etcd_debugging_mvcc_watcher_total", "running watches", self.watches);
         let behind = (self.watches as usize).saturating_sub(store.watches_waiting);

@@ -1,0 +1,192 @@
+//! The memory of the large writes that reach a member over the network.
+//!
+//! A write is copied several times on its way through consensus, so it waits for its turn before
+//! that. It never waits for a response's memory, and holds none of the pool while it waits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use parking_lot::Mutex;
+use quorate_types::ByteSize;
+
+use crate::config::budget::MemoryBudget;
+
+/// Decides which writes may go on. It reads no clock.
+#[derive(Default)]
+pub(crate) struct RequestPool(Mutex<RequestPoolState>);
+
+#[derive(Default)]
+struct RequestPoolState {
+    active_size: usize,
+    active_size_max: usize,
+    /// What has arrived at servers that cannot hold a single request back at its sender.
+    received_size: usize,
+    received_size_max: usize,
+    ticket_last: u64,
+    waiting: BTreeMap<u64, Waker>,
+}
+
+/// The part of the pool that one request or connection has. Not for applications.
+#[doc(hidden)]
+pub struct RequestAccount {
+    pool: Arc<RequestPool>,
+    /// Its position, while it waits.
+    ticket: Option<u64>,
+    active_size: usize,
+    received_size: usize,
+}
+
+impl RequestPool {
+    pub(crate) fn new(budget: MemoryBudget) -> Arc<Self> {
+        let pool = Self::default();
+        pool.resize(budget);
+        Arc::new(pool)
+    }
+
+    pub(crate) fn resize(&self, budget: MemoryBudget) {
+        let size = |it: ByteSize| usize::try_from(it.bytes()).unwrap_or(usize::MAX);
+        self.change(|state| {
+            state.active_size_max = size(budget.for_requests());
+            state.received_size_max = size(budget.for_waiting_requests());
+        });
+    }
+
+    /// Returns the bytes that wait or are on their way, and the number of waiting senders.
+    pub(crate) fn usage(&self) -> (u64, usize) {
+        let state = self.0.lock();
+        ((state.active_size + state.received_size) as u64, state.waiting.len())
+    }
+
+    /// Makes a change, and wakes the first account if it can go on then.
+    fn change<T>(&self, change: impl FnOnce(&mut RequestPoolState) -> T) -> T {
+        let mut state = self.0.lock();
+        let before = state.next();
+        let result = change(&mut state);
+        let next = state.next().filter(|it| Some(*it) != before);
+        let waker = next.map(|ticket| state.waiting[&ticket].clone());
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
+        result
+    }
+}
+
+impl RequestPoolState {
+    /// Returns the ticket whose turn it is. One request may exceed the pool, so all sizes succeed.
+    fn next(&self) -> Option<u64> {
+        self.waiting.keys().next().copied().filter(|_| self.active_size < self.active_size_max)
+    }
+}
+
+impl RequestAccount {
+    pub(crate) fn new(pool: Arc<RequestPool>) -> Self {
+        Self { pool, ticket: None, active_size: 0, received_size: 0 }
+    }
+
+    /// Counts bytes that have arrived before their turn. Returns `false` if they must be dropped.
+    pub fn receive(&mut self, size: usize) -> bool {
+        let before = std::mem::replace(&mut self.received_size, size);
+        self.pool.change(|state| {
+            state.received_size = state.received_size - before + size;
+            state.received_size <= state.received_size_max.max(size)
+        })
+    }
+
+    /// Returns whether a sender that has stalled must give way to others.
+    pub fn is_in_the_way(&self) -> bool {
+        let state = self.pool.0.lock();
+        state.received_size - self.received_size > state.received_size_max / 2
+    }
+
+    /// Waits until it is the turn of this account, which then has `size` bytes.
+    pub fn poll_turn(&mut self, size: usize, waker: &Waker) -> Poll<()> {
+        self.pool.change(|state| {
+            state.ticket_last += 1;
+            let ticket = *self.ticket.get_or_insert(state.ticket_last);
+            state.waiting.insert(ticket, waker.clone());
+            if state.next() != Some(ticket) {
+                return Poll::Pending;
+            }
+            state.waiting.remove(&ticket);
+            state.received_size -= std::mem::take(&mut self.received_size);
+            state.active_size += size;
+            self.active_size += size;
+            self.ticket = None;
+            Poll::Ready(())
+        })
+    }
+
+    /// Sets the size of writes that are on their way already.
+    pub(crate) fn set_size(&mut self, size: usize) {
+        let before = std::mem::replace(&mut self.active_size, size);
+        if size != before {
+            self.pool.change(|state| state.active_size = state.active_size - before + size);
+        }
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.ticket.is_some()
+    }
+}
+
+impl Drop for RequestAccount {
+    fn drop(&mut self) {
+        // The waker is dropped outside of the lock.
+        let _waker = self.pool.change(|state| {
+            state.active_size -= self.active_size;
+            state.received_size -= self.received_size;
+            state.waiting.remove(&self.ticket?)
+        });
+    }
+}
+
+impl std::fmt::Debug for RequestAccount {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RequestAccount").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::Wake;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct WakeCount(AtomicUsize);
+
+    impl Wake for WakeCount {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn accounts<const COUNT: usize>() -> [RequestAccount; COUNT] {
+        let pool = RequestPool::new(MemoryBudget::Stated(ByteSize::mib(32)));
+        [(); COUNT].map(|()| RequestAccount::new(pool.clone()))
+    }
+
+    #[test]
+    fn writes_take_turns_and_one_that_gives_up_wakes_the_next() {
+        let [mut huge, mut first, mut second] = accounts();
+        let count = Arc::new(WakeCount::default());
+        let waker = Waker::from(count.clone());
+        assert!(huge.poll_turn(1 << 30, Waker::noop()).is_ready());
+        assert!(first.poll_turn(1, Waker::noop()).is_pending());
+        drop(huge);
+        assert!(second.poll_turn(1, &waker).is_pending());
+        drop(first);
+        assert_eq!(count.0.load(Ordering::Relaxed), 1);
+        assert!(second.poll_turn(1, &waker).is_ready());
+        assert_eq!(second.pool.usage(), (1, 0));
+    }
+
+    #[test]
+    fn received_bytes_are_limited_unless_they_are_of_one_request() {
+        let [mut huge, mut other] = accounts();
+        assert!(huge.receive(1 << 30) && !other.receive(1));
+        assert!(other.is_in_the_way() && !huge.is_in_the_way());
+        assert!(huge.poll_turn(1, Waker::noop()).is_ready() && other.receive(1));
+    }
+}

@@ -1,0 +1,88 @@
+//! A new table that shares the nodes of an old one wherever their rows are equal.
+
+use bytes::Bytes;
+
+use super::BTree;
+use crate::KeyRange;
+
+/// Its table has the new rows so far, and then the old rows with later keys.
+pub(crate) struct TableRewrite {
+    table: BTree,
+    /// The number of new rows, and the key of the last one.
+    count: u64,
+    last: Vec<u8>,
+}
+
+impl TableRewrite {
+    pub(crate) fn of(old: &BTree) -> Self {
+        Self { table: old.clone(), count: 0, last: Vec::new() }
+    }
+
+    /// Adds the next row. Returns false if its key does not sort after the others.
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
+        if self.count > 0 && *key <= *self.last {
+            return false;
+        }
+        if self.next_old() != Some((key, value)) {
+            self.drop_old(Some(key));
+            if self.next_old() != Some((key, value)) {
+                self.table.put(key, value);
+            }
+        }
+        self.count += 1;
+        key.clone_into(&mut self.last);
+        true
+    }
+
+    pub(crate) fn finish(mut self) -> BTree {
+        self.drop_old(None);
+        self.table
+    }
+
+    fn next_old(&self) -> Option<(&[u8], &[u8])> {
+        (self.count < self.table.size().rows).then_some(())?;
+        self.table.rows(self.count..u64::MAX).next().map(|(key, value)| (key, &value[..]))
+    }
+
+    /// Removes the old rows before `end`.
+    fn drop_old(&mut self, end: Option<&[u8]>) {
+        if let Some((start, _)) = self.next_old().filter(|it| end.is_none_or(|end| it.0 < end)) {
+            let start = Bytes::copy_from_slice(start);
+            self.table.delete_range(&KeyRange { start, end: end.map(Bytes::copy_from_slice) });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::btree_map;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+
+        #[test]
+        fn it_has_the_new_rows_and_shares_the_equal_values(
+            old in btree_map(0..600_u16, 0..2_u8, 0..400),
+            new in btree_map(0..600_u16, 0..2_u8, 0..400),
+        ) {
+            let mut before = BTree::default();
+            old.iter().for_each(|(key, value)| before.put(&key.to_be_bytes(), &[*value; 20]));
+            let mut rewrite = TableRewrite::of(&before);
+            for (key, value) in &new {
+                prop_assert!(rewrite.push(&key.to_be_bytes(), &[*value; 20]));
+                prop_assert!(!rewrite.push(&key.to_be_bytes(), b"again"));
+            }
+            let after = rewrite.finish();
+            prop_assert_eq!(before.size().rows, old.len() as u64);
+            prop_assert_eq!(after.size().rows, new.len() as u64);
+            for (key, value) in &new {
+                let address = |it: &BTree| it.find(&key.to_be_bytes()).map(|it| it.as_ptr());
+                prop_assert!(after.get(&key.to_be_bytes()).is_some_and(|it| *it == [*value; 20]));
+                prop_assert_eq!(address(&before) == address(&after), old.get(key) == Some(value));
+            }
+        }
+    }
+}
