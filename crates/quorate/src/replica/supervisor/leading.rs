@@ -273,6 +273,9 @@ impl Supervisor {
         let reports = self.askers(MEMORY, now).chain([&self.own]);
         let starting = reports.filter(|it| it.is_without_volume && it.ready_ms.is_none());
         let starting: BTreeMap<u64, &Report> = starting.map(|it| (it.nonce, it)).collect();
+        // In a crowd, a replica learns of its turn late.
+        let crowd_pause = PAUSE_PER_REPLICA * self.askers(MEMORY, now).count() as u32;
+        let fresh = FRESH.max(crowd_pause + REPORT_INTERVAL);
         let cleared = &mut state.cleared_since;
         cleared.retain(|nonce, _| starting.contains_key(nonce));
         let is_other = |it: &&Report| {
@@ -280,7 +283,7 @@ impl Supervisor {
                 && it.cluster == self.own.cluster
                 && view.members.get(it.member).is_none()
         };
-        let others = self.askers(FRESH, now).take_while(|_| !starting.is_empty()).filter(is_other);
+        let others = self.askers(fresh, now).take_while(|_| !starting.is_empty()).filter(is_other);
         let others = Vec::from_iter(others.map(|it| self.tenure(it, now)));
         let mut held = BTreeSet::new();
         let mut starting = Vec::from_iter(starting);
@@ -289,15 +292,15 @@ impl Supervisor {
             let id = if report.member == 0 { nonce } else { report.member };
             let tenure = self.tenure(report, now);
             // One that cannot get ready for another reason must not keep its turn.
-            let is_one_cleared = cleared.iter().any(|(it, at)| *it != nonce && now < *at + FRESH);
+            let is_one_cleared = cleared.iter().any(|(it, at)| *it != nonce && now < *at + fresh);
             if report.cluster != self.own.cluster
                 || !is_settled(view)
                 || situation.holds_back(id, &tenure)
                 || situation.waits_its_turn(&tenure, &others, is_one_cleared)
             {
                 held.insert(nonce);
-            } else if tenure.unheard < FRESH
-                && cleared.get(&nonce).is_none_or(|at| now >= *at + FRESH)
+            } else if tenure.unheard < fresh
+                && cleared.get(&nonce).is_none_or(|at| now >= *at + fresh)
             {
                 cleared.insert(nonce, now);
             }
