@@ -2,6 +2,7 @@
 
 pub(crate) mod large_body;
 pub(crate) mod large_request;
+mod message_frames;
 
 use std::pin::Pin;
 use std::sync::Arc;

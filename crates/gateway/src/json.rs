@@ -12,7 +12,8 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
+use http_body::Body as _;
 use http_body_util::Limited;
 use quorate::error::KvError;
 use quorate::settings::Limits;
@@ -84,10 +85,16 @@ impl JsonHandler {
     }
 
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
-    async fn frames(self, call: JsonMethod, body: Body) -> Result<Body, Status> {
+    async fn frames(self, call: JsonMethod, body: Body, version: Version) -> Result<Body, Status> {
         if !call.takes_stream() {
+            let stated = body
+                .size_hint()
+                .exact()
+                .map(|size| size as usize)
+                .filter(|size| *size <= self.body_size_max);
             let mut body = Limited::new(body, self.body_size_max);
-            let text = ReceivedRequest::read(&mut body, self.services.operator(), |_| usize::MAX);
+            let text =
+                ReceivedRequest::read(&mut body, version, self.services.operator(), |_| stated);
             let text = text.await.map_err(|it| it.status(|_| too_large()))?;
             return self.frame(&call, &text.bytes).map(Body::from);
         }
@@ -103,8 +110,8 @@ impl JsonHandler {
     async fn call(self, call: JsonMethod, request: Request) -> Response {
         let (head, body) = request.into_parts();
         let uri = call.uri();
-        let read = self.clone().frames(call.clone(), body).await;
-        let reply = JsonEncoder::to(call);
+        let read = self.clone().frames(call.clone(), body, head.version).await;
+        let reply = JsonEncoder::to(call, self.services.operator().clone());
         let messages = match read {
             Ok(messages) => messages,
             Err(cause) => return reply.refuse(&cause),
@@ -112,6 +119,7 @@ impl JsonHandler {
         let mut request = Request::new(messages);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
+        *request.version_mut() = head.version;
         *request.headers_mut() = metadata(&head.headers);
         // The extensions contain the data about the connection.
         *request.extensions_mut() = head.extensions;

@@ -97,8 +97,9 @@ impl ServiceTable {
     async fn write(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         let operator = &self.supervision.operator;
         let (mut head, mut rest) = request.into_parts();
-        let received =
-            ReceivedRequest::read(&mut rest, operator, |it| self.txn_limits.wanted_size(it));
+        let received = ReceivedRequest::read(&mut rest, head.version, operator, |it| {
+            Some(self.txn_limits.wanted_size(it))
+        });
         let received = received.await.map_err(|it| it.status(|broken| broken))?;
         if head.uri.path().ends_with("/Txn") {
             self.txn_limits.check(&received.bytes)?;

@@ -6,17 +6,31 @@ use std::task::{Context, Poll, ready};
 
 use axum::extract::State;
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use quorate::Operator;
 use quorate::simulation::UnsentResponses;
+use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::body::Body;
+
+use super::message_frames::MessageFrames;
 
 /// Marks a large response with the size of its message, and a stream with 0.
 #[derive(Clone, Copy)]
 struct MessageSize(usize);
+
+/// The body that replaces that of a response.
+#[derive(Clone)]
+struct StreamedBody(Arc<Mutex<Body>>);
+
+struct UnsentChunk {
+    text: String,
+    _sending: oneshot::Sender<()>,
+}
 
 /// A body that is passed on in parts, so that the progress of its client shows.
 struct LargeBody {
@@ -43,16 +57,49 @@ pub(crate) fn measured<T: prost::Message>(mut response: tonic::Response<T>) -> t
     response
 }
 
-/// Marks a stream, each of whose large messages counts.
-pub(crate) fn streamed<T>(stream: T) -> tonic::Response<T> {
-    let mut response = tonic::Response::new(stream);
+/// Returns the response of a stream, to which [`counted`] gives its body. Its large messages count.
+pub(crate) fn streamed<T: prost::Message + 'static>(
+    messages: BoxStream<'static, Result<T, Status>>,
+) -> tonic::Response<BoxStream<'static, Result<T, Status>>> {
+    let body = Body::new(MessageFrames::Open(messages));
+    let mut response = tonic::Response::new(stream::empty().boxed());
     response.extensions_mut().insert(MessageSize(0));
+    response.extensions_mut().insert(StreamedBody(Arc::new(body.into())));
     response
 }
 
+/// Counts a chunk that must stay whole until it is sent. It cannot be taken back from the server,
+/// so one that is in the way only stops counting.
+pub(crate) fn counted_chunk(text: String, operator: &Operator) -> Bytes {
+    if text.len() < UnsentResponses::SIZE_MIN {
+        return text.into();
+    }
+    let mut account = operator.unsent_responses();
+    account.set_size(text.capacity(), operator.now());
+    let (_sending, mut sent) = oneshot::channel();
+    let operator = operator.clone();
+    tokio::spawn(async move {
+        while tokio::time::timeout(UnsentResponses::CHECK_INTERVAL, &mut sent).await.is_err() {
+            if account.is_in_the_way(operator.now()) {
+                break;
+            }
+        }
+    });
+    Bytes::from_owner(UnsentChunk { text, _sending })
+}
+
+impl AsRef<[u8]> for UnsentChunk {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
 /// Counts a marked response until it is sent.
-pub(super) fn counted(response: Response<Body>, operator: &Operator) -> Response<Body> {
+pub(super) fn counted(mut response: Response<Body>, operator: &Operator) -> Response<Body> {
     let Some(&MessageSize(size)) = response.extensions().get() else { return response };
+    if let Some(StreamedBody(body)) = response.extensions_mut().remove() {
+        *response.body_mut() = std::mem::take(&mut body.lock());
+    }
     let account = operator.unsent_responses();
     response.map(|body| {
         let large = LargeBody { content: Arc::default(), operator: operator.clone() };

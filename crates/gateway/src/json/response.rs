@@ -9,13 +9,15 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::unfold;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
+use quorate::Operator;
 use serde_json::json;
 use tonic::{Code, Status};
 
 use super::schema::JsonMethod;
+use crate::calls::large_body::counted_chunk;
 
 /// Converts the response to a call.
-pub(super) struct JsonEncoder(JsonMethod);
+pub(super) struct JsonEncoder(JsonMethod, Operator);
 
 /// The messages of a response.
 struct MessageStream {
@@ -26,8 +28,8 @@ struct MessageStream {
 }
 
 impl JsonEncoder {
-    pub(super) fn to(call: JsonMethod) -> Self {
-        Self(call)
+    pub(super) fn to(call: JsonMethod, operator: Operator) -> Self {
+        Self(call, operator)
     }
 
     pub(super) async fn write(self, response: Response) -> Response {
@@ -48,7 +50,7 @@ impl JsonEncoder {
                 respond(StatusCode::OK, Body::from(value))
             }
             Ok(Some(first)) => {
-                let lines = unfold((Some(line(&first)), self, messages), |state| async move {
+                let lines = unfold((Some(self.line(first)), self, messages), |state| async move {
                     let (next, reply, mut messages) = state;
                     let line = match next {
                         Some(line) => line,
@@ -71,12 +73,18 @@ impl JsonEncoder {
     /// parse chunk by chunk.
     async fn next_line(&self, messages: &mut MessageStream) -> Option<Bytes> {
         match messages.next().await.and_then(|message| self.value(message)) {
-            Ok(value) => Some(line(&value?)),
+            Ok(value) => Some(self.line(value?)),
             Err(status) => {
                 messages.has_ended = true;
                 Some(format!("{}\n", self.error(&status)).into())
             }
         }
+    }
+
+    fn line(&self, mut value: String) -> Bytes {
+        value.insert_str(0, r#"{"result":"#);
+        value.push_str("}\n");
+        counted_chunk(value, &self.1)
     }
 
     fn value(&self, message: Option<Bytes>) -> Result<Option<String>, Status> {
@@ -129,15 +137,17 @@ impl MessageStream {
         let (_, size) = self.begun.first_chunk::<5>()?.split_at(1);
         let size = size.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
         if self.begun.len() < 5 + size {
+            self.begun.reserve(5 + size - self.begun.len());
             return None;
         }
         self.begun.advance(5);
-        Some(self.begun.split_to(size).freeze())
+        let message = self.begun.split_to(size).freeze();
+        if self.begun.is_empty() {
+            // It would keep the memory of the message.
+            self.begun = BytesMut::new();
+        }
+        Some(message)
     }
-}
-
-fn line(value: &str) -> Bytes {
-    format!("{{\"result\":{value}}}\n").into()
 }
 
 fn respond(status: StatusCode, body: Body) -> Response {

@@ -55,10 +55,11 @@ impl JsonMethod {
 
     /// Converts a response message into JSON with etcd's field names, order and formats.
     pub(super) fn write(&self, message: Bytes) -> Result<String, String> {
+        // Bytes are encoded with a third more characters.
+        let mut text = Vec::with_capacity(message.len() / 2 * 3);
         let message = DynamicMessage::decode(self.method.output(), message);
         let message = message.map_err(|error| error.to_string())?;
         let options = SerializeOptions::new().use_proto_field_name(true);
-        let mut text = Vec::new();
         let mut serializer = serde_json::Serializer::new(&mut text);
         let written = message.serialize_with_options(&mut serializer, &options);
         written.map_err(|error| error.to_string())?;
@@ -68,6 +69,7 @@ impl JsonMethod {
 
 fn put_frame(message: &DynamicMessage, frames: &mut BytesMut) -> Result<(), String> {
     let size = u32::try_from(message.encoded_len()).map_err(|error| error.to_string())?;
+    frames.reserve(5 + size as usize);
     frames.put_u8(0);
     frames.put_u32(size);
     message.encode(frames).map_err(|error| error.to_string())

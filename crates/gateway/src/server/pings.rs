@@ -58,7 +58,14 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncRead for PingLimit<Io> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let start = buffer.filled().len();
-        ready!(Pin::new(&mut self.io).poll_read(context, buffer))?;
+        if buffer.remaining() <= READ_SIZE_MAX {
+            ready!(Pin::new(&mut self.io).poll_read(context, buffer))?;
+        } else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(READ_SIZE_MAX));
+            ready!(Pin::new(&mut self.io).poll_read(context, &mut part))?;
+            let size = part.filled().len();
+            buffer.advance(size);
+        }
         if !self.interval_min.is_zero() {
             self.count_pings(&buffer.filled()[start..]);
         }
@@ -106,6 +113,9 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for PingLimit<Io> {
 /// The flag of the response to a ping.
 const ACK: u8 = 1;
 const STRIKES_MAX: u32 = 2;
+
+/// After longer reads, each connection of HTTP/1 would keep a buffer of up to 400 KiB.
+const READ_SIZE_MAX: usize = 30 << 10;
 
 /// `GOAWAY` with `ENHANCE_YOUR_CALM`. It says that any request may have been processed.
 const TOO_MANY_PINGS: &[u8] = b"\0\0\x16\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0btoo_many_pings";

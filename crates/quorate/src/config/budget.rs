@@ -55,9 +55,11 @@ impl Config {
             flush_after_size: self
                 .flush_after_size
                 .unwrap_or(budget.part(8, most.flush_after_size)),
-            commands_pending_size_max: budget
-                .for_waiting_requests()
-                .min(most.commands_pending_size_max),
+            // Writes beyond it are refused, which only a stated budget may cause earlier.
+            commands_pending_size_max: match budget {
+                MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
+                _ => most.commands_pending_size_max,
+            },
             message_size_max: budget.part(256, most.message_size_max),
             log_cache_size: budget.part(32, most.log_cache_size),
             unapplied_size_max: budget.part(8, most.unapplied_size_max),
@@ -108,13 +110,9 @@ impl MemoryBudget {
         self.part(32, ByteSize::mib(32))
     }
 
-    /// Returns the size beyond which writes are refused, which only a stated budget makes small.
+    /// Returns the size of the large requests that the gateway holds until their turn.
     pub(crate) fn for_waiting_requests(self) -> ByteSize {
-        let share = self.part(4, MEMORY_MAX);
-        match self {
-            Self::Stated(_) => share,
-            _ => share.max(Tuning::default().commands_pending_size_max),
-        }
+        self.part(4, MEMORY_MAX)
     }
 
     pub(crate) fn for_responses(self) -> ByteSize {

@@ -83,13 +83,18 @@ impl RequestAccount {
         Self { pool, ticket: None, active_size: 0, received_size: 0 }
     }
 
-    /// Counts bytes that have arrived before their turn. Returns `false` if they must be dropped.
+    /// Reserves the room for a request that arrives before its turn; returns whether there is any.
     pub fn receive(&mut self, size: usize) -> bool {
-        let before = std::mem::replace(&mut self.received_size, size);
-        self.pool.change(|state| {
-            state.received_size = state.received_size - before + size;
-            state.received_size <= state.received_size_max.max(size)
-        })
+        size <= self.received_size
+            || self.pool.change(|state| {
+                let total = state.received_size - self.received_size + size;
+                let fits = total <= state.received_size_max.max(size);
+                if fits {
+                    state.received_size = total;
+                    self.received_size = size;
+                }
+                fits
+            })
     }
 
     /// Returns whether a sender that has stalled must give way to others.
