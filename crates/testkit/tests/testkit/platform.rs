@@ -131,7 +131,7 @@ fn a_failed_listing_is_repeated_and_ended_voters_lose_their_votes() {
 
 #[test]
 fn a_crashing_version_gets_no_single_vote_and_is_ready_one_pod_at_a_time() {
-    for seed in [374, 437, 497, 611] {
+    for seed in [374, 437, 497, 611, 3749] {
         check(seed, Some("deploy without volumes"));
     }
 }

@@ -1,5 +1,7 @@
 //! How a cluster backs up, freezes and claims its generations; see `docs/without_volumes.md`.
 
+use std::time::Duration;
+
 use quorate_archive::{Catalog, Claim};
 use quorate_kv_api::generation::{Generation, GenerationRequest, Phase};
 use quorate_kv_api::protocol::CommandRow as _;
@@ -169,7 +171,14 @@ impl Supervisor {
     /// used so much of their time.
     fn is_last(&self, facts: &GenerationFacts<'_>, percent: u32) -> bool {
         let GenerationFacts { leadership, rest, now, .. } = *facts;
-        let has_replica = rest.has_replica || self.expects_reports(leadership.since, now);
+        // A platform restarts or replaces a successor that has crashed.
+        let grace = self.settings.grace_period;
+        let is_successor =
+            |it: &Report| it.member != 0 && !it.is_leaving && it.tenure(Duration::ZERO).age < grace;
+        let expects_successor =
+            facts.own.is_open() && self.askers(grace / 3, now).any(is_successor);
+        let has_replica =
+            rest.has_replica || expects_successor || self.expects_reports(leadership.since, now);
         let mut voters = self.of_cluster(FRESH, now).filter(|it| {
             self.own.members.iter().any(|member| member.is_voter && member.id == it.member)
         });
