@@ -334,10 +334,8 @@ impl Supervisor {
             // The leader stays until the others have heard of it.
             let delay = if report.leads() { SIGNALS_WITHIN } else { Duration::ZERO };
             let is_archived = state.archived_since.is_some_and(|since| now >= since + delay);
-
             Verdict {
                 nonce: report.nonce,
-
                 archive: archive.clone(),
                 admission: self.admission(report, view),
                 is_removed: is_removed && is_settled(view),
