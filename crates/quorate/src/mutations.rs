@@ -59,7 +59,7 @@ seed! { in rejoin_if_led:
 seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }
 
 // replica/supervisor/history.rs
-seed! { in leave_fork: mutant!(M417, Disposal::Keep, Disposal::Damaged) }
+seed! { in keep_own_side: mutant!(M417, Disposal::Keep, Disposal::Damaged) }
 
 // replica/supervisor/seats.rs
 seed! { in note_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }

@@ -211,7 +211,10 @@ impl Supervisor {
             || disposal == Disposal::Keep
             || self.verdict(step.now).is_some_and(|verdict| verdict.is_removed);
         if is_proven && self.led(step.now).any(is_own) {
-            self.put_aside(disposal, step);
+            match disposal {
+                Disposal::Keep => self.keep_own_side(step),
+                _ => _ = self.put_aside(disposal, step),
+            }
         }
     }
 

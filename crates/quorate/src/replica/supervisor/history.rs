@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 use quorate_types::lineage::{Lineage, Relation};
-use tracing::warn;
+use tracing::{error, warn};
 
 use super::directory::FRESH;
 use super::state::{Disposal, FolderState};
@@ -126,13 +126,25 @@ impl Supervisor {
     }
 
     /// Keeps diverged data, and joins again, if the leader does not wait for the operator's choice.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M417))]
     pub(super) fn leave_fork(&mut self, step: &mut Step<'_>) {
         let verdict =
             self.verdict(step.now).filter(|it| it.diverged.is_empty() && it.tip == self.own.tip);
         let is_prefix = self.relation_to_leader(step.now) == Some(Relation::Prefix);
         if verdict.is_some_and(|it| it.is_removed || is_prefix) {
-            self.put_aside(Disposal::Keep, step);
+            self.keep_own_side(step);
+        }
+    }
+
+    /// Keeps data without which the cluster goes on, and reports how they differ.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M417))]
+    pub(super) fn keep_own_side(&mut self, step: &mut Step<'_>) {
+        let leader = self.verdict(step.now).and_then(|it| it.lineage.clone()).map(Lineage::from);
+        let conflict = leader.and_then(|it| self.histories.own.conflict_with(&it));
+        let cause = conflict.map(|it| it.to_string());
+        let last = self.own.index;
+        let is_prefix = self.relation_to_leader(step.now) == Some(Relation::Prefix);
+        if self.put_aside(Disposal::Keep, step) && !is_prefix {
+            error!(cause, last, "kept data may have acknowledged writes that the cluster lacks");
         }
     }
 

@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 
 use super::{pause, redundant_voters};
 use crate::exemptions::Exemption;
+use crate::rng::nanos;
 use crate::service::deployment::ledger::{self, ledger, writes_at};
 use crate::service::deployment::pods::{self, chance, pick, wanted};
 use crate::service::deployment::roles::{self, advised_pod, diverged_pod, expect_advice, reaches};
 use crate::service::deployment::shape::{PODS_MAX, SHAPE};
 use crate::service::disk::WRITTEN;
 use crate::service::executor::{now, sleep};
-use crate::service::journal::ensure;
+use crate::service::journal::{JOURNAL, ensure};
 use crate::service::links;
 use crate::service::platform::leader;
 use crate::sim::{millis, secs};
+use crate::timeline::LogLine;
 
 /// Gives a quorum the volumes that it had earlier, while it ran or before its last start.
 pub(super) async fn set_quorum_back() {
@@ -49,6 +51,7 @@ pub(super) async fn set_quorum_back() {
         WRITTEN.with_borrow_mut(|written| written.set_back.extend(it.cluster.map(|it| it.0)));
         it.acknowledged.clone()
     });
+    let begun = now();
     let is_unobserved = chance(40);
     ledger(|it| it.is_forked = is_unobserved);
     wanted().filter(|_| is_unobserved).for_each(pods::kill);
@@ -69,7 +72,15 @@ pub(super) async fn set_quorum_back() {
         ledger(|it| it.kept.clone()).iter().flat_map(ledger::writes_in).flatten(),
     );
     if let Some(pod) = diverged_pod().or(leader()).filter(|_| is_unobserved) {
+        let count = ledger(|it| it.acknowledged.len());
         ledger::excuse(pod, Exemption::KeptAside, |it| kept.contains(it) && !copied.contains(it));
+        if ledger(|it| it.acknowledged.len()) < count {
+            let is_report = |it: &LogLine| {
+                it.at >= nanos(begun) && it.text.contains("the history has forked at")
+            };
+            let is_reported = JOURNAL.with_borrow(|it| it.timeline.logs.iter().any(is_report));
+            ensure(is_reported, "a fork is reported with both of its sides", pod);
+        }
     }
     choose(old, &copied, &acknowledged, is_unobserved).await;
 }
