@@ -9,7 +9,7 @@ use quorate_types::SplitMix64;
 /// Takes the address of the member, and the factor of the size.
 pub(crate) type Load = fn(&str, usize) -> Result<(), Error>;
 
-pub(crate) const LOADS: [(&str, Load); 8] = [
+pub(crate) const LOADS: [(&str, Load); 10] = [
     ("idle", |address, _| connect(address)?.put("k", "v").wait().map(drop)),
     ("lists", lists),
     ("history", history),
@@ -18,6 +18,8 @@ pub(crate) const LOADS: [(&str, Load); 8] = [
     ("all", all),
     ("uploads", uploads),
     ("watches", watches),
+    ("short refills", |address, factor| refill(address, 10_000 * factor, 16)),
+    ("long refills", |address, factor| refill(address, 1_000 * factor, 2_000)),
 ];
 
 pub(crate) fn connect(address: &str) -> Result<Client, Error> {
@@ -52,6 +54,16 @@ fn values(address: &str, factor: usize) -> Result<(), Error> {
     let parts = 0..10_000 * factor;
     let written = write(&db, "value", parts.clone().chain(parts), 256);
     db.delete_prefix("value/").wait().and(written)
+}
+
+/// Deletes what it has stored before the restart, and stores as much again.
+fn refill(address: &str, parts: usize, size: usize) -> Result<(), Error> {
+    let db = connect(address)?;
+    db.delete_prefix("refill/").wait()?;
+    while let Err(Error::Refused(_)) = db.put("k", "v").wait() {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    write(&db, "refill", 0..parts, size)
 }
 
 /// 26 clients each put 16 values of 500 KB at once.
@@ -126,4 +138,5 @@ fn finish<T>(
     in_flight.into_iter().try_for_each(|request| request.wait().map(drop))
 }
 
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// The deletion of ten million values takes minutes.
+const TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -37,28 +37,29 @@ fn main() -> BenchResult<()> {
     let program = std::env::current_exe()?;
     for engine in ["rocksdb", "checkpoint"] {
         for (name, load) in LOADS {
+            let read: Load = |address, _| connect(address)?.get("k").wait().map(drop);
+            let loads = [load, if name.ends_with("refills") { load } else { read }];
             let name = format!("{engine} {name}");
             if arguments.len() <= 2 || arguments[2..].iter().any(|it| name.contains(it)) {
                 let mut member = container
                     .as_ref()
                     .map_or_else(|| Command::new(&program), |it| it.command(&program));
                 member.args(["member", engine, &budget_mib.to_string()]);
-                println!("| {name} | {} |", measure(member, load, factor)?);
+                println!("| {name} | {} |", measure(member, loads, factor)?);
             }
         }
     }
     Ok(())
 }
 
-/// Returns the cells of a row.
-fn measure(mut member: Command, load: Load, factor: usize) -> BenchResult<String> {
+/// Returns the cells of a row, with one load before the restart and one after it.
+fn measure(mut member: Command, [load, later]: [Load; 2], factor: usize) -> BenchResult<String> {
     let folder = tempfile::tempdir()?;
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
     member.arg(folder.path()).arg(&address).stdin(Stdio::piped()).stdout(Stdio::piped());
     let (result, time, peak) = run(&mut member, &address, load, factor)?;
-    let read: Load = |address, _| connect(address)?.get("k").wait().map(drop);
     let begun = Instant::now();
-    let (restarted, _, second_peak) = run(&mut member, &address, read, factor)?;
+    let (restarted, _, second_peak) = run(&mut member, &address, later, factor)?;
     Ok(format!(
         "{result} | {:.1} | {peak} | {second_peak}, {restarted} after {} s",
         time.as_secs_f64(),

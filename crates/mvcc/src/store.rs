@@ -438,15 +438,22 @@ impl Store {
         gc.end();
         self.shared.begin(i64::MAX);
         self.shared.key_counts.clear(i64::MAX);
+        let blocks_readers = restore.needs_old_memory();
         // A damaged state has no readers, and its engine may refuse a view.
-        if !is_repair {
+        if !is_repair && !blocks_readers {
             self.shared.tables.conceal().map_err(|failure| self.stop(failure.into()))?;
         }
-        restore.commit().map_err(|failure| self.stop(failure.into()))?;
-        self.shared.tables.mark_as_filled();
-        upgrade(&**self.engine()).map_err(|failure| self.stop(failure))?;
-        let view = self.engine().view().map_err(|failure| self.stop(failure.into()))?;
-        let mut derived = DerivedState::load(&*view).map_err(|failure| self.stop(failure))?;
+        let replace = || {
+            restore.commit()?;
+            shared.tables.mark_as_filled();
+            upgrade(&**shared.engine())?;
+            DerivedState::load(&*shared.engine().view()?)
+        };
+        let derived = match blocks_readers {
+            true => shared.without_readers(replace, |it| &it.cluster.auth.state),
+            false => replace(),
+        };
+        let mut derived = derived.map_err(|failure| self.stop(failure))?;
         self.shared.reveal_with(&derived.cluster.auth.state);
         take_back_parts(&self.shared, &derived.head, &mut derived.leases)
             .map_err(|failure| self.stop(failure))?;

@@ -282,4 +282,11 @@ pub trait Restore: Send {
     /// [`StorageError::Io`]; the old content then stays, and if the store cannot determine which
     /// content is in place, it refuses later writes.
     fn commit(self: Box<Self>) -> Result<(), StorageError>;
+
+    /// Returns whether the commit needs the memory of the old content, which a view would keep.
+    /// Not for applications.
+    #[doc(hidden)]
+    fn needs_old_memory(&self) -> bool {
+        false
+    }
 }

@@ -114,6 +114,21 @@ impl SharedState {
         self.tables.reveal();
     }
 
+    /// Blocks all readers while the content is replaced, until its users and roles are published.
+    pub(crate) fn without_readers<T, E>(
+        &self,
+        replace: impl FnOnce() -> Result<T, E>,
+        auth_of: fn(&T) -> &AuthState,
+    ) -> Result<T, E> {
+        let mut published = self.auth.write();
+        let mut concealed = self.tables.concealed.write();
+        *concealed = None;
+        let replaced = replace();
+        *published =
+            replaced.as_ref().map_or_else(|_| AuthState::locked(), |it| auth_of(it).clone());
+        replaced
+    }
+
     /// Wakes all waiting watches, which then check their permissions again.
     pub(crate) fn wake_watches(&self) {
         self.announcer.wake_watches();

@@ -62,7 +62,10 @@ impl Engine {
         match self {
             Self::Checkpoint => {
                 let options = CheckpointOptions { data_id: Some(data_id) };
-                Ok(Arc::new(CheckpointEngine::open(state, TABLES, options)?.on_disk(disk)))
+                let room = config.budget().for_state();
+                Ok(Arc::new(
+                    CheckpointEngine::open_within(state, TABLES, options, room)?.on_disk(disk),
+                ))
             }
             #[cfg(feature = "rocksdb")]
             Self::RocksDb => open_rocksdb(config, state, data_id, disk),

@@ -3,35 +3,33 @@
 use bytes::Bytes;
 
 use super::BTree;
-use crate::KeyRange;
+use crate::{ContentBound, KeyRange};
 
 /// Its table has the new rows so far, and then the old rows with later keys.
 pub(crate) struct TableRewrite {
     table: BTree,
-    /// The number of new rows, and the key of the last one.
+    /// The number of new rows.
     count: u64,
-    last: Vec<u8>,
+    /// The rows that the old table lacks.
+    pub(crate) added: ContentBound,
 }
 
 impl TableRewrite {
     pub(crate) fn of(old: &BTree) -> Self {
-        Self { table: old.clone(), count: 0, last: Vec::new() }
+        Self { table: old.clone(), count: 0, added: ContentBound::default() }
     }
 
-    /// Adds the next row. Returns false if its key does not sort after the others.
-    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
-        if self.count > 0 && *key <= *self.last {
-            return false;
-        }
+    /// Adds the next row, whose key must sort after the others.
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) {
         if self.next_old() != Some((key, value)) {
             self.drop_old(Some(key));
             if self.next_old() != Some((key, value)) {
                 self.table.put(key, value);
+                self.added.records += 1;
+                self.added.bytes += (key.len() + value.len()) as u64;
             }
         }
         self.count += 1;
-        key.clone_into(&mut self.last);
-        true
     }
 
     pub(crate) fn finish(mut self) -> BTree {
@@ -72,8 +70,7 @@ mod tests {
             old.iter().for_each(|(key, value)| before.put(&key.to_be_bytes(), &[*value; 20]));
             let mut rewrite = TableRewrite::of(&before);
             for (key, value) in &new {
-                prop_assert!(rewrite.push(&key.to_be_bytes(), &[*value; 20]));
-                prop_assert!(!rewrite.push(&key.to_be_bytes(), b"again"));
+                rewrite.push(&key.to_be_bytes(), &[*value; 20]);
             }
             let after = rewrite.finish();
             prop_assert_eq!(before.size().rows, old.len() as u64);

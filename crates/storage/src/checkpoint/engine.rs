@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
-use quorate_types::DataId;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use quorate_types::{ByteSize, DataId};
 
 use super::file::{self, FileWriter, Label};
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
+use super::row_thread::RowThread;
 use crate::btree::Content;
 use crate::btree::rewrite::TableRewrite;
 use crate::descriptors::WaitPolicy;
@@ -20,7 +21,8 @@ use crate::files::{create_folder, evict, is_removed, lock_file, sync_folder};
 use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds};
 use crate::{
-    Engine, Remedy, Repair, Restore, ScrubStep, StorageError, Table, View, WriteBatch, WriteOp,
+    ContentBound, Engine, Remedy, Repair, Restore, ScrubStep, StorageError, Table, View,
+    WriteBatch, WriteOp,
 };
 
 /// An [`Engine`] that keeps everything in memory and makes it durable with checkpoint files. A
@@ -78,6 +80,9 @@ pub(super) struct OpenCheckpoint {
     next_number: AtomicU64,
     /// The number of the checkpoint that counts, for callers that cannot wait for `saved`.
     saved_number: AtomicU64,
+    /// The memory for the content.
+    room: u64,
+    rows: RowThread,
     latch: FailureLatch,
     pub(super) waits: WaitPolicy,
     /// The repairs that were not reported yet.
@@ -90,6 +95,8 @@ struct LiveContent {
     content: Content,
     /// How many batches and restores there were.
     version: u64,
+    /// Whether the content is missing while a checkpoint is read, under the lock of the writer.
+    is_loading: bool,
 }
 
 /// The checkpoint that counts.
@@ -114,7 +121,21 @@ impl CheckpointEngine {
         tables: &[Table],
         options: CheckpointOptions,
     ) -> Result<Self, StorageError> {
-        let path = path.as_ref();
+        Self::open_within(path.as_ref(), tables, options, None)
+    }
+
+    /// Opens an engine whose content should not take more memory than `room`. Not for applications.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    #[doc(hidden)]
+    pub fn open_within(
+        path: &Path,
+        tables: &[Table],
+        options: CheckpointOptions,
+        room: Option<ByteSize>,
+    ) -> Result<Self, StorageError> {
         create_folder(path)?;
         let lock = lock_file(&path.join("LOCK"))?;
         let expected = |label: Label| Label { data_id: options.data_id.or(label.data_id), ..label };
@@ -122,7 +143,8 @@ impl CheckpointEngine {
             Some(label) => expected(label),
             None => create_first(path, tables, options.data_id)?,
         };
-        let content = file::read(&checkpoint_path(path, label.number), label, tables)?;
+        let rows = room.map(|_| RowThread::start()).unwrap_or_default();
+        let content = read_checkpoint(&rows, path, label, tables)?;
         let mut newest = label.number;
         for (number, path) in checkpoints(path)? {
             newest = newest.max(number);
@@ -135,10 +157,12 @@ impl CheckpointEngine {
             tables: tables.to_vec(),
             data_id: label.data_id,
             writer: Mutex::new(()),
-            current: RwLock::new(LiveContent { content, version: 0 }),
+            current: RwLock::new(LiveContent { content, version: 0, is_loading: false }),
             saved: Mutex::new(LastSave { label, version: Some(0) }),
             next_number: AtomicU64::new(newest + 1),
             saved_number: AtomicU64::new(label.number),
+            room: room.map_or(u64::MAX, ByteSize::bytes),
+            rows,
             latch: FailureLatch::default(),
             waits: WaitPolicy::default(),
             repairs: Mutex::default(),
@@ -165,6 +189,22 @@ impl OpenCheckpoint {
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         Ok(Label { number, data_id: self.data_id })
+    }
+
+    /// Returns the memory of the rows that other threads than the [`RowThread`] may allocate.
+    pub(super) fn small_size(&self) -> u64 {
+        self.room / 16
+    }
+
+    /// Returns the content, and waits for it while it is being read.
+    fn loaded(&self) -> Result<RwLockReadGuard<'_, LiveContent>, StorageError> {
+        loop {
+            self.latch.check()?;
+            if let Some(current) = Some(self.current.read()).filter(|it| !it.is_loading) {
+                return Ok(current);
+            }
+            drop(self.writer.lock());
+        }
     }
 
     /// Begins a new content of a table.
@@ -206,15 +246,36 @@ impl OpenCheckpoint {
         Ok(())
     }
 
-    /// Replaces the content by a restored one, of which checkpoint `label` was written.
-    pub(super) fn install(&self, content: Content, label: Label) -> Result<(), StorageError> {
+    /// Replaces the content by a restored one, of which checkpoint `label` was written. Without
+    /// a `content`, it reads that.
+    pub(super) fn install(
+        &self,
+        content: Option<Content>,
+        label: Label,
+    ) -> Result<(), StorageError> {
         let mut saved = self.saved.lock();
         let writer = self.writer.lock();
         self.latch.check()?;
         let version = self.current.read().version + 1;
         let replaced = self.replace_saved(&mut saved, LastSave { label, version: Some(version) });
         replaced.map_err(|cause| self.latch.stop(cause))?;
-        let old = std::mem::replace(&mut *self.current.write(), LiveContent { content, version });
+        let swap = |content: Content, is_loading: bool| {
+            std::mem::replace(
+                &mut *self.current.write(),
+                LiveContent { content, version, is_loading },
+            )
+        };
+        let content = match content {
+            Some(content) => content,
+            None => {
+                drop(swap(Content::new(&self.tables), true));
+                let read = self
+                    .waits
+                    .repeat(|| read_checkpoint(&self.rows, &self.path, label, &self.tables));
+                read.map_err(|cause| self.latch.stop(cause))?
+            }
+        };
+        let old = swap(content, false);
         drop((writer, saved));
         drop_content(old.content, 0);
         Ok(())
@@ -304,6 +365,17 @@ fn name(path: &Path, label: Label) -> Result<(), StorageError> {
     pointer::write(path, label)
 }
 
+fn read_checkpoint(
+    rows: &RowThread,
+    folder: &Path,
+    label: Label,
+    tables: &[Table],
+) -> Result<Content, StorageError> {
+    let path = checkpoint_path(folder, label.number);
+    let tables = tables.to_vec();
+    rows.run(move || file::read(&path, label, &tables))
+}
+
 /// Writes a whole checkpoint.
 fn write_checkpoint(
     path: PathBuf,
@@ -319,6 +391,11 @@ fn write_checkpoint(
         }
     }
     writer.finish()
+}
+
+/// Returns the memory of so many rows.
+pub(super) fn memory_of(rows: ContentBound) -> u64 {
+    rows.bytes + rows.records * ROW_OVERHEAD
 }
 
 /// Removes a checkpoint that does not count. If that fails, the next opening removes it.
@@ -339,18 +416,21 @@ fn drop_content(content: Content, left: u64) {
 
 impl Engine for CheckpointEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        self.shared.write(batch)
+        if self.shared.room == u64::MAX || self.memory_bytes() < self.shared.small_size() {
+            return self.shared.write(batch);
+        }
+        let shared = self.shared.clone();
+        let batch = batch.clone();
+        self.shared.rows.run(move || shared.write(&batch))
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.shared.latch.check()?;
-        let current = self.shared.current.read();
+        let current = self.shared.loaded()?;
         Ok(current.content.btree(current.content.index_of(table)).get(key))
     }
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
-        self.shared.latch.check()?;
-        Ok(Arc::new(self.shared.current.read().content.clone()))
+        Ok(Arc::new(self.shared.loaded()?.content.clone()))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
@@ -373,8 +453,7 @@ impl Engine for CheckpointEngine {
     }
 
     fn memory_bytes(&self) -> u64 {
-        let bound = self.shared.current.read().content.bound();
-        bound.bytes + bound.records * ROW_OVERHEAD
+        memory_of(self.shared.current.read().content.bound())
     }
 
     fn is_reclaiming(&self) -> bool {

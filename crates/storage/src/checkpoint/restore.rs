@@ -2,21 +2,28 @@
 
 use std::sync::Arc;
 
-use super::engine::{OpenCheckpoint, remove};
+use super::engine::{OpenCheckpoint, memory_of, remove};
 use super::file::{FileWriter, Label};
 use super::pointer::checkpoint_path;
 use crate::btree::Content;
 use crate::btree::rewrite::TableRewrite;
 use crate::{Restore, StorageError, Table};
 
-/// Collects rows. Until it is committed those that differ are in memory twice.
+/// Collects rows. Until it is committed those that differ are in memory twice. If they are many,
+/// it only writes the file, which the engine reads after it has dropped its content.
 pub(super) struct CheckpointRestore {
     shared: Arc<OpenCheckpoint>,
     label: Label,
     /// `None` once the file is complete.
     writer: Option<FileWriter>,
     /// The tables begun so far, the present one last.
-    begun: Vec<(Table, TableRewrite)>,
+    begun: Vec<Table>,
+    /// Their rows, while few of them differ.
+    rows: Option<Vec<TableRewrite>>,
+    /// The key of the last row of the present table.
+    last: Option<Vec<u8>>,
+    /// The memory that is left for the present table and the later ones.
+    room: u64,
     /// Whether the file may count by now, and must stay.
     may_count: bool,
 }
@@ -26,21 +33,35 @@ impl CheckpointRestore {
         let label = shared.next_label()?;
         let path = checkpoint_path(&shared.path, label.number);
         let writer = FileWriter::create(path, label, &shared.waits)?;
-        let begun = Vec::new();
-        Ok(Self { shared, label, writer: Some(writer), begun, may_count: false })
+        let room = shared.small_size();
+        Ok(Self {
+            shared,
+            label,
+            writer: Some(writer),
+            begun: Vec::new(),
+            rows: Some(Vec::new()),
+            last: None,
+            room,
+            may_count: false,
+        })
     }
 
     fn begin_table(&mut self, table: Table) -> Result<(), StorageError> {
-        if self.begun.last().is_some_and(|it| it.0 == table) {
+        if self.begun.last() == Some(&table) {
             return Ok(());
         }
         if !self.shared.tables.contains(&table) {
             return Err(self.disorder(format!("unknown table {}", table.0)));
         }
-        if self.begun.iter().any(|it| it.0 == table) {
+        if self.begun.contains(&table) {
             return Err(self.disorder(format!("table {} comes twice", table.0)));
         }
-        self.begun.push((table, self.shared.rewrite(table)));
+        self.begun.push(table);
+        self.last = None;
+        if let Some(rows) = &mut self.rows {
+            self.room -= rows.last().map_or(0, |it| memory_of(it.added));
+            rows.push(self.shared.rewrite(table));
+        }
         self.writer.as_mut().map_or(Ok(()), |writer| writer.begin_table(table.0))
     }
 
@@ -53,17 +74,34 @@ impl CheckpointRestore {
 impl Restore for CheckpointRestore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         self.begin_table(table)?;
-        if !self.begun.last_mut().is_some_and(|(_, rows)| rows.push(key, value)) {
+        if self.last.as_deref() >= Some(key) {
             return Err(self.disorder(format!("keys of table {} are not ascending", table.0)));
         }
+        key.clone_into(self.last.get_or_insert_default());
+        if let Some(rows) = self.rows.as_mut().and_then(|it| it.last_mut()) {
+            rows.push(key, value);
+            if memory_of(rows.added) > self.room {
+                self.rows = None;
+            }
+        }
         self.writer.as_mut().map_or(Ok(()), |writer| writer.put(key, value))
+    }
+
+    fn needs_old_memory(&self) -> bool {
+        self.rows.is_none()
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
         let Some(writer) = self.writer.take() else { return Ok(()) };
         writer.finish().map_err(|cause| self.shared.stop(cause))?;
-        let mut content = Content::new(&self.shared.tables);
-        self.begun.drain(..).for_each(|(table, rows)| content.replace(table, rows.finish()));
+        let content = self.rows.take().map(|rows| {
+            let mut content = Content::new(&self.shared.tables);
+            self.begun
+                .iter()
+                .zip(rows)
+                .for_each(|(table, rows)| content.replace(*table, rows.finish()));
+            content
+        });
         self.may_count = true;
         self.shared.install(content, self.label)
     }

@@ -7,13 +7,41 @@ use std::sync::Arc;
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
 use quorate_storage::conformance::{TABLES, engine_suite};
 use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch};
-use quorate_types::DataId;
+use quorate_types::{ByteSize, DataId};
 
 use crate::disk::{FolderHarness, list};
 
 #[test]
 fn the_checkpoint_engine_conforms() {
     engine_suite(&|| Box::new(FolderHarness::new(open_engine)));
+}
+
+#[test]
+fn it_conforms_without_the_memory_for_two_contents() {
+    engine_suite(&|| Box::new(FolderHarness::new(|path| Arc::new(open_tight(path)))));
+}
+
+#[test]
+fn readers_see_the_old_or_the_new_content_while_a_restore_is_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open_tight(folder.path());
+    put(&engine, "key", b"old");
+    let mut restore = engine.restore().unwrap();
+    (0..50_000_u32).for_each(|key| restore.put(TABLES[0], &key.to_be_bytes(), b"").unwrap());
+    restore.put(TABLES[0], b"key", b"new").unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| while engine.get(TABLES[0], b"key").unwrap().unwrap() == "old" {});
+        scope.spawn(|| {
+            while engine.view().unwrap().get(TABLES[0], b"key").unwrap().unwrap() == "old" {}
+        });
+        restore.commit().unwrap();
+    });
+}
+
+fn open_tight(path: &Path) -> CheckpointEngine {
+    let room = Some(ByteSize::new(0));
+    CheckpointEngine::open_within(path, &TABLES, CheckpointOptions::default(), room)
+        .expect("it opens")
 }
 
 pub(crate) fn open_engine(path: &Path) -> Arc<dyn Engine> {
