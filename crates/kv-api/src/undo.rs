@@ -67,11 +67,16 @@ impl RevisionRange {
     }
 }
 
-/// The keys that the chosen revisions have changed.
+/// The keys that the chosen revisions have changed, or the first ones of them.
 #[derive(Debug)]
 pub struct UndoneKeys {
     keys: BTreeMap<Bytes, UndoneKey>,
     keeps_values: bool,
+    /// The approximate memory of the keys.
+    size: u64,
+    size_max: u64,
+    /// The first key that did not fit.
+    end: Option<Bytes>,
 }
 
 #[derive(Debug)]
@@ -87,17 +92,54 @@ struct UndoneKey {
 impl UndoneKeys {
     /// Creates an empty set. Unless it `keeps_values`, its differences have empty values.
     pub fn new(keeps_values: bool) -> Self {
-        Self { keys: BTreeMap::new(), keeps_values }
+        Self { keys: BTreeMap::new(), keeps_values, size: 0, size_max: PAGE_SIZE, end: None }
+    }
+
+    /// Lowers the memory of the keys. There is always room for one.
+    #[must_use]
+    pub fn within(self, size_max: u64) -> Self {
+        Self { size_max: size_max.min(self.size_max), ..self }
+    }
+
+    /// Returns the part of a query for which there may be room.
+    pub fn narrowed(&self, query: DiffQuery) -> Option<DiffQuery> {
+        match (&query.span, &self.end) {
+            (KeySpan::From(start) | KeySpan::Range { start, .. }, Some(end)) => {
+                let span = KeySpan::Range { start: start.clone(), end: end.clone() };
+                (start < end).then_some(DiffQuery { span, ..query })
+            }
+            _ => Some(query),
+        }
+    }
+
+    /// Returns the part of `span` that is left for another set, after all ranges were added.
+    pub fn rest_of(&self, span: KeySpan) -> Option<KeySpan> {
+        Some(DiffQuery { span, from: 0, to: 0 }.continued(self.end.clone()?).span)
     }
 
     /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first.
-    pub fn add(&mut self, mut step: Difference, current: Option<KeyValue>) {
+    pub fn add(&mut self, step: Difference, current: Option<KeyValue>) {
+        if self.end.as_ref().is_none_or(|end| step.key < *end) {
+            self.insert(step, current);
+        }
+        while self.size > self.size_max
+            && self.keys.len() > 1
+            && let Some((key, last)) = self.keys.pop_last()
+        {
+            self.size -= last.size(&key);
+            self.end = Some(key);
+        }
+    }
+
+    fn insert(&mut self, mut step: Difference, current: Option<KeyValue>) {
         let left = step.before.take();
         let outdated = (content(&left) != content(&current)).then(|| Box::new(left));
         if let Some(known) = self.keys.get_mut(&step.key) {
             let expected = known.outdated.as_deref().unwrap_or(&current);
             known.is_interrupted |= content(expected) != content(&step.after);
+            self.size -= known.size(&step.key);
             known.outdated = outdated;
+            self.size += known.size(&step.key);
             return;
         }
         let differs = content(&current) != content(&step.after);
@@ -111,7 +153,9 @@ impl UndoneKeys {
         }
         let key = step.key.clone();
         let difference = differs.then_some(step);
-        self.keys.insert(key, UndoneKey { difference, outdated, is_interrupted: false });
+        let undone = UndoneKey { difference, outdated, is_interrupted: false };
+        self.size += undone.size(&key);
+        self.keys.insert(key, undone);
     }
 
     /// Returns the differences in key order, each with whether its key is in conflict. The values
@@ -120,6 +164,15 @@ impl UndoneKeys {
         self.keys.values().filter_map(|key| {
             Some((key.difference.as_ref()?, key.is_interrupted || key.outdated.is_some()))
         })
+    }
+}
+
+impl UndoneKey {
+    fn size(&self, key: &Bytes) -> u64 {
+        let versions = self.difference.iter().map(|it| &it.after).chain(self.outdated.as_deref());
+        let values: usize = versions.flatten().map(|kv| kv.key.len() + kv.value.len()).sum();
+        // The nodes of the map are half full.
+        (2 * size_of::<Self>() + key.len() + values) as u64
     }
 }
 
@@ -135,6 +188,9 @@ pub fn is_restored(difference: &Difference, includes_leased: bool) -> bool {
 fn content(kv: &Option<KeyValue>) -> Option<(&Bytes, i64)> {
     kv.as_ref().map(|kv| (&kv.value, kv.lease))
 }
+
+/// Each further page of keys reads all ranges again.
+const PAGE_SIZE: u64 = 8 << 20;
 
 #[cfg(test)]
 mod tests {

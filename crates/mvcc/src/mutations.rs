@@ -121,7 +121,7 @@ seed! { in count_before: mutant!(M356, change.after.is_some(), true) }
 // keys/response.rs
 seed! { in new: mutant!(M38g, !request.keys_only || is_sorted_by_value, true) }
 seed! { in taken_max: mutant!(M38a, is_sorted || is_filtered, false) }
-seed! { in respond: mutant!(M38c, revision >= min, revision > min) }
+seed! { in select: mutant!(M38c, revision >= min, revision > min) }
 seed! { in respond: kvs.truncate(mutant!(M38e, limit, limit - 1)); }
 seed! { in respond: mutant!(M38g, kv.value = Bytes::new(), ()) }
 seed! { in respond: let count = mutant!(M38b, found.count, kvs.len() as i64); }

@@ -237,6 +237,11 @@ impl<'a> Changeset<'a> {
         self.rows as u64 * ROW_SIZE + bytes as u64 >= self.size_max
     }
 
+    /// Returns the memory at which the changes are written as a part.
+    pub(crate) fn size_max(&self) -> u64 {
+        self.size_max
+    }
+
     fn count(&mut self, bytes: usize) {
         self.rows += 1;
         self.bytes += bytes;

@@ -11,7 +11,7 @@ use quorate_kv_api::{
 use quorate_storage::KeyRange;
 
 use super::execute::{Execute as _, Execution};
-use crate::keys::response::ResponseRoom;
+
 use crate::{Journal, Operation, RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -32,7 +32,7 @@ impl Execution<'_, '_> {
                 return Ok(settled);
             }
             // Every member keeps the response.
-            self.room = ResponseRoom::new(true);
+            self.room = self.room.for_storing();
         }
         self.caller = caller;
         let version = self.cluster.members().version();

@@ -15,7 +15,7 @@ use quorate_types::codec;
 
 use crate::apply::execute::Execution;
 use crate::keys::record::KeyTtl;
-use crate::keys::response::ResponseRoom;
+
 use crate::{Operation, RequestError, StoreError};
 
 /// Where the result of a request belongs.
@@ -81,7 +81,7 @@ impl Execution<'_, '_> {
             return Ok(response);
         }
         // Every member stores the response.
-        self.room = ResponseRoom::new(true);
+        self.room = self.room.for_storing();
         let response = match self.extended(request) {
             Err(RequestError::Refused(
                 cause @ (KvError::OutOfBounds { .. }

@@ -142,13 +142,18 @@ impl Execution<'_, '_> {
     ) -> Result<DeleteRangeResponse, RequestError> {
         let before = self.changes();
         let mut prev_kvs = Vec::new();
+        let mut listed_size = 0;
         let mut rest = Some(request.span());
         while let Some(span) = rest {
             let doomed;
             (doomed, rest) = self.doomed(span, request.prev_kv)?;
             for KeyToDelete { key, header, record } in doomed {
-                if request.prev_kv {
-                    prev_kvs.extend(self.reserve(header.key_value(key.clone(), &record))?);
+                if request.prev_kv
+                    && let Some(kv) = self.reserve(header.key_value(key.clone(), &record))?
+                    && !self.room.is_futile(listed_size)
+                {
+                    listed_size += kv.key.len() + kv.value.len();
+                    prev_kvs.push(kv);
                 }
                 self.delete(&key, &header, &record)?;
             }

@@ -3,8 +3,8 @@
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::undo::{ConflictRule, UndoOptions, UndoneKeys, is_restored};
 use quorate_kv_api::{
-    Caller, CommandRequest as _, DiffQuery, Difference, GuardedRestoreRequest, KvError, PutRequest,
-    Restored,
+    Caller, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan,
+    KvError, PutRequest, Restored,
 };
 
 use crate::apply::execute::Execution;
@@ -12,7 +12,7 @@ use crate::history::check_readable;
 use crate::history::differences::{has_other_version, read_page};
 use crate::keys::record::decode_live;
 use crate::keys::source::Source as _;
-use crate::{Operation, RequestError};
+use crate::{Operation, RequestError, StoreError};
 
 impl Execution<'_, '_> {
     /// Applies the differences between the current revision and the requested one.
@@ -53,7 +53,7 @@ impl Execution<'_, '_> {
         }
     }
 
-    /// Finds the keys of an undo, and refuses conflicts unless the caller has a rule for them.
+    /// Finds the first keys of an undo, and refuses conflicts for which the caller has no rule.
     fn keys_to_undo(
         &mut self,
         request: &GuardedRestoreRequest,
@@ -63,29 +63,59 @@ impl Execution<'_, '_> {
             check_readable(self.head, range.last)?;
             check_readable(self.head, range.after)?;
         }
-        let mut undone = UndoneKeys::new(true);
+        let undone = self.read_undone(undo, &request.restore.span())?;
+        let mut first = None;
+        let mut count = 0;
+        self.visit_undone(request, undo, &undone, |execution, difference, conflicts| {
+            if conflicts
+                && undo.rule_for(&difference.key) == ConflictRule::Refuse
+                && execution.restores(request, difference)
+            {
+                first.get_or_insert_with(|| difference.key.to_vec());
+                count += 1;
+            }
+            Ok(())
+        })?;
+        first.map_or(Ok(undone), |key| Err(KvError::UndoConflict { key, count }.into()))
+    }
+
+    /// Reads the first keys of a span that an undo concerns. No result depends on how many.
+    fn read_undone(&self, undo: &UndoOptions, span: &KeySpan) -> Result<UndoneKeys, RequestError> {
+        let mut undone = UndoneKeys::new(true).within(self.changeset.size_max());
         for range in &undo.ranges {
-            self.visit_differences(range.backwards(request.restore.span()), |execution, step| {
-                let mut current = None;
-                if let Some(record) = execution.changeset.live(&step.key)? {
-                    let header = decode_live(&step.key, &record)?;
-                    current = Some(header.key_value(step.key.clone(), &record));
+            let mut rest = Some(range.backwards(span.clone()));
+            while let Some(query) = rest.and_then(|it| undone.narrowed(it)) {
+                let page = self.read_differences(&query)?;
+                for step in page.differences {
+                    let mut current = None;
+                    if let Some(record) = self.changeset.live(&step.key)? {
+                        let header = decode_live(&step.key, &record)?;
+                        current = Some(header.key_value(step.key.clone(), &record));
+                    }
+                    undone.add(step, current);
                 }
-                undone.add(step, current);
-                Ok(())
-            })?;
-        }
-        let refused = undone.differences().filter(|(it, conflicts)| {
-            *conflicts
-                && undo.rule_for(&it.key) == ConflictRule::Refuse
-                && self.restores(request, it)
-        });
-        let keys: Vec<_> = refused.map(|(difference, _)| &difference.key).collect();
-        if let Some(first) = keys.first() {
-            let count = keys.len() as u64;
-            return Err(KvError::UndoConflict { key: first.to_vec(), count }.into());
+                rest = page.next.map(|next| query.continued(next));
+            }
         }
         Ok(undone)
+    }
+
+    /// Calls `visit` with the `first` keys of an undo and all others, and whether they conflict.
+    fn visit_undone(
+        &mut self,
+        request: &GuardedRestoreRequest,
+        undo: &UndoOptions,
+        first: &UndoneKeys,
+        mut visit: impl FnMut(&mut Self, &Difference, bool) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        first.differences().try_for_each(|(it, conflicts)| visit(self, it, conflicts))?;
+        let mut rest = first.rest_of(request.restore.span());
+        while let Some(span) = rest {
+            let page = self.read_undone(undo, &span)?;
+            page.differences().try_for_each(|(it, conflicts)| visit(self, it, conflicts))?;
+            rest = page.rest_of(span);
+        }
+        Ok(())
     }
 
     /// Checks the puts of a restore before any of them is made: their space, and their leases.
@@ -140,12 +170,11 @@ impl Execution<'_, '_> {
                 visit(execution, difference, is_restored)
             });
         };
-        for (difference, conflicts) in undone.differences() {
+        self.visit_undone(request, undo, undone, |execution, difference, conflicts| {
             let overwrites = undo.rule_for(&difference.key) == ConflictRule::Overwrite;
-            let is_restored = self.restores(request, difference) && (overwrites || !conflicts);
-            visit(self, difference.clone(), is_restored)?;
-        }
-        Ok(())
+            let is_restored = execution.restores(request, difference) && (overwrites || !conflicts);
+            visit(execution, difference.clone(), is_restored)
+        })
     }
 
     /// Reads the differences page by page. The changes of this command are newer than both
@@ -157,14 +186,18 @@ impl Execution<'_, '_> {
     ) -> Result<(), RequestError> {
         let mut rest = Some(query);
         while let Some(query) = rest {
-            let has_hold = |key: &[u8]| Ok(self.cluster.holds.all.contains_key(key));
-            let page = read_page(&*self.changeset, &has_hold, &query, PAGE_RECORDS)?;
+            let page = self.read_differences(&query)?;
             for difference in page.differences {
                 visit(self, difference)?;
             }
             rest = page.next.map(|next| query.continued(next));
         }
         Ok(())
+    }
+
+    fn read_differences(&self, query: &DiffQuery) -> Result<DiffPage, StoreError> {
+        let has_hold = |key: &[u8]| Ok(self.cluster.holds.all.contains_key(key));
+        read_page(&*self.changeset, &has_hold, query, PAGE_RECORDS)
     }
 
     fn back_to(&self, request: &GuardedRestoreRequest, to: i64) -> DiffQuery {

@@ -121,7 +121,7 @@ impl Walk {
     }
 
     pub(crate) fn response_size(&self) -> u64 {
-        self.found.room().map_or(0, |room| room.used())
+        self.found.memory()
     }
 
     /// Returns whether any key was found so far.

@@ -14,18 +14,35 @@ use crate::keys::single_copy::value_is_missing;
 use crate::keys::source::Source;
 use crate::{HISTORY, StoreError};
 
+/// No larger response is stored for a repetition of its request.
+pub(crate) const STORED_SIZE_MAX: usize = 2 << 20;
+const _: () = assert!(quorate_kv_api::extended::RESULT_SIZE_MAX <= STORED_SIZE_MAX);
+
 /// The space left in a response, and whether a caller needs its content.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseRoom {
     bytes_left: u64,
     /// If false, keys and values are counted and omitted.
     is_wanted: bool,
+    /// Whether no caller waits here, and it is only stored if it is small.
+    is_only_stored: bool,
 }
 
 impl ResponseRoom {
     /// Creates the space of a complete response.
     pub(crate) fn new(is_wanted: bool) -> Self {
-        Self { bytes_left: Limits::RESPONSE_BYTES_MAX, is_wanted }
+        Self { bytes_left: Limits::RESPONSE_BYTES_MAX, is_wanted, is_only_stored: false }
+    }
+
+    /// Returns the space of a response that every member stores.
+    pub(crate) fn for_storing(self) -> Self {
+        Self { is_only_stored: self.is_only_stored || !self.is_wanted, ..Self::new(true) }
+    }
+
+    /// Returns whether a list with so many bytes of keys and values needs no further ones, because
+    /// the response will be dropped anyway.
+    pub(crate) fn is_futile(&self, listed_size: usize) -> bool {
+        self.is_only_stored && listed_size > STORED_SIZE_MAX
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -68,21 +85,61 @@ pub(crate) struct FoundKeys {
     room: ResponseRoom,
     /// The error if the response has exceeded its size limit.
     refused: Option<KvError>,
+    /// The bytes of the keys and values, if all of them will be in the response.
+    listed_size: Option<usize>,
+    selection: Option<Box<KeySelection>>,
+}
+
+/// Drops the keys that a filter or the limit of a sorted range excludes, while they are read.
+struct KeySelection {
+    request: RangeRequest,
+    held_size: u64,
+    /// The size at which it selects again.
+    due_size: u64,
+    dropped_size: u64,
+}
+
+impl KeySelection {
+    /// Notes that a key of this size was added to `kvs`.
+    fn thin(&mut self, kvs: &mut Vec<KeyValue>, size: u64) {
+        self.held_size += size;
+        if self.held_size < self.due_size {
+            return;
+        }
+        select(&self.request, kvs);
+        if let Ok(limit @ 1..) = usize::try_from(self.request.limit) {
+            kvs.truncate(limit.saturating_add(1));
+        }
+        let left: u64 = kvs.iter().map(|kv| response_size(&kv.key, kv.value.len())).sum();
+        self.dropped_size += self.held_size - left;
+        self.held_size = left;
+        self.due_size = 2 * left;
+    }
 }
 
 impl FoundKeys {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M38g))]
     pub(crate) fn new(request: &RangeRequest, room: ResponseRoom) -> Self {
         let is_sorted_by_value = request.sort_target() == SortTarget::Value;
+        let taken_max = taken_max(request);
+        let is_whole = request.limit <= 0 && !is_filtered(request);
+        let selection = || KeySelection {
+            request: request.clone(),
+            held_size: 0,
+            due_size: 0,
+            dropped_size: 0,
+        };
         Self {
             kvs: Vec::new(),
             count: 0,
             taken: 0,
-            taken_max: taken_max(request),
+            taken_max,
             stops_when_full: false,
             with_values: !request.keys_only || is_sorted_by_value,
             room,
             refused: None,
+            listed_size: (is_whole && !(request.keys_only && is_sorted_by_value)).then_some(0),
+            selection: (!is_whole && taken_max == usize::MAX).then(|| Box::new(selection())),
         }
     }
 
@@ -130,6 +187,12 @@ impl FoundKeys {
         self.refused.clone().map_or(Ok(self.room), Err)
     }
 
+    /// Returns the memory of the response so far.
+    pub(crate) fn memory(&self) -> u64 {
+        let dropped = self.selection.as_ref().map_or(0, |it| it.dropped_size);
+        self.room().map_or(0, |room| room.used() - dropped)
+    }
+
     /// Adds a record of `live`.
     pub(crate) fn add_live(&mut self, key: Bytes, record: Bytes) -> Result<(), StoreError> {
         self.count += 1;
@@ -160,11 +223,20 @@ impl FoundKeys {
         if !self.with_values {
             kv.value = Bytes::new();
         }
-        match self.room.take(response_size(&kv.key, kv.value.len())) {
-            // Most reads are of one key.
-            Ok(()) if self.room.is_wanted && self.kvs.is_empty() => self.kvs = vec![kv],
-            Ok(()) if self.room.is_wanted => self.kvs.push(kv),
-            Ok(()) => {}
+        let size = response_size(&kv.key, kv.value.len());
+        match self.room.take(size) {
+            Ok(())
+                if !self.room.is_wanted || self.room.is_futile(self.listed_size.unwrap_or(0)) => {}
+            Ok(()) => {
+                self.listed_size = self.listed_size.map(|it| it + kv.key.len() + kv.value.len());
+                // Most reads are of one key.
+                if self.kvs.capacity() == 0 {
+                    self.kvs = vec![kv]
+                } else {
+                    self.kvs.push(kv)
+                }
+                self.selection.iter_mut().for_each(|it| it.thin(&mut self.kvs, size));
+            }
             Err(refused) => {
                 self.kvs = Vec::new();
                 self.refused = Some(refused);
@@ -200,10 +272,7 @@ pub(crate) fn put_record_at(
 /// Returns the largest number of keys to fetch: one more than the limit, to determine `more`.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M38a))]
 fn taken_max(request: &RangeRequest) -> usize {
-    let is_filtered = request.min_mod_revision != 0
-        || request.max_mod_revision != 0
-        || request.min_create_revision != 0
-        || request.max_create_revision != 0;
+    let is_filtered = is_filtered(request);
     let is_sorted = request.sort_order() != SortOrder::None;
     if request.count_only {
         0
@@ -212,6 +281,13 @@ fn taken_max(request: &RangeRequest) -> usize {
     } else {
         usize::try_from(request.limit).map_or(usize::MAX, |limit| limit.saturating_add(1))
     }
+}
+
+fn is_filtered(request: &RangeRequest) -> bool {
+    request.min_mod_revision != 0
+        || request.max_mod_revision != 0
+        || request.min_create_revision != 0
+        || request.max_create_revision != 0
 }
 
 /// Converts a span into a range of the table `live`; a single key becomes a range of one key.
@@ -257,21 +333,10 @@ pub(crate) fn visit_current(
 }
 
 /// Filters, sorts and truncates the found keys, in the same sequence as etcd.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M38c, M38e, M38g, M38b))]
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38e, M38g, M38b))]
 pub(crate) fn respond(request: &RangeRequest, revision: i64, found: FoundKeys) -> RangeResponse {
     let mut kvs = found.kvs;
-    let is_within = |min: i64, max: i64, revision: i64| {
-        (min == 0 || revision >= min) && (max == 0 || revision <= max)
-    };
-    kvs.retain(|kv| {
-        is_within(request.min_mod_revision, request.max_mod_revision, kv.mod_revision)
-            && is_within(
-                request.min_create_revision,
-                request.max_create_revision,
-                kv.create_revision,
-            )
-    });
-    sort(request, &mut kvs);
+    select(request, &mut kvs);
     let mut more = false;
     if let Ok(limit @ 1..) = usize::try_from(request.limit)
         && kvs.len() > limit
@@ -286,6 +351,23 @@ pub(crate) fn respond(request: &RangeRequest, revision: i64, found: FoundKeys) -
     }
     let count = found.count;
     RangeResponse { header: ResponseHeader::at(revision), kvs, more, count }
+}
+
+/// Filters and sorts. Ties keep their order, so it can be repeated after more were added.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38c))]
+fn select(request: &RangeRequest, kvs: &mut Vec<KeyValue>) {
+    let is_within = |min: i64, max: i64, revision: i64| {
+        (min == 0 || revision >= min) && (max == 0 || revision <= max)
+    };
+    kvs.retain(|kv| {
+        is_within(request.min_mod_revision, request.max_mod_revision, kv.mod_revision)
+            && is_within(
+                request.min_create_revision,
+                request.max_create_revision,
+                kv.create_revision,
+            )
+    });
+    sort(request, kvs);
 }
 
 /// Sorts as requested. Without a sort order, a sort target other than the key sorts in ascending

@@ -12,6 +12,7 @@ use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 use quorate_types::backports::pop_front_if;
 use quorate_types::codec;
 
+use crate::keys::response::STORED_SIZE_MAX;
 use crate::tables::codec::{Decoder, Malformed, put_varint};
 use crate::{META, StoreError};
 
@@ -247,7 +248,7 @@ const SPARE_COUNT_MAX: usize = 1_024;
 
 /// The results of one client, except those no larger than a receipt itself. Its row is written
 /// again with each of its writes.
-const RESULTS_SIZE_MAX: usize = 2 << 20;
+const RESULTS_SIZE_MAX: usize = STORED_SIZE_MAX;
 
 /// Beyond this, the clients that have been idle for longest are forgotten early.
 const TABLE_SIZE_MAX: usize = 64 << 20;

@@ -14,6 +14,7 @@ mod model;
 mod native;
 mod parts;
 mod properties;
+mod responses;
 mod snapshots;
 mod steps;
 mod transfer;

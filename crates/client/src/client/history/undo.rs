@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::undo::{ConflictRule, RevisionRange, UndoOptions, UndoneKeys, is_restored};
-use quorate_kv_api::{Difference, GuardedRestoreRequest, KvError, RestoreRequest, Restored};
+use quorate_kv_api::{
+    Difference, GuardedRestoreRequest, KeySpan, KvError, RestoreRequest, Restored,
+};
 
 use super::Keys;
 use crate::client::error::Error;
@@ -106,14 +108,19 @@ impl Undo {
         LazyRequest::new(self.client.runtime(), async move {
             let revision = undo.client.confirm_revision().await?;
             let mut plan = UndoPlan { revision, ..UndoPlan::default() };
-            for (difference, conflicts) in undo.read_keys(revision).await?.differences() {
-                match difference.after {
-                    _ if !is_restored(difference, undo.keys.includes_leased) => {
-                        plan.skipped.push(difference.key.clone())
+            let mut rest = Some(undo.keys.span());
+            while let Some(span) = rest {
+                let page = undo.read_keys(&span, revision).await?;
+                rest = page.rest_of(span);
+                for (difference, conflicts) in page.differences() {
+                    match difference.after {
+                        _ if !is_restored(difference, undo.keys.includes_leased) => {
+                            plan.skipped.push(difference.key.clone())
+                        }
+                        _ if conflicts => plan.conflicts.push(difference.key.clone()),
+                        Some(_) => plan.put += 1,
+                        None => plan.deleted += 1,
                     }
-                    _ if conflicts => plan.conflicts.push(difference.key.clone()),
-                    Some(_) => plan.put += 1,
-                    None => plan.deleted += 1,
                 }
             }
             Ok(plan)
@@ -148,7 +155,7 @@ impl Undo {
         })
     }
 
-    async fn read_keys(&self, now: i64) -> Result<UndoneKeys, Error> {
+    async fn read_keys(&self, span: &KeySpan, now: i64) -> Result<UndoneKeys, Error> {
         let mut undone = UndoneKeys::new(false);
         let read = |step: &Difference| {
             self.client.get(Range::key(step.key.clone()).revision(now).at_least(now))
@@ -157,8 +164,8 @@ impl Undo {
             if range.last > now {
                 return Err(KvError::FutureRevision { requested: range.last, current: now }.into());
             }
-            let mut rest = Some(range.backwards(self.keys.span()));
-            while let Some(query) = rest {
+            let mut rest = Some(range.backwards(span.clone()));
+            while let Some(query) = rest.and_then(|it| undone.narrowed(it)) {
                 let response = self.client.view(ViewQuery::Diff(query.clone())).await?;
                 let Response::Diff(page) = response else { unreachable!("{IN_KIND}") };
                 for steps in page.differences.chunks(READS_MAX) {
