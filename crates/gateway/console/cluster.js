@@ -162,6 +162,7 @@ function memory({ memoryParts }) {
   /** @type {Record<string, [string, string]>} */
   const texts = {
     engine: ["Engine", "data, cache and write buffer"],
+    log: ["Log", "the newest entries"],
     keys: ["Keys", "recently written"],
     events: ["Events", "the newest, for watches"],
     requests: ["Requests", "writes in flight"],

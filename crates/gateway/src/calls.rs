@@ -3,6 +3,8 @@
 pub(crate) mod large_body;
 pub(crate) mod large_request;
 mod message_frames;
+pub(crate) mod outlet;
+mod request_blocks;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 mod objects;
 mod paths;
+mod pieces;
 mod response;
 mod schema;
 mod websocket;
@@ -13,8 +14,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
-use http_body::Body as _;
-use http_body_util::Limited;
+
 use quorate::error::KvError;
 use quorate::settings::Limits;
 use tonic::Status;
@@ -87,16 +87,14 @@ impl JsonHandler {
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
     async fn frames(self, call: JsonMethod, body: Body, version: Version) -> Result<Body, Status> {
         if !call.takes_stream() {
-            let stated = body
-                .size_hint()
-                .exact()
-                .map(|size| size as usize)
-                .filter(|size| *size <= self.body_size_max);
-            let mut body = Limited::new(body, self.body_size_max);
-            let text =
-                ReceivedRequest::read(&mut body, version, self.services.operator(), |_| stated);
+            let text = ReceivedRequest::read_all(
+                body,
+                self.body_size_max,
+                version,
+                self.services.operator(),
+            );
             let text = text.await.map_err(|it| it.status(|_| too_large()))?;
-            return self.frame(&call, &text.bytes).map(Body::from);
+            return self.frame(&call, &text.into_bytes()).map(Body::from);
         }
         let objects = JsonObjects::new(body, self.body_size_max);
         let texts = stream::try_unfold(objects, |mut objects| async move {
@@ -111,7 +109,7 @@ impl JsonHandler {
         let (head, body) = request.into_parts();
         let uri = call.uri();
         let read = self.clone().frames(call.clone(), body, head.version).await;
-        let reply = JsonEncoder::to(call, self.services.operator().clone());
+        let reply = JsonEncoder::to(call, self.services.operator().clone(), &head);
         let messages = match read {
             Ok(messages) => messages,
             Err(cause) => return reply.refuse(&cause),

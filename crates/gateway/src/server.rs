@@ -274,6 +274,9 @@ impl AsyncListener {
                 check(share, &stream)?;
                 stream.set_nodelay(true)?;
                 keep_alive(&SockRef::from(&stream))?;
+                // Otherwise a slow reader shows its progress only after a megabyte.
+                #[cfg(target_os = "linux")]
+                let _optional = SockRef::from(&stream).set_tcp_notsent_lowat(128 << 10);
                 Ok((Box::new(stream), Some(address)))
             }
             Self::Unix { listener, .. } => {

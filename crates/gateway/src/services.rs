@@ -43,6 +43,7 @@ use crate::proto::etcdserverpb::watch_server::WatchServer;
 use crate::proto::health::health_server::HealthServer;
 use crate::proto::v3electionpb::election_server::ElectionServer;
 use crate::proto::v3lockpb::lock_server::LockServer;
+use crate::refusal;
 use crate::services::access::MemberAccess;
 use crate::services::health::HealthService;
 use crate::services::txn_limits::TxnLimits;
@@ -101,10 +102,12 @@ impl ServiceTable {
             Some(self.txn_limits.wanted_size(it))
         });
         let received = received.await.map_err(|it| it.status(|broken| broken))?;
+        let (bytes, turn) = received.into_write(operator).await.map_err(refusal::status)?;
         if head.uri.path().ends_with("/Txn") {
-            self.txn_limits.check(&received.bytes)?;
+            self.txn_limits.check(&bytes)?;
         }
-        let body = Full::new(received.pass_on(&mut head.extensions));
+        turn.pass_on(&mut head.extensions);
+        let body = Full::new(bytes);
         let Ok(response) = self.kv.clone().call(Request::from_parts(head, body)).await;
         Ok(response)
     }

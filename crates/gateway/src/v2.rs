@@ -101,7 +101,7 @@ impl V2Handler {
     }
 
     async fn body(&self, body: Body) -> Result<Bytes, &'static str> {
-        to_bytes(body, self.body_size_max).await.map_err(|_| "http: request body too large")
+        to_bytes(body, self.body_size_max).await.map_err(|_| TOO_LARGE)
     }
 }
 
@@ -114,3 +114,5 @@ fn wrong_method(method: &Method, allowed: &'static [Method]) -> Option<Response>
     let refused = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, names)], "Method Not Allowed\n");
     Some(refused.into_response())
 }
+
+const TOO_LARGE: &str = "http: request body too large";

@@ -18,6 +18,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::message_frames::MessageFrames;
+use super::outlet::{Outlet, UNREAD};
 
 /// Marks a large response with the size of its message, and a stream with 0.
 #[derive(Clone, Copy)]
@@ -69,8 +70,13 @@ pub(crate) fn streamed<T: prost::Message + 'static>(
 }
 
 /// Counts a chunk that must stay whole until it is sent. It cannot be taken back from the server,
-/// so one that is in the way only stops counting.
-pub(crate) fn counted_chunk(text: String, operator: &Operator) -> Bytes {
+/// so one that is in the way ends its connection. A server of the application has no `outlet`, and
+/// there it only stops counting.
+pub(crate) fn counted_chunk(
+    text: String,
+    operator: &Operator,
+    outlet: Option<Arc<Outlet>>,
+) -> Bytes {
     if text.len() < UnsentResponses::SIZE_MIN {
         return text.into();
     }
@@ -80,7 +86,11 @@ pub(crate) fn counted_chunk(text: String, operator: &Operator) -> Bytes {
     let operator = operator.clone();
     tokio::spawn(async move {
         while tokio::time::timeout(UnsentResponses::CHECK_INTERVAL, &mut sent).await.is_err() {
+            if outlet.as_ref().is_some_and(|it| it.take_progress()) {
+                account.note_progress(operator.now());
+            }
             if account.is_in_the_way(operator.now()) {
+                outlet.iter().for_each(|it| it.cut());
                 break;
             }
         }
@@ -119,8 +129,17 @@ pub(crate) async fn count_http(
         return response;
     }
     response.headers_mut().insert(http::header::CONTENT_LENGTH, size.into());
+    counted_in_parts(response, size, &operator)
+}
+
+/// Counts a response whose chunks may be divided. A stream has the `size` 0.
+pub(crate) fn counted_in_parts(
+    mut response: axum::response::Response,
+    size: usize,
+    operator: &Operator,
+) -> axum::response::Response {
     response.extensions_mut().insert(MessageSize(size));
-    counted(response.map(Body::new), &operator).map(axum::body::Body::new)
+    counted(response.map(Body::new), operator).map(axum::body::Body::new)
 }
 
 /// The server does not poll the body of a client that reads nothing.
@@ -156,8 +175,7 @@ impl HttpBody for LargeBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut content = self.content.lock();
         let Some(unsent) = &mut *content else {
-            let text = "the client has not read its response, and others needed the memory";
-            return Poll::Ready(Some(Err(Status::unavailable(text))));
+            return Poll::Ready(Some(Err(Status::unavailable(UNREAD))));
         };
         if unsent.rest.is_empty() {
             match ready!(Pin::new(&mut unsent.body).poll_frame(context)?).map(Frame::into_data) {

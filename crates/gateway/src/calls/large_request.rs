@@ -6,17 +6,20 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Extensions, Version};
 use http_body::Body;
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Limited};
 use parking_lot::Mutex;
 use quorate::simulation::RequestAccount;
 use quorate::{Client, Error, Operator};
+use quorate_types::Instant;
 use tonic::Status;
 
+use super::request_blocks::{BLOCK_SIZE, RequestBlocks};
 use crate::refusal;
 
 /// Why a request was not received.
@@ -28,13 +31,21 @@ pub(crate) enum ReceiveFailure<E> {
 
 /// The bytes of a request, and their account if they are many.
 pub(crate) struct ReceivedRequest {
-    pub(crate) bytes: Bytes,
+    bytes: RequestBlocks,
     account: Option<RequestAccount>,
 }
 
-/// The account and the size of a large call. It has its memory until this is dropped.
+/// The memory of a call, which a large one has until this is dropped.
 #[derive(Clone, Default)]
-pub(crate) struct WriteTurn(Option<(Arc<Mutex<RequestAccount>>, usize)>);
+pub(crate) struct WriteTurn(Option<Arc<Mutex<LargeWrite>>>);
+
+struct LargeWrite {
+    /// `None` once it has left its turn.
+    account: Option<RequestAccount>,
+    /// Its size, until it has its turn.
+    wanted: Option<usize>,
+    arrived: Instant,
+}
 
 impl ReceivedRequest {
     /// Reads a body until it ends, or has the size that `wanted` returns for its beginning.
@@ -44,11 +55,11 @@ impl ReceivedRequest {
         operator: &Operator,
         wanted: impl Fn(&[u8]) -> Option<usize>,
     ) -> Result<Self, ReceiveFailure<B::Error>> {
-        let mut bytes = Vec::new();
+        let mut bytes = RequestBlocks::default();
         let mut account: Option<RequestAccount> = None;
         let deadline = operator.now() + operator.timeout();
-        while wanted(&bytes).is_none_or(|size| bytes.len() < size) {
-            let size = wanted(&bytes).unwrap_or(bytes.len());
+        while wanted(bytes.beginning()).is_none_or(|size| bytes.size() < size) {
+            let size = wanted(bytes.beginning()).unwrap_or(bytes.size());
             let frame = if size < COUNTED_SIZE_MIN {
                 body.frame().await
             } else {
@@ -59,7 +70,6 @@ impl ReceivedRequest {
                     }
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
-                bytes.reserve_exact(size - bytes.len());
                 let frame = tokio::time::timeout(STALLED_AFTER, body.frame()).await;
                 if (frame.is_err() || operator.now() >= deadline) && account.is_in_the_way() {
                     return Err(ReceiveFailure::Overloaded);
@@ -69,24 +79,34 @@ impl ReceivedRequest {
             };
             let frame = frame.transpose().map_err(ReceiveFailure::Broken)?;
             let Some(data) = frame.and_then(|frame| frame.into_data().ok()) else { break };
-            if bytes.is_empty() && wanted(&data).is_some_and(|size| size <= data.len()) {
-                return Self::whole(data, account, version, operator);
-            }
-            bytes.extend_from_slice(&data);
+            bytes.extend(&data);
         }
-        Self::whole(bytes.into(), account, version, operator)
+        Self::whole(bytes, account, version, operator)
+    }
+
+    /// Reads a whole body of at most `size_max` bytes.
+    pub(crate) async fn read_all(
+        body: axum::body::Body,
+        size_max: usize,
+        version: Version,
+        operator: &Operator,
+    ) -> Result<Self, ReceiveFailure<axum::BoxError>> {
+        let stated =
+            body.size_hint().exact().map(|size| size as usize).filter(|size| *size <= size_max);
+        Self::read(&mut Limited::new(body, size_max), version, operator, |_| stated).await
     }
 
     /// Counts a request that has arrived. One of HTTP/1 has had its wait, and is not refused now.
     fn whole<E>(
-        bytes: Bytes,
+        bytes: RequestBlocks,
         mut account: Option<RequestAccount>,
         version: Version,
         operator: &Operator,
     ) -> Result<Self, ReceiveFailure<E>> {
+        let size = bytes.size();
         if account.is_none()
-            && bytes.len() >= COUNTED_SIZE_MIN
-            && !account.insert(operator.request_account()).receive(bytes.len())
+            && size >= COUNTED_SIZE_MIN
+            && !account.insert(operator.request_account()).receive(size)
             && version >= Version::HTTP_2
         {
             return Err(ReceiveFailure::Overloaded);
@@ -94,12 +114,22 @@ impl ReceivedRequest {
         Ok(Self { bytes, account })
     }
 
-    /// Returns the bytes, and leaves their account to the handler of the call.
-    pub(crate) fn pass_on(self, extensions: &mut Extensions) -> Bytes {
-        if let Some(account) = self.account {
-            extensions.insert(WriteTurn(Some((Arc::new(account.into()), self.bytes.len()))));
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.bytes.join()
+    }
+
+    /// Returns the bytes of a write. One of several blocks waits for its turn first.
+    pub(crate) async fn into_write(
+        mut self,
+        operator: &Operator,
+    ) -> Result<(Bytes, WriteTurn), Error> {
+        let wanted = Some(self.bytes.size());
+        let large = |it| LargeWrite { account: Some(it), wanted, arrived: operator.now() };
+        let turn = WriteTurn(self.account.take().map(|it| Arc::new(large(it).into())));
+        if self.bytes.size() > BLOCK_SIZE {
+            turn.take(Client::clone(operator)).await?;
         }
-        self.bytes
+        Ok((self.into_bytes(), turn))
     }
 }
 
@@ -108,13 +138,31 @@ impl WriteTurn {
         request.extensions_mut().remove().unwrap_or_default()
     }
 
+    /// Leaves the turn to the handler of its call.
+    pub(crate) fn pass_on(self, extensions: &mut Extensions) {
+        if self.0.is_some() {
+            extensions.insert(self);
+        }
+    }
+
+    /// Gives the memory back, because the request writes nothing.
+    pub(crate) fn leave(&self) {
+        self.0.iter().for_each(|write| write.lock().account = None);
+    }
+
     /// Waits until the write may begin, and returns its client with the time that is left.
-    pub(crate) async fn take(&self, client: Client) -> Result<Client, Status> {
-        let Some((account, size)) = &self.0 else { return Ok(client) };
-        let deadline = client.now() + client.timeout();
-        let turn = poll_fn(|context| account.lock().poll_turn(*size, context.waker()));
-        let waited = tokio::time::timeout(client.timeout(), turn).await;
-        waited.map_err(|_| refusal::status(Error::TimedOut))?;
+    pub(crate) async fn take(&self, client: Client) -> Result<Client, Error> {
+        let Some(write) = &self.0 else { return Ok(client) };
+        let deadline = write.lock().arrived + client.timeout();
+        let turn = poll_fn(|context| match &mut *write.lock() {
+            LargeWrite { account: Some(account), wanted: Some(size), .. } => {
+                account.poll_turn(*size, context.waker())
+            }
+            _ => Poll::Ready(()),
+        });
+        let waited = tokio::time::timeout(deadline.saturating_since(client.now()), turn).await;
+        waited.map_err(|_| Error::TimedOut)?;
+        write.lock().wanted = None;
         Ok(client.with_timeout(deadline.saturating_since(client.now())))
     }
 }

@@ -2,22 +2,34 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::response::Response;
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::stream::unfold;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, StatusCode};
+use http::request::Parts;
+use http::{HeaderValue, Method, StatusCode, Version};
 use quorate::Operator;
 use serde_json::json;
 use tonic::{Code, Status};
 
+use super::pieces;
 use super::schema::JsonMethod;
-use crate::calls::large_body::counted_chunk;
+use crate::calls::large_body::{counted_chunk, counted_in_parts};
+use crate::calls::outlet::Outlet;
 
 /// Converts the response to a call.
-pub(super) struct JsonEncoder(JsonMethod, Operator);
+pub(super) struct JsonEncoder {
+    call: JsonMethod,
+    operator: Operator,
+    /// Whether the client sees the chunks of the body, as with HTTP/1.
+    has_chunks: bool,
+    /// Other responses of one message are counted by the router.
+    is_websocket: bool,
+    outlet: Option<Arc<Outlet>>,
+}
 
 /// The messages of a response.
 struct MessageStream {
@@ -28,8 +40,14 @@ struct MessageStream {
 }
 
 impl JsonEncoder {
-    pub(super) fn to(call: JsonMethod, operator: Operator) -> Self {
-        Self(call, operator)
+    pub(super) fn to(call: JsonMethod, operator: Operator, request: &Parts) -> Self {
+        Self {
+            call,
+            operator,
+            has_chunks: request.version < Version::HTTP_2,
+            is_websocket: request.method == Method::GET,
+            outlet: request.extensions.get().cloned(),
+        }
     }
 
     pub(super) async fn write(self, response: Response) -> Response {
@@ -41,15 +59,17 @@ impl JsonEncoder {
         }
         let body = response.into_body();
         let mut messages = MessageStream { body, begun: BytesMut::new(), has_ended: false };
-        match messages.next().await.and_then(|message| self.value(message)) {
+        match self.value(&mut messages).await {
             Err(status) => self.refuse(&status),
             Ok(None) => respond(StatusCode::OK, Body::empty()),
-            Ok(Some(value)) if !self.0.is_streaming() => {
+            Ok(Some(value)) if !self.call.is_streaming() => {
                 // Reads the status, without which the call would count as cancelled.
                 let _end = messages.next().await;
-                respond(StatusCode::OK, Body::from(value))
+                let body = if self.is_websocket { self.chunk(value) } else { value.into() };
+                respond(StatusCode::OK, Body::from(body))
             }
             Ok(Some(first)) => {
+                let divider = (!self.has_chunks).then(|| self.operator.clone());
                 let lines = unfold((Some(self.line(first)), self, messages), |state| async move {
                     let (next, reply, mut messages) = state;
                     let line = match next {
@@ -58,7 +78,11 @@ impl JsonEncoder {
                     };
                     Some((Ok::<_, Infallible>(line), (None, reply, messages)))
                 });
-                respond(StatusCode::OK, Body::from_stream(lines))
+                let response = respond(StatusCode::OK, Body::from_stream(lines));
+                match divider {
+                    Some(operator) => counted_in_parts(response, 0, &operator),
+                    None => response,
+                }
             }
         }
     }
@@ -72,7 +96,7 @@ impl JsonEncoder {
     /// Returns the next message as a line, which is one chunk of the body, because some clients
     /// parse chunk by chunk.
     async fn next_line(&self, messages: &mut MessageStream) -> Option<Bytes> {
-        match messages.next().await.and_then(|message| self.value(message)) {
+        match self.value(messages).await {
             Ok(value) => Some(self.line(value?)),
             Err(status) => {
                 messages.has_ended = true;
@@ -84,11 +108,32 @@ impl JsonEncoder {
     fn line(&self, mut value: String) -> Bytes {
         value.insert_str(0, r#"{"result":"#);
         value.push_str("}\n");
-        counted_chunk(value, &self.1)
+        self.chunk(value)
     }
 
-    fn value(&self, message: Option<Bytes>) -> Result<Option<String>, Status> {
-        message.map(|message| self.0.write(message).map_err(Status::internal)).transpose()
+    fn chunk(&self, value: String) -> Bytes {
+        match self.has_chunks {
+            true => counted_chunk(value, &self.operator, self.outlet.clone()),
+            false => value.into(),
+        }
+    }
+
+    /// Converts the next message. Other calls go on between the pieces of a large one.
+    async fn value(&self, messages: &mut MessageStream) -> Result<Option<String>, Status> {
+        let Some(message) = messages.next().await? else { return Ok(None) };
+        let Some(pieces) = pieces::divide(&message, &self.call.output()) else {
+            return self.call.write(message).map(Some).map_err(Status::internal);
+        };
+        // Bytes are encoded with a third more characters.
+        let mut text = String::with_capacity(message.len() / 2 * 3);
+        let mut account = self.operator.unsent_responses();
+        for piece in pieces {
+            account.set_size(message.len() + text.capacity(), self.operator.now());
+            tokio::task::yield_now().await;
+            let own = self.call.write(piece.encoded());
+            own.and_then(|own| piece.append(&own, &mut text)).map_err(Status::internal)?;
+        }
+        Ok(Some(text))
     }
 
     /// Returns an error with the fields of all etcd versions, because clients use different ones.
@@ -96,7 +141,7 @@ impl JsonEncoder {
         let code = i32::from(status.code());
         let message = json!(status.message());
         let common = format!(r#""code":{code},"message":{message}"#);
-        if !self.0.is_streaming() {
+        if !self.call.is_streaming() {
             return format!(r#"{{"error":{message},{common},"details":[]}}"#);
         }
         let http = http_status(status.code());

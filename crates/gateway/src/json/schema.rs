@@ -3,7 +3,9 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::Uri;
 use prost::Message as _;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MethodDescriptor, SerializeOptions};
+use prost_reflect::{
+    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
 
 use crate::proto::DESCRIPTIONS;
 
@@ -27,6 +29,10 @@ impl JsonMethod {
 
     pub(super) fn uri(&self) -> Uri {
         Uri::try_from(format!("/{}", self.name)).expect("the table has names that fit into a path")
+    }
+
+    pub(super) fn output(&self) -> MessageDescriptor {
+        self.method.output()
     }
 
     /// Returns whether the method returns a stream of messages.

@@ -4,18 +4,26 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts as _, Request};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{SinkExt as _, StreamExt as _, stream};
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
 use super::JsonHandler;
 use super::schema::JsonMethod;
 use crate::settings::ConnectionPermit;
+
+type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// Accepts a request for a WebSocket.
 pub(super) async fn upgrade(json: JsonHandler, call: JsonMethod, request: Request) -> Response {
@@ -23,15 +31,28 @@ pub(super) async fn upgrade(json: JsonHandler, call: JsonMethod, request: Reques
     if let Some(token) = offered_token(&head.headers) {
         head.headers.insert(AUTHORIZATION, token);
     }
-    match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
-        Ok(upgrade) => upgrade
-            .protocols(["Bearer"])
-            .read_buffer_size(READ_BUFFER_SIZE)
-            .max_frame_size(json.body_size_max)
-            .max_message_size(json.body_size_max)
-            .on_upgrade(|socket| relay(json, call, head, socket)),
-        Err(refused) => refused.into_response(),
-    }
+    // axum only makes the handshake, because its socket cannot send a message in fragments.
+    let upgrade = head
+        .extensions
+        .get_mut()
+        .map(|it| std::mem::replace(it, hyper::upgrade::on(Request::new(()))));
+    let handshake = match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
+        Ok(handshake) => handshake.protocols(["Bearer"]),
+        Err(refused) => return refused.into_response(),
+    };
+    let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER_SIZE)
+        .max_frame_size(Some(json.body_size_max))
+        .max_message_size(Some(json.body_size_max));
+    tokio::spawn(async move {
+        if let Some(upgrade) = upgrade
+            && let Ok(io) = upgrade.await
+        {
+            let socket = WebSocket::from_raw_socket(TokioIo::new(io), Role::Server, Some(config));
+            relay(json, call, head, socket.await).await;
+        }
+    });
+    handshake.on_upgrade(async |_| ())
 }
 
 /// Returns the token of a browser, which can set no header and offers it as a protocol.
@@ -65,7 +86,14 @@ async fn relay(json: JsonHandler, call: JsonMethod, head: Parts, socket: WebSock
         let response = json.call(call, Request::from_parts(head, body)).await;
         let mut lines = response.into_body().into_data_stream();
         while let Some(Ok(line)) = lines.next().await {
-            outgoing.send(Message::text(String::from_utf8_lossy(&line).trim_end())).await?;
+            let mut rest = line.slice_ref(line.trim_ascii_end());
+            let mut kind = Data::Text;
+            while !rest.is_empty() {
+                let fragment = rest.split_to(rest.len().min(FRAGMENT_SIZE));
+                let frame = Frame::message(fragment, OpCode::Data(kind), rest.is_empty());
+                outgoing.send(Message::Frame(frame)).await?;
+                kind = Data::Continue;
+            }
         }
         outgoing.close().await
     };
@@ -74,6 +102,9 @@ async fn relay(json: JsonHandler, call: JsonMethod, head: Parts, socket: WebSock
         _closed = respond => {}
     }
 }
+
+/// A socket keeps a buffer of the size of its largest frame.
+const FRAGMENT_SIZE: usize = 64 << 10;
 
 /// Requests are short, and thousands of connections may be idle.
 const READ_BUFFER_SIZE: usize = 4 << 10;

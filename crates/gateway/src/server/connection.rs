@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -16,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
 use tracing::debug;
 
+use crate::calls::outlet::{Outlet, OutletIo};
 use crate::calls::{self, ShutdownSignal};
 use crate::login::attempts::LoginQueue;
 use crate::server::authority::AuthorityFilter;
@@ -54,7 +56,9 @@ pub(crate) async fn serve(
     let mut calls = InlineCalls::new(&executor);
     let builder = builder(&limits, executor);
     let io = AuthorityFilter::new(io, limits.handshake_timeout);
-    let io = TokioIo::new(PingLimit::new(io, offered.ping_interval_min));
+    let io = PingLimit::new(io, offered.ping_interval_min);
+    let outlet = Arc::<Outlet>::default();
+    let io = TokioIo::new(OutletIo { io, outlet: outlet.clone() });
     let service = RequestHandler {
         offered,
         permits: WatchPermits::new(&limits),
@@ -62,6 +66,7 @@ pub(crate) async fn serve(
         tls,
         loopback,
         attempts: LoginQueue::default(),
+        outlet,
     };
     let served = async {
         let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
@@ -90,6 +95,7 @@ struct RequestHandler {
     tls: Option<TlsStream>,
     loopback: Option<LocalMarker>,
     attempts: LoginQueue,
+    outlet: Arc<Outlet>,
 }
 
 impl Service<Request<Incoming>> for RequestHandler {
@@ -111,6 +117,7 @@ impl Service<Request<Incoming>> for RequestHandler {
             return services.clone().call(request);
         }
         request.extensions_mut().insert(self.permit.clone());
+        request.extensions_mut().insert(self.outlet.clone());
         if self.tls.is_some() {
             request.extensions_mut().insert(TlsMarker);
         }
@@ -125,6 +132,8 @@ fn builder(limits: &ClientLimits, executor: InlineExecutor) -> Builder<InlineExe
     let sends_pings = !limits.ping_interval.is_zero() && !limits.ping_timeout.is_zero();
     let mut builder = Builder::new(executor);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
+    // Otherwise each chunk is copied into a buffer, which keeps the size of the largest one.
+    builder.http1().writev(true);
     builder
         .http2()
         .timer(TokioTimer::new())

@@ -10,7 +10,7 @@ use quorate::api::{
 use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
-use crate::calls::large_body::measured;
+use crate::calls::large_body::{measured, streamed};
 use crate::calls::large_request::WriteTurn;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
@@ -39,7 +39,7 @@ impl Kv for MemberAccess {
             let RangeResponse { header, kvs, more, count } =
                 client.range(request).await.map_err(refusal::status)?;
             let range_response = PartialRange { header: Some(header), kvs, more, count };
-            return Ok(Response::new(stream::iter([Ok(RangePart { range_response })]).boxed()));
+            return Ok(streamed(stream::iter([Ok(RangePart { range_response })]).boxed()));
         }
         let mut first_header = None;
         let parts = client.range_parts(request).stream().map(move |part| {
@@ -56,14 +56,14 @@ impl Kv for MemberAccess {
                 range_response: PartialRange { header, kvs, more: more && is_last, count },
             })
         });
-        Ok(Response::new(parts.boxed()))
+        Ok(streamed(parts.boxed()))
     }
 
     async fn put(&self, mut request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let turn = WriteTurn::of(&mut request);
         let (client, request) = self.admit(request).await?;
-        let client = turn.take(client).await?;
-        response(client.put_with(request)).await
+        let client = turn.take(client).await.map_err(refusal::status)?;
+        response(client.put_with(request)).await.map(measured)
     }
 
     async fn delete_range(
@@ -77,7 +77,10 @@ impl Kv for MemberAccess {
     async fn txn(&self, mut request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let turn = WriteTurn::of(&mut request);
         let (client, request) = self.admit(request).await?;
-        let client = if request.is_read_only() { client } else { turn.take(client).await? };
+        if request.is_read_only() {
+            turn.leave();
+        }
+        let client = turn.take(client).await.map_err(refusal::status)?;
         response(client.txn_with(request)).await.map(measured)
     }
 

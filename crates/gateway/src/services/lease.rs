@@ -10,6 +10,7 @@ use quorate_kv_api::protocol::{Query, Response as QueryResponse};
 use quorate_kv_api::{LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::calls::large_body::measured;
 use crate::proto::etcdserverpb::LeaseLeasesRequest;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::refusal;
@@ -61,7 +62,7 @@ impl Lease for MemberAccess {
         if found.ttl == found.granted_ttl && found.ttl > 0 {
             found.ttl -= 1;
         }
-        Ok(Response::new(found))
+        Ok(measured(Response::new(found)))
     }
 
     async fn lease_leases(
@@ -71,7 +72,7 @@ impl Lease for MemberAccess {
         let (client, _) = self.admit(request).await?;
         let known = client.backend().query(Query::Known(Box::new(Query::Leases)), client.timeout());
         match known.await.map_err(refusal::status)?.into_known().0 {
-            QueryResponse::Leases(leases) => Ok(Response::new(leases)),
+            QueryResponse::Leases(leases) => Ok(measured(Response::new(leases))),
             other => unreachable!("a request is answered in kind: {other:?}"),
         }
     }

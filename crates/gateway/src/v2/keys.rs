@@ -9,11 +9,13 @@ use http::header::{CONTENT_TYPE, HeaderMap, LOCATION};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use quorate::Error;
 use quorate::v2::{V2Action, V2Read, V2Request, V2Response, v2_path};
 
 use super::form::Form;
 use super::response::{self, ErrorJson};
-use super::{V2Handler, wait, wrong_method};
+use super::{TOO_LARGE, V2Handler, wait, wrong_method};
+use crate::calls::large_request::{ReceiveFailure, ReceivedRequest};
 
 /// A parsed request.
 #[derive(PartialEq, Debug)]
@@ -50,13 +52,18 @@ impl V2Handler {
         body: axum::body::Body,
     ) -> Result<Response, ErrorJson> {
         let invalid = |cause: String| ErrorJson::of_form(210, cause);
-        let body = match has_form(head) {
-            true => self.body(body).await.map_err(|cause| invalid(cause.to_owned()))?,
-            false => Bytes::new(),
-        };
+        let body = if has_form(head) { body } else { axum::body::Body::empty() };
+        let received =
+            ReceivedRequest::read_all(body, self.body_size_max, head.version, &self.operator);
+        let received = received.await.map_err(|failure| match failure {
+            ReceiveFailure::Overloaded => ErrorJson::of(Error::Overloaded),
+            ReceiveFailure::Broken(_) => invalid(TOO_LARGE.to_owned()),
+        })?;
+        let (body, turn) = received.into_write(&self.operator).await.map_err(ErrorJson::of)?;
         let form = Form::read(&body, head.uri.query().unwrap_or_default()).map_err(invalid)?;
         let (asked, is_short) = asked(&head.method, path, &form)?;
         let client = self.client(head).await.map_err(ErrorJson::of)?;
+        let client = turn.take(client).await.map_err(ErrorJson::of)?;
         let store = client.v2();
         let result = match asked {
             KeysRequest::Wait(asked) => return wait::respond(self, &store, asked).await,

@@ -5,11 +5,10 @@ use std::net::TcpStream;
 use std::task::Waker;
 use std::time::Duration;
 
-use quorate::monitoring::Metrics;
-use quorate::{ByteSize, Config, MemoryData, Node, Range};
-use quorate_gateway::Gateway;
+use quorate::Range;
 
 use crate::TestServer;
+use crate::memory::{small_server, until};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -67,10 +66,7 @@ const SERVING: [u8; 2] = [8, 1];
 
 #[test]
 fn an_unread_response_counts_for_the_memory_until_another_read_needs_that() {
-    let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(32));
-    let node = Node::open(config.request_timeout(Duration::from_secs(120))).unwrap();
-    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
-    let served = TestServer { node, gateway };
+    let served = small_server();
     for key in 0..10 {
         served.node.put(format!("a{key}"), vec![0; 1 << 20]).wait().unwrap();
     }
@@ -91,14 +87,7 @@ fn an_unread_response_counts_for_the_memory_until_another_read_needs_that() {
 
 #[test]
 fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
-    let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(32));
-    let node = Node::open(config.request_timeout(Duration::from_secs(120))).unwrap();
-    let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
-    let served = TestServer { node, gateway };
-    let until = |holds: fn(Metrics) -> bool| {
-        let pause = || served.node.after(Duration::from_millis(5)).wait().is_ok();
-        assert!((0..12_000).any(|_| pause() && holds(served.node.metrics())));
-    };
+    let served = small_server();
     let mut watch = Connection::to(&served);
     watch.call(1, b"\x41\x01a", "/etcdserverpb.Watch/Watch", b"\x0a\x03\x0a\x01a");
     let mut other = served.node.operator().request_account();
@@ -108,12 +97,12 @@ fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
     let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "AAAA".repeat(400_000));
     let head = "POST /v3/kv/put HTTP/1.1\r\nhost: localhost\r\ncontent-length:";
     write!(json, "{head} {}\r\n\r\n{body}", body.len()).unwrap();
-    until(|it| it.writers_waiting == 1);
+    until(&served, |it| it.writers_waiting == 1);
     Connection::to(&served).call(1, b"\x41\x01a", "/etcdserverpb.KV/Put", b"\x0a\x01b");
     drop(other);
-    until(|it| it.requests_size == 0 && it.responses_size > 1 << 20);
+    until(&served, |it| it.requests_size == 0 && it.responses_size > 1 << 20);
     drop(watch);
-    until(|it| it.responses_size == 0);
+    until(&served, |it| it.responses_size == 0);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod etcdctl;
 mod go;
 mod http;
 mod http2;
+mod memory;
 mod streams;
 mod tls;
 mod users;

@@ -15,20 +15,20 @@ use crate::TestServer;
 
 const WATCH_A: &str = r#"{"create_request":{"key":"YQ=="}}"#;
 
-fn connect(served: &TestServer) -> TcpStream {
+pub(crate) fn connect(served: &TestServer) -> TcpStream {
     let stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
     stream
 }
 
-fn websocket(served: &TestServer, origin: &str) -> Result<WebSocket<TcpStream>, String> {
+pub(crate) fn websocket(served: &TestServer, origin: &str) -> Result<WebSocket<TcpStream>, String> {
     let mut request = "ws://any/v3/watch".into_client_request().expect("it is a URL");
     request.headers_mut().insert("origin", origin.parse().expect("it is text"));
     let opened = tungstenite::client(request, connect(served));
     opened.map(|(socket, _)| socket).map_err(|error| error.to_string())
 }
 
-fn next(socket: &mut WebSocket<TcpStream>) -> Value {
+pub(crate) fn next(socket: &mut WebSocket<TcpStream>) -> Value {
     let text = socket.read().expect("a message").into_data();
     serde_json::from_slice::<Value>(&text).expect("it is JSON")["result"].take()
 }
