@@ -217,7 +217,8 @@ fn with_limits(given: &FlagValues, config: Config) -> Result<Config, BadValue> {
         txn_ops_max: limit("max-txn-ops", 8, 65_536)?,
         ..Limits::default()
     };
-    let quota = match given.parse::<i64>("quota-backend-bytes")? {
+    let stated_quota: i64 = given.parse("quota-backend-bytes")?;
+    let quota = match stated_quota {
         ..0 => None,
         0 => cfg!(feature = "rocksdb").then_some(DEFAULT_QUOTA),
         quota => {
@@ -228,7 +229,11 @@ fn with_limits(given: &FlagValues, config: Config) -> Result<Config, BadValue> {
         0 => 0,
         _ => given.limit("snapshot-count", 10_000_000)?,
     };
-    Ok(config.limits(limits).log_keep_entries(kept.into()).space_quota(quota))
+    Ok(config
+        .limits(limits)
+        .log_keep_entries(kept.into())
+        .space_quota(quota)
+        .quota_as_default(stated_quota == 0))
 }
 
 /// Raises the value of a flag to `min`, because etcd starts with any value.

@@ -83,6 +83,9 @@ fn data_beyond_the_budget_open_and_are_served() {
     node.close().wait().unwrap();
     let node = Node::open(config(&folder).memory(BUDGET).space_quota(ByteSize::gib(1))).unwrap();
     node.put("a stated quota", "wins").wait().unwrap();
+    node.close().wait().unwrap();
+    let of_program = config(&folder).space_quota(ByteSize::gib(2)).quota_as_default(true);
+    assert_eq!(Node::open(of_program.memory(BUDGET)).unwrap().metrics().space_quota, 16 << 20);
 }
 
 #[test]

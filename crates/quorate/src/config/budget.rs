@@ -29,6 +29,14 @@ impl Config {
         self
     }
 
+    /// Lets a smaller room for a state in memory win over the quota. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn quota_as_default(mut self, is_default: bool) -> Self {
+        self.is_quota_default = is_default;
+        self
+    }
+
     pub(crate) fn budget(&self) -> MemoryBudget {
         match (self.memory, &self.data) {
             (Some(size), _) => MemoryBudget::Stated(size),
@@ -110,9 +118,10 @@ impl MemoryBudget {
         self.part(32, ByteSize::mib(32))
     }
 
-    /// Returns the size of the large requests that the gateway holds until their turn.
+    /// Returns the size of the large requests that the gateway holds until their turn. Further
+    /// ones are refused. Unless the budget is stated, their four copies would fill the container.
     pub(crate) fn for_waiting_requests(self) -> ByteSize {
-        self.part(4, MEMORY_MAX)
+        self.part(if matches!(self, Self::Container { .. }) { 2 } else { 4 }, MEMORY_MAX)
     }
 
     pub(crate) fn for_responses(self) -> ByteSize {

@@ -61,7 +61,8 @@ impl MemberMemory {
             config.memory.is_none() && reader.size_bytes() > room.bytes() + room.bytes() / 16
         };
         let room = state_max.filter(|room| !is_refuted(room));
-        let quota = config.space_quota.or(engine_quota.into_iter().chain(room).min());
+        let default = config.space_quota.or(engine_quota).into_iter().chain(room).min();
+        let quota = config.space_quota.filter(|_| !config.is_quota_default).or(default);
         let gives_way = config.is_history_default && engine_quota.is_some();
         let mut history = config.kept_history;
         if let Some(history) = history.as_mut().filter(|_| gives_way) {

@@ -80,6 +80,11 @@ impl<T, R> Core<T, R> {
         self.reads.is_asking() && !(by_clock && self.may_read_by_clock(now))
     }
 
+    /// Returns the size of the log entries in memory.
+    pub(crate) fn log_memory(&self) -> u64 {
+        self.raw.store().size()
+    }
+
     /// Proposes all urgent commands, and as many others as the limit on unapplied bytes allows.
     fn propose(&mut self, now: Instant) {
         // The registration precedes all writes, or is lost together with them.

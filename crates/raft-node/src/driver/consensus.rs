@@ -271,6 +271,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         for (index, membership) in &outputs.memberships {
             self.monitor.logger.membership(*index, membership);
         }
+        self.monitor.metrics.log_memory.store(self.core.log_memory(), Ordering::Relaxed);
         for (peer, took) in outputs.round_trips {
             self.monitor.metrics.traffic.round_trip(peer, took);
         }

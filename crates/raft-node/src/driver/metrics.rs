@@ -20,6 +20,9 @@ pub struct DriverMetrics {
     pub log_syncs: Durations,
     /// Payload bytes written to the log.
     pub log_written: ByteSize,
+    /// The size of the log entries in memory. Not for applications.
+    #[doc(hidden)]
+    pub log_memory: ByteSize,
     /// Changes of the state, each by a run of log entries.
     pub applies: Durations,
     /// Commands of this member's callers, from the call to the response.
@@ -50,6 +53,7 @@ pub(super) struct LiveMetrics {
     // Each of these is written by one thread, which other threads must not slow down.
     pub(super) log_syncs: CachePadded<Histogram>,
     pub(super) log_written: AtomicU64,
+    pub(super) log_memory: CachePadded<AtomicU64>,
     pub(super) applies: CachePadded<Histogram>,
     pub(super) commands: CachePadded<Histogram>,
     pub(super) reads: Histogram,
@@ -106,6 +110,7 @@ impl LiveMetrics {
         DriverMetrics {
             log_syncs: self.log_syncs.read(),
             log_written: ByteSize::new(count(&self.log_written)),
+            log_memory: ByteSize::new(count(&self.log_memory)),
             applies: self.applies.read(),
             commands: self.commands.read(),
             reads: self.reads.read(),

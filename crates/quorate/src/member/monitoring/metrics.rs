@@ -81,11 +81,12 @@ pub struct Metrics {
 impl Metrics {
     /// Returns the bytes of memory by the name of their part. Not for applications.
     #[doc(hidden)]
-    pub fn memory_parts(&self) -> [(&'static str, u64); 5] {
+    pub fn memory_parts(&self) -> [(&'static str, u64); 6] {
         let of_store =
             |part: fn(StoreMetrics) -> ByteSize| self.store.map_or(0, |it| part(it).bytes());
         [
             ("engine", of_store(|it| it.memory)),
+            ("log", self.work.log_memory.bytes()),
             ("keys", of_store(|it| it.headers_memory)),
             ("events", of_store(|it| it.events_memory)),
             // Both count the large writes from the network that consensus has.

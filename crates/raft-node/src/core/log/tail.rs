@@ -157,6 +157,11 @@ impl Tail {
         self.unapplied.size
     }
 
+    /// Returns the size of the entries in memory.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
     /// Returns the size of the committed entries that are not applied.
     pub(crate) fn applicable_size(&self) -> u64 {
         self.unapplied.size.saturating_sub(self.uncommitted.size)
