@@ -17,7 +17,6 @@ mod engine;
 mod file;
 pub(crate) mod pointer;
 mod restore;
-mod row_thread;
 
 pub use engine::{CheckpointEngine, CheckpointOptions};
 pub use pointer::has_checkpoints;

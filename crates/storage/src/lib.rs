@@ -31,6 +31,8 @@ mod descriptors;
 mod engine;
 #[cfg(feature = "durable")]
 pub mod files;
+#[cfg(feature = "durable")]
+mod job_thread;
 mod key_index;
 mod latch;
 mod log;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -13,11 +14,11 @@ use quorate_types::{ByteSize, DataId};
 use super::file::{self, FileWriter, Label};
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
-use super::row_thread::RowThread;
 use crate::btree::Content;
 use crate::btree::rewrite::TableRewrite;
 use crate::descriptors::WaitPolicy;
 use crate::files::{create_folder, evict, is_removed, lock_file, sync_folder};
+use crate::job_thread::JobThread;
 use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds};
 use crate::{
@@ -82,7 +83,10 @@ pub(super) struct OpenCheckpoint {
     saved_number: AtomicU64,
     /// The memory for the content.
     room: u64,
-    rows: RowThread,
+    /// Allocates the rows of a large content, if the room is limited.
+    rows: JobThread,
+    /// The bytes written since a write last waited for a save.
+    unsaved_size: AtomicU64,
     latch: FailureLatch,
     pub(super) waits: WaitPolicy,
     /// The repairs that were not reported yet.
@@ -143,7 +147,7 @@ impl CheckpointEngine {
             Some(label) => expected(label),
             None => create_first(path, tables, options.data_id)?,
         };
-        let rows = room.map(|_| RowThread::start()).unwrap_or_default();
+        let rows = room.and_then(|_| JobThread::start("quorate-rows").ok()).unwrap_or_default();
         let content = read_checkpoint(&rows, path, label, tables)?;
         let mut newest = label.number;
         for (number, path) in checkpoints(path)? {
@@ -163,6 +167,7 @@ impl CheckpointEngine {
             saved_number: AtomicU64::new(label.number),
             room: room.map_or(u64::MAX, ByteSize::bytes),
             rows,
+            unsaved_size: AtomicU64::new(0),
             latch: FailureLatch::default(),
             waits: WaitPolicy::default(),
             repairs: Mutex::default(),
@@ -191,9 +196,17 @@ impl OpenCheckpoint {
         Ok(Label { number, data_id: self.data_id })
     }
 
-    /// Returns the memory of the rows that other threads than the [`RowThread`] may allocate.
+    /// Returns the memory of the rows that other threads than that of `rows` may allocate.
     pub(super) fn small_size(&self) -> u64 {
         self.room / 16
+    }
+
+    /// Limits the writes beside a save, which keeps the rows that they replace.
+    fn wait_for_save(&self, size: u64) {
+        if self.unsaved_size.fetch_add(size, Ordering::Relaxed) > self.small_size() {
+            self.unsaved_size.store(size, Ordering::Relaxed);
+            drop(self.saved.try_lock_for(SAVE_WAIT_MAX));
+        }
     }
 
     /// Returns the content, and waits for it while it is being read.
@@ -366,7 +379,7 @@ fn name(path: &Path, label: Label) -> Result<(), StorageError> {
 }
 
 fn read_checkpoint(
-    rows: &RowThread,
+    rows: &JobThread,
     folder: &Path,
     label: Label,
     tables: &[Table],
@@ -419,6 +432,9 @@ impl Engine for CheckpointEngine {
         if self.shared.room == u64::MAX || self.memory_bytes() < self.shared.small_size() {
             return self.shared.write(batch);
         }
+        if self.memory_bytes() > self.shared.room / 2 {
+            self.shared.wait_for_save(batch.size() as u64);
+        }
         let shared = self.shared.clone();
         let batch = batch.clone();
         self.shared.rows.run(move || shared.write(&batch))
@@ -439,8 +455,12 @@ impl Engine for CheckpointEngine {
         saved.map_err(|cause| shared.stop(cause))
     }
 
+    /// In limited memory it states less, so that the log stays short. A restart holds that once,
+    /// and the rows that it adds twice.
     fn flush_size(&self) -> u64 {
-        self.shared.current.read().content.bound().bytes
+        let bound = self.shared.current.read().content.bound();
+        let fitting = self.shared.room.saturating_sub(memory_of(bound)) / 3;
+        fitting.clamp(bound.bytes / 8, bound.bytes)
     }
 
     fn restore(&self) -> Result<Box<dyn Restore>, StorageError> {
@@ -484,6 +504,9 @@ impl Engine for CheckpointEngine {
 }
 
 const FIRST_NUMBER: u64 = 1;
+
+/// A save may wait for room on the disk, which only a deletion makes.
+const SAVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Bytes of a row in a file besides its key and value.
 const ROW_HEAD_SIZE: u64 = 8;

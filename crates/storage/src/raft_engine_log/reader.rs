@@ -1,13 +1,15 @@
 //! Reading of entries from raft-engine.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::thread;
 
+use parking_lot::Mutex;
 use quorate_types::{LogIndex, LogPosition, Term};
 use raft::eraftpb::{Entry, EntryType};
 use raft_engine::MessageExt;
 
 use super::store::{OpenLog, panic_text};
+use crate::job_thread::JobThread;
 use crate::log::check_range;
 use crate::{EntryKind, LogEntry, LogReader, Repair, ScrubStep, StorageError};
 
@@ -25,6 +27,9 @@ impl MessageExt for RaftEntry {
 /// The reader that [`RaftEngineLog`](super::RaftEngineLog) returns.
 pub(super) struct RaftEngineLogReader {
     pub(super) shared: Arc<OpenLog>,
+    /// Started by the first read. raft-engine caches the last block in a thread-local variable
+    /// without recording which log it is from, so no other log may use this thread.
+    pub(super) thread: Mutex<Option<JobThread>>,
 }
 
 impl LogReader for RaftEngineLogReader {
@@ -36,22 +41,24 @@ impl LogReader for RaftEngineLogReader {
     ) -> Result<Vec<LogEntry>, StorageError> {
         let shared = &self.shared;
         shared.latch.check()?;
+        let mut thread = self.thread.lock();
         // Locked until the end, so that no entries are replaced and no files removed meanwhile.
         let _unchanged = shared.changes.read();
         let (state, region) = shared.state();
         if !check_range(&state, first, end)? {
             return Ok(Vec::new());
         }
-        // raft-engine caches the last block in a thread-local variable without recording which log
-        // it is from; a new thread has an empty cache.
-        let read = || fetch(shared, region, first.get(), end.get(), bytes_max);
-        let entries = thread::scope(|scope| {
-            let reader = thread::Builder::new().name("quorate-log-read".to_owned());
-            let reader = reader
-                .spawn_scoped(scope, read)
-                .map_err(|error| StorageError::io("read", &shared.path, error))?;
-            reader.join().unwrap_or_else(|panic| Err(shared.corrupt(panic_text(&*panic))))
-        });
+        let thread = match &mut *thread {
+            Some(thread) => thread,
+            none => none.insert(
+                JobThread::start("quorate-log-read")
+                    .map_err(|error| StorageError::io("read", &shared.path, error))?,
+            ),
+        };
+        let log = shared.clone();
+        let read = move || fetch(&log, region, first.get(), end.get(), bytes_max);
+        let entries = catch_unwind(AssertUnwindSafe(|| thread.run(read)))
+            .unwrap_or_else(|panic| Err(shared.corrupt(panic_text(&*panic))));
         entries.inspect_err(|failure| _ = shared.note_damage(failure))
     }
 

@@ -366,7 +366,7 @@ impl LogStore for RaftEngineLog {
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
-        Arc::new(RaftEngineLogReader { shared: Arc::clone(&self.shared) })
+        Arc::new(RaftEngineLogReader { shared: Arc::clone(&self.shared), thread: Mutex::default() })
     }
 }
 
@@ -421,7 +421,7 @@ impl OpenLog {
     }
 
     /// Makes raft-engine remove the files that it no longer needs, and copy the remaining entries
-    /// out of old ones. Must run on a thread of its own, see [`LogReader::entries`] of this store.
+    /// out of old ones. Must run on a thread of its own, as the reads of [`RaftEngineLogReader`] do.
     fn remove_files(&self) {
         let _exclusive = self.changes.write();
         if self.latch.is_stopped() {

@@ -1,28 +1,28 @@
-//! The one thread that allocates the rows of a large content in limited memory.
+//! One lasting thread for jobs that allocate much.
 //!
-//! Allocators keep freed memory for the thread that has allocated it. A content that one thread
-//! has read and another one replaces would so take its memory twice.
+//! Allocators keep freed memory for the thread that has allocated it. Jobs on changing threads
+//! would so take their memory many times.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, JoinHandle};
 
-type RowJob = Box<dyn FnOnce() + Send>;
+type ThreadJob = Box<dyn FnOnce() + Send>;
 
 /// Without a thread, callers do their jobs themselves.
 #[derive(Default)]
-pub(super) struct RowThread(Option<(Sender<RowJob>, JoinHandle<()>)>);
+pub(crate) struct JobThread(Option<(Sender<ThreadJob>, JoinHandle<()>)>);
 
-impl RowThread {
-    pub(super) fn start() -> Self {
-        let (sender, jobs) = mpsc::channel::<RowJob>();
-        let thread = thread::Builder::new().name("quorate-rows".to_owned());
+impl JobThread {
+    pub(crate) fn start(name: &str) -> std::io::Result<Self> {
+        let (sender, jobs) = mpsc::channel::<ThreadJob>();
+        let thread = thread::Builder::new().name(name.to_owned());
         let started = thread.spawn(move || jobs.into_iter().for_each(|job| job()));
-        Self(started.ok().map(|thread| (sender, thread)))
+        Ok(Self(Some((sender, started?))))
     }
 
     /// Waits for the result of a job. Its panic is the caller's.
-    pub(super) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let Some((jobs, _)) = &self.0 else { return job() };
         let (sender, result) = mpsc::sync_channel(1);
         let job = move || drop(sender.send(catch_unwind(AssertUnwindSafe(job))));
@@ -31,7 +31,7 @@ impl RowThread {
     }
 }
 
-impl Drop for RowThread {
+impl Drop for JobThread {
     fn drop(&mut self) {
         if let Some((jobs, thread)) = self.0.take() {
             drop(jobs);
