@@ -103,3 +103,23 @@ fn a_worker_refuses_writes_beyond_its_memory() {
     drop(other);
     first.wait().unwrap();
 }
+
+#[test]
+fn a_member_without_callers_stops_the_writes_that_would_fill_its_memory() {
+    let folders = [(); 2].map(|()| TempDir::new().unwrap());
+    let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", crate::ports::free_port()));
+    let [large, small] = [(0, ByteSize::gib(1)), (1, BUDGET)].map(|(index, budget)| {
+        let config = config(&folders[index]).memory(budget).over_tcp(Security::Insecure);
+        Replica::start(config.at(&addresses[index]), Replicas::list(addresses.clone()).voters(2))
+            .unwrap()
+    });
+    small.on_ready().wait().unwrap();
+    let db = wait_for("a member", || large.operator());
+    let refusal = (1..12_000).find_map(|count| {
+        db.after(Duration::from_millis(10)).wait().unwrap();
+        db.put(format!("k/{count}"), vec![0; if count < 10 { 1 << 20 } else { 1_000 }]).wait().err()
+    });
+    assert!(matches!(refusal, Some(Error::Refused(KvError::NoSpace))), "{refusal:?}");
+    db.delete_prefix("k/").wait().unwrap();
+    wait_for("room", || db.put("k", "v").wait().ok());
+}

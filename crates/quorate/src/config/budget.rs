@@ -68,9 +68,12 @@ impl Config {
                 MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
                 _ => most.commands_pending_size_max,
             },
-            message_size_max: budget.part(256, most.message_size_max),
+            message_size_max: budget.part(512, most.message_size_max),
             log_cache_size: budget.part(32, most.log_cache_size),
-            unapplied_size_max: budget.part(8, most.unapplied_size_max),
+            unapplied_size_max: match budget {
+                MemoryBudget::Unlimited => most.unapplied_size_max,
+                _ => budget.part(32, most.unapplied_size_max),
+            },
             log_read_size: budget.part(64, most.log_read_size),
             ..most
         }

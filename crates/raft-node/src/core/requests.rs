@@ -37,7 +37,9 @@ impl<T, R> Core<T, R> {
             return;
         }
         let mut commands = self.proposals.take_urgent(now);
-        let sent_max = FORWARDED_SIZE_MAX.min(self.tuning.commands_pending_size_max.bytes());
+        let sent_max = (self.unapplied_size_max() / 2)
+            .clamp(FORWARDED_SIZE_MAX / 8, FORWARDED_SIZE_MAX)
+            .min(self.tuning.commands_pending_size_max.bytes());
         while self.proposals.sent_size() < sent_max
             && let Some(command) = self.proposals.take_next(now)
         {
@@ -78,6 +80,11 @@ impl<T, R> Core<T, R> {
     /// Returns the same for a read, which cannot join a round or request that has begun.
     pub(crate) fn collects_reads(&self, by_clock: bool, now: Instant) -> bool {
         self.reads.is_asking() && !(by_clock && self.may_read_by_clock(now))
+    }
+
+    /// Returns the limit for the entries that are not applied.
+    pub(crate) fn unapplied_size_max(&self) -> u64 {
+        self.tuning.unapplied_size_max.bytes()
     }
 
     /// Returns the size of the log entries in memory.

@@ -42,6 +42,7 @@ pub(super) struct Applier<M: StateMachine> {
     monitor: Monitor,
     /// Entries that will be applied together.
     run: Vec<CommittedEntry>,
+    run_size_max: usize,
     /// The members that were last reported to consensus.
     reported: Option<Arc<TargetMembership>>,
     damage: DamageReporter<M::Response>,
@@ -58,7 +59,7 @@ impl<M: StateMachine> ActorWork<ApplyJob> for Applier<M> {
             match job {
                 ApplyJob::Apply(entries) => {
                     size += decode(entries, &mut self.run)?;
-                    if size < RUN_SIZE_MAX {
+                    if size < self.run_size_max {
                         continue;
                     }
                     self.apply()?;
@@ -93,10 +94,22 @@ impl<M: StateMachine> Applier<M> {
         reports: Mailbox<M::Response>,
         monitor: Monitor,
         is_damaged: bool,
+        unapplied_size_max: u64,
     ) -> Self {
+        let run_size_max = (unapplied_size_max / 4).min(RUN_SIZE_MAX) as usize;
         let reported = machine.roster();
         let damage = DamageReporter::of(&machine, &reports);
-        Self { machine, snapshots, reports, monitor, run: Vec::new(), reported, damage, is_damaged }
+        Self {
+            machine,
+            snapshots,
+            reports,
+            monitor,
+            run: Vec::new(),
+            run_size_max,
+            reported,
+            damage,
+            is_damaged,
+        }
     }
 
     /// Notifies consensus if the state waits for its repair. Only this thread does, so that the
@@ -259,7 +272,7 @@ pub(super) const THREAD: &str = "quorate-apply";
 
 /// Payload bytes applied in one change. Limits its memory and how long callers of its first command
 /// wait.
-const RUN_SIZE_MAX: usize = 4 << 20;
+const RUN_SIZE_MAX: u64 = 4 << 20;
 /// The most callers that the state machine's thread notifies itself. More of them would delay the
 /// next change.
 const INLINE_RESPONSES_MAX: usize = 4;

@@ -200,8 +200,14 @@ impl<R: Send + 'static> Driver<R> {
         })?;
         let damage = DamageReporter::of(&machine, mailbox);
         let is_damaged = core.is_state_damaged();
-        let applier =
-            Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), is_damaged);
+        let applier = Applier::new(
+            machine,
+            snapshots.clone(),
+            mailbox.clone(),
+            monitor(),
+            is_damaged,
+            core.unapplied_size_max(),
+        );
         self.spawn(apply::THREAD, move || {
             drop(applying.run(Box::new(applier)));
             applying.close();

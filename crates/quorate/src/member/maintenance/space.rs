@@ -70,6 +70,8 @@ pub struct SpaceMaintenance {
     /// The earliest time of the next compaction, and the size of the changes at the last one.
     compacted: (Instant, u64),
     was_full: bool,
+    /// The size of a state in memory at the last step, if it exceeded its room without garbage.
+    size_beyond_room: Option<u64>,
     /// The earliest time of the next warning about the memory.
     next_warning: Instant,
 }
@@ -107,9 +109,13 @@ impl SpaceMaintenance {
             let member = member.member_id;
             defer(Level::WARN, move || warn!(%member, %problem, "memory is running out"));
         }
+        let is_beyond_room =
+            member.memory.limits_state && reader.size_bytes() >= member.memory.quota.size();
+        self.guard_memory(member, reader, is_beyond_room);
         let facts = SpaceFacts {
             member: member.member_id,
-            leads: member.driver.leadership().leads,
+            // A leader with more memory keeps more history.
+            leads: is_beyond_room || member.driver.leadership().leads,
             quota: member.memory.quota,
             room: &member.room,
         };
@@ -122,6 +128,18 @@ impl SpaceMaintenance {
             let _abandoned = member.driver.flush();
         }
         Ok(work.next.unwrap_or(Instant::MAX))
+    }
+
+    /// Raises the alarm if the writes of other members grow a state that has no more memory.
+    fn guard_memory(&mut self, member: &Member, reader: &Reader, is_beyond_room: bool) {
+        let size = (is_beyond_room && reader.collected() >= reader.compact_revision())
+            .then(|| reader.size_bytes());
+        let before = std::mem::replace(&mut self.size_beyond_room, size);
+        let is_raised = || reader.alarms().iter().any(|it| it.member_id == member.member_id.get());
+        if before.is_some() && size > before && !is_raised() {
+            let _abandoned =
+                member.propose(&SpaceQuota::alarm_command(member.member_id), CHORE_TIMEOUT);
+        }
     }
 
     /// Returns the work that is due.
