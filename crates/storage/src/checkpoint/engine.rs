@@ -328,8 +328,8 @@ impl OpenCheckpoint {
         self.latch.stop(cause)
     }
 
+    /// The caller of the engine holds the lock of the writer.
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        let writer = self.writer.lock();
         self.latch.check()?;
         let is_range = |op: WriteOp<'_>| matches!(op, WriteOp::DeleteRange { .. });
         let is_short = batch.ops().len() <= DIRECT_CHANGES_MAX && batch.size() <= DIRECT_SIZE_MAX;
@@ -345,7 +345,6 @@ impl OpenCheckpoint {
         new.version += 1;
         let left = new.content.bound().records;
         let old = std::mem::replace(&mut *self.current.write(), new);
-        drop(writer);
         drop_content(old.content, left);
         Ok(())
     }
@@ -430,6 +429,7 @@ fn drop_content(content: Content, left: u64) {
 impl Engine for CheckpointEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         if self.shared.room == u64::MAX || self.memory_bytes() < self.shared.small_size() {
+            let _writer = self.shared.writer.lock();
             return self.shared.write(batch);
         }
         if self.memory_bytes() > self.shared.room / 2 {
@@ -437,6 +437,8 @@ impl Engine for CheckpointEngine {
         }
         let shared = self.shared.clone();
         let batch = batch.clone();
+        // A job must not wait for the lock, whose holder may wait for the thread.
+        let _writer = self.shared.writer.lock();
         self.shared.rows.run(move || shared.write(&batch))
     }
 

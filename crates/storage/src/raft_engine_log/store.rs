@@ -421,7 +421,7 @@ impl OpenLog {
     }
 
     /// Makes raft-engine remove the files that it no longer needs, and copy the remaining entries
-    /// out of old ones. Must run on a thread of its own, as the reads of [`RaftEngineLogReader`] do.
+    /// out of old ones. Must run on a thread of its own, see [`RaftEngineLogReader`].
     fn remove_files(&self) {
         let _exclusive = self.changes.write();
         if self.latch.is_stopped() {

@@ -22,7 +22,7 @@ fn it_conforms_without_the_memory_for_two_contents() {
 }
 
 #[test]
-fn readers_see_the_old_or_the_new_content_while_a_restore_is_read() {
+fn readers_and_writers_wait_while_a_restore_is_read() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open_tight(folder.path());
     put(&engine, "key", b"old");
@@ -30,7 +30,11 @@ fn readers_see_the_old_or_the_new_content_while_a_restore_is_read() {
     (0..50_000_u32).for_each(|key| restore.put(TABLES[0], &key.to_be_bytes(), b"").unwrap());
     restore.put(TABLES[0], b"key", b"new").unwrap();
     std::thread::scope(|scope| {
-        scope.spawn(|| while engine.get(TABLES[0], b"key").unwrap().unwrap() == "old" {});
+        scope.spawn(|| {
+            while engine.get(TABLES[0], b"key").unwrap().unwrap() == "old" {
+                put(&engine, "other", b"");
+            }
+        });
         scope.spawn(|| {
             while engine.view().unwrap().get(TABLES[0], b"key").unwrap().unwrap() == "old" {}
         });
