@@ -15,7 +15,7 @@ use super::monitor::Monitor;
 use super::snapshot::SnapshotExchange;
 use super::stop::StopCause;
 use super::sync::channel::Receiver;
-use crate::core::{Input, Install};
+use crate::core::{Core, Input, Install};
 use crate::machine::{Flusher, MachineError, RepairOrder, StateMachine};
 use crate::membership::target::TargetMembership;
 use crate::recovery::committed_entry;
@@ -88,15 +88,15 @@ impl<M: StateMachine> ActorWork<ApplyJob> for Applier<M> {
 }
 
 impl<M: StateMachine> Applier<M> {
-    pub(super) fn new(
+    pub(super) fn new<T>(
         machine: M,
         snapshots: Arc<SnapshotExchange<M::Response>>,
         reports: Mailbox<M::Response>,
         monitor: Monitor,
-        is_damaged: bool,
-        unapplied_size_max: u64,
+        core: &Core<T, M::Response>,
     ) -> Self {
-        let run_size_max = (unapplied_size_max / 4).min(RUN_SIZE_MAX) as usize;
+        let is_damaged = core.is_state_damaged();
+        let run_size_max = (core.unapplied_size_max() / 4).min(RUN_SIZE_MAX) as usize;
         let reported = machine.roster();
         let damage = DamageReporter::of(&machine, &reports);
         Self {

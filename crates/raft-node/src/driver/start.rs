@@ -199,15 +199,7 @@ impl<R: Send + 'static> Driver<R> {
             log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
         })?;
         let damage = DamageReporter::of(&machine, mailbox);
-        let is_damaged = core.is_state_damaged();
-        let applier = Applier::new(
-            machine,
-            snapshots.clone(),
-            mailbox.clone(),
-            monitor(),
-            is_damaged,
-            core.unapplied_size_max(),
-        );
+        let applier = Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), &core);
         self.spawn(apply::THREAD, move || {
             drop(applying.run(Box::new(applier)));
             applying.close();
