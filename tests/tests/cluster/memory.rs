@@ -123,3 +123,14 @@ fn a_member_without_callers_stops_the_writes_that_would_fill_its_memory() {
     db.delete_prefix("k/").wait().unwrap();
     wait_for("room", || db.put("k", "v").wait().ok());
 }
+
+#[test]
+fn a_restart_applies_its_log_in_short_runs() {
+    let folder = TempDir::new().unwrap();
+    let node = Node::open(config(&folder).memory(ByteSize::gib(1))).unwrap();
+    (0..12).for_each(|_| drop(node.put("k", vec![0; 300_000]).wait().unwrap()));
+    node.kill();
+    let node = Node::open(config(&folder).memory(BUDGET)).unwrap();
+    assert_eq!(node.get("k").wait().unwrap().unwrap().version, 12);
+    assert!(node.metrics().work.applies.count() >= 12);
+}

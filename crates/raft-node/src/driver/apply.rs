@@ -51,18 +51,24 @@ pub(super) struct Applier<M: StateMachine> {
 }
 
 impl<M: StateMachine> ActorWork<ApplyJob> for Applier<M> {
-    /// Applies all queued entries as one change of the state.
+    /// Applies the queued entries in as few changes of the state as their size allows.
     fn work(&mut self, jobs: &mut VecDeque<ApplyJob>) -> Result<Option<Deadline>, StopCause> {
         let _relayed = self.monitor.relay.take_over();
         let mut size = 0;
         for job in jobs.drain(..) {
             match job {
                 ApplyJob::Apply(entries) => {
-                    size += decode(entries, &mut self.run)?;
-                    if size < self.run_size_max {
-                        continue;
+                    // After a restart, one job has all entries since the last flush.
+                    for entry in entries {
+                        size += entry.data.len();
+                        let entry = committed_entry(entry);
+                        self.run.push(entry.map_err(|detail| StopCause::CorruptEntry { detail })?);
+                        if size >= self.run_size_max {
+                            self.apply()?;
+                            size = 0;
+                        }
                     }
-                    self.apply()?;
+                    continue;
                 }
                 ApplyJob::Install(install) => self.install(install)?,
                 ApplyJob::OpenSnapshot(to) => self.open_snapshot(to)?,
@@ -208,16 +214,6 @@ pub(super) fn is_short(entries: &[LogEntry], is_quick: fn(&[u8]) -> bool) -> boo
             count += entry.commands.len();
             count <= SHORT_COMMANDS_MAX && entry.commands.iter().all(|it| is_quick(&it.payload))
         })
-}
-
-/// Decodes entries into `run`; returns their payload size in bytes.
-fn decode(entries: Vec<LogEntry>, run: &mut Vec<CommittedEntry>) -> Result<usize, StopCause> {
-    let mut size = 0;
-    for entry in entries {
-        size += entry.data.len();
-        run.push(committed_entry(entry).map_err(|detail| StopCause::CorruptEntry { detail })?);
-    }
-    Ok(size)
 }
 
 /// The reason for a flush.
