@@ -10,6 +10,8 @@ mod clock_reads;
 mod cluster;
 #[path = "core/follower_reads.rs"]
 mod follower_reads;
+#[path = "core/forks.rs"]
+mod forks;
 #[path = "core/hostile.rs"]
 mod hostile;
 #[path = "core/membership.rs"]

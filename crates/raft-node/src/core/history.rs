@@ -28,6 +28,8 @@ pub(super) struct History {
     newest: Option<(Era, Instant)>,
     /// When each peer with another history was last sent the lineage.
     notified: BTreeMap<MemberId, Instant>,
+    /// The error with which this member stops, and until when it waits for a more exact one.
+    contradiction: Option<(CoreError, Instant)>,
 }
 
 impl History {
@@ -39,6 +41,7 @@ impl History {
             ids: [17, 34].map(|bits| SplitMix64::new(seed.rotate_left(bits))),
             newest: None,
             notified: BTreeMap::new(),
+            contradiction: None,
         }
     }
 }
@@ -203,6 +206,36 @@ impl<T, R> Core<T, R> {
         }
         self.send_lineage(from, now);
         Ok(())
+    }
+
+    /// Delays the stop if a leader contradicts a committed entry before its own era has begun.
+    /// Only its next tip shows the fork, and brings the lineage with the length of its side.
+    ///
+    /// # Errors
+    ///
+    /// `error`, in each other case.
+    pub(super) fn await_lineage(
+        &mut self,
+        error: CoreError,
+        now: Instant,
+    ) -> Result<(), CoreError> {
+        let last = self.lineage().tip().map_or(0, |tip| tip.last);
+        if !matches!(error, CoreError::HistoryContradicted { index } if index.get() <= last) {
+            return Err(error);
+        }
+        let deadline = now + self.tuning.election_timeout * TIMEOUTS_OF_TIP;
+        self.history.contradiction = Some((error, deadline));
+        Ok(())
+    }
+
+    /// Returns whether this member is about to stop, and takes no message except a lineage.
+    pub(super) fn awaits_lineage(&self) -> bool {
+        self.history.contradiction.is_some()
+    }
+
+    /// Returns the error with which it stops because no lineage has come.
+    pub(super) fn overdue_contradiction(&mut self, now: Instant) -> Option<CoreError> {
+        self.history.contradiction.take_if(|(_, deadline)| *deadline <= now).map(|it| it.0)
     }
 
     /// Returns whether a message would help to elect a log that lacks a committed entry.

@@ -39,7 +39,7 @@ impl<T, R> Core<T, R> {
         let tip = sender.and_then(|sender| sender.tip);
         // A member that has lost its whole folder has nothing to keep, and is refused as such.
         let is_compared = !sender.is_some_and(|it| self.peers.is_other_folder(from, it.data));
-        let agrees = !is_compared || self.agrees_with(from, tip, now);
+        let agrees = (!is_compared || self.agrees_with(from, tip, now)) && !self.awaits_lineage();
         // Notices are handled before the sender is checked: two members that reject each other
         // would otherwise exchange them forever.
         match body {
@@ -53,10 +53,15 @@ impl<T, R> Core<T, R> {
             _ => {}
         }
         if self.heeds(from, sender, now) {
+            let mut is_before_era = false;
             if let PeerBody::Raft(message) = &body {
                 self.check_eras(message, tip)?;
+                is_before_era = tip.is_some_and(|tip| tip.term < message.term);
             }
-            self.on_body(from, body, now)?;
+            match self.on_body(from, body, now) {
+                Err(error) if is_before_era => self.await_lineage(error, now)?,
+                handled => handled?,
+            }
         } else if is_of_leader(&body) {
             self.hear_refused_leader(from, now)?;
         }

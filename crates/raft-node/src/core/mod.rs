@@ -328,7 +328,9 @@ impl<T, R> Core<T, R> {
     ///
     /// On a broken invariant of this crate or of `raft`; the member must stop.
     pub fn poll(&mut self, now: Instant) -> Result<Outputs<T, R>, CoreError> {
-        if let Some(verdict) = self.rivals.verdict.take() {
+        if let Some(verdict) =
+            self.rivals.verdict.take().or_else(|| self.overdue_contradiction(now))
+        {
             return Err(verdict);
         }
         self.advance_clock(now);

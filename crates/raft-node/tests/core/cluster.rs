@@ -69,7 +69,7 @@ struct Member {
 #[derive(Clone, Debug)]
 pub(crate) struct SentMessage {
     pub(crate) from: usize,
-    to: usize,
+    pub(crate) to: usize,
     pub(crate) message: Bytes,
     /// The last index of the sender's log on its disk.
     pub(crate) log_last: LogIndex,
@@ -252,6 +252,10 @@ impl Cluster {
 
     pub(crate) fn take_messages(&mut self, from: usize, to: usize) -> Vec<Bytes> {
         self.messages.remove(&(from, to)).unwrap_or_default().into()
+    }
+
+    pub(crate) fn keep_eras(&mut self, member: usize) {
+        self.members[member].core.learn_lineage(Default::default());
     }
 
     pub(crate) fn cut(&mut self, member: usize) {

@@ -310,6 +310,7 @@ fn only_a_peer_that_knows_a_member_can_send_it_contacts() {
                 boot_id: 9,
                 version: 1,
                 changed: 1_000,
+                ..Sender::default()
             }),
         };
         let response = cluster.contact(0, message.encode_to_vec().into()).expect("an answer");

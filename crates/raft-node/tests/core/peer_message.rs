@@ -8,7 +8,7 @@ use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerMessage {
-    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20")]
+    #[prost(oneof = "PeerBody", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 20, 21")]
     pub(crate) kind: Option<PeerBody>,
     #[prost(message, optional, tag = "15")]
     pub(crate) sender: Option<Sender>,
@@ -26,6 +26,8 @@ pub(crate) struct Sender {
     pub(crate) version: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) changed: u64,
+    #[prost(bytes = "bytes", tag = "8")]
+    pub(crate) tip: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -62,6 +64,8 @@ pub(crate) enum PeerBody {
     SnapshotRequest(SnapshotRequest),
     #[prost(message, tag = "20")]
     EarlyResponses(CommandBatch),
+    #[prost(bytes = "bytes", tag = "21")]
+    Lineage(Bytes),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -155,6 +159,8 @@ pub(crate) struct RaftMessage {
     pub(crate) context: Bytes,
     #[prost(message, optional, tag = "13")]
     pub(crate) snapshot: Option<Snapshot>,
+    #[prost(bytes = "bytes", repeated, tag = "14")]
+    pub(crate) eras: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -285,6 +291,7 @@ impl PeerBody {
             | Self::Resources(_)
             | Self::Clock(_)
             | Self::SnapshotRequest(_)
+            | Self::Lineage(_)
             | Self::ViewPart(_)
             | Self::ViewQuestion(_) => {}
         }
@@ -318,7 +325,10 @@ impl PeerBody {
                 members.flat_map(|it| [&mut it.member, &mut it.matched, &mut it.silent]).collect()
             }
             Self::SnapshotRequest(request) => vec![&mut request.index],
-            Self::HealthReportRequest(_) | Self::Resources(_) | Self::Clock(_) => Vec::new(),
+            Self::HealthReportRequest(_)
+            | Self::Resources(_)
+            | Self::Lineage(_)
+            | Self::Clock(_) => Vec::new(),
         }
     }
 }

@@ -220,6 +220,7 @@ fn message(outbound: &Outbound) -> String {
         PeerBody::HealthReport(_) => "this is how we are".to_owned(),
         PeerBody::HealthReportRequest(_) => "how are we?".to_owned(),
         PeerBody::Resources(_) => "resources".to_owned(),
+        PeerBody::Lineage(_) => "lineage".to_owned(),
         PeerBody::Clock(_) => "time of day".to_owned(),
         PeerBody::EarlyResponses(batch) => format!("{} early responses", batch.commands.len()),
         PeerBody::SnapshotRequest(request) => format!("snapshot with {}, please", request.index),
