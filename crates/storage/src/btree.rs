@@ -10,6 +10,8 @@ mod keys;
 #[cfg(feature = "durable")]
 pub(crate) mod rewrite;
 mod rows;
+#[cfg(feature = "durable")]
+mod unshared;
 mod value;
 
 use std::sync::Arc;

@@ -15,6 +15,7 @@
 
 mod engine;
 mod file;
+mod old_views;
 pub(crate) mod pointer;
 mod restore;
 

@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use quorate_types::{ByteSize, DataId};
 
 use super::file::{self, FileWriter, Label};
+use super::old_views::OldViews;
 use super::pointer::{self, POINTER_NAME, checkpoint_path, checkpoints, generation_of_rocks};
 use super::restore::CheckpointRestore;
 use crate::btree::Content;
@@ -87,6 +88,7 @@ pub(super) struct OpenCheckpoint {
     rows: JobThread,
     /// The bytes written since a write last waited for a save.
     unsaved_size: AtomicU64,
+    old_views: OldViews,
     latch: FailureLatch,
     pub(super) waits: WaitPolicy,
     /// The repairs that were not reported yet.
@@ -168,6 +170,7 @@ impl CheckpointEngine {
             room: room.map_or(u64::MAX, ByteSize::bytes),
             rows,
             unsaved_size: AtomicU64::new(0),
+            old_views: OldViews::default(),
             latch: FailureLatch::default(),
             waits: WaitPolicy::default(),
             repairs: Mutex::default(),
@@ -199,6 +202,10 @@ impl OpenCheckpoint {
     /// Returns the memory of the rows that other threads than that of `rows` may allocate.
     pub(super) fn small_size(&self) -> u64 {
         self.room / 16
+    }
+
+    fn content_size(&self) -> u64 {
+        memory_of(self.current.read().content.bound())
     }
 
     /// Limits the writes beside a save, which keeps the rows that they replace.
@@ -439,7 +446,14 @@ impl Engine for CheckpointEngine {
         let batch = batch.clone();
         // A job must not wait for the lock, whose holder may wait for the thread.
         let _writer = self.shared.writer.lock();
-        self.shared.rows.run(move || shared.write(&batch))
+        self.shared.rows.run(move || {
+            let before = shared.content_size();
+            shared.write(&batch)?;
+            let changed = batch.size() as u64 + before.abs_diff(shared.content_size());
+            let current = || shared.current.read().content.clone();
+            shared.old_views.note_change(changed, shared.small_size() / 4, current);
+            Ok(())
+        })
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
@@ -448,7 +462,11 @@ impl Engine for CheckpointEngine {
     }
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
-        Ok(Arc::new(self.shared.loaded()?.content.clone()))
+        let view = Arc::new(self.shared.loaded()?.content.clone());
+        if memory_of(view.bound()) > self.shared.small_size() {
+            self.shared.old_views.add(&view);
+        }
+        Ok(view)
     }
 
     fn flush(&self) -> Result<(), StorageError> {
@@ -475,7 +493,7 @@ impl Engine for CheckpointEngine {
     }
 
     fn memory_bytes(&self) -> u64 {
-        memory_of(self.shared.current.read().content.bound())
+        self.shared.content_size() + self.shared.old_views.size()
     }
 
     fn is_reclaiming(&self) -> bool {

@@ -226,3 +226,25 @@ fn each_engine_refuses_a_folder_of_the_other() {
     assert!(matches!(open(&first).map(drop), Err(StorageError::Corrupt { .. })));
     assert!(matches!(rocks(&second), Err(StorageError::Corrupt { .. })));
 }
+
+#[test]
+fn the_size_includes_the_replaced_rows_that_a_view_keeps() {
+    let folder = tempfile::tempdir().unwrap();
+    let room = Some(ByteSize::mib(2));
+    let engine =
+        CheckpointEngine::open_within(folder.path(), &TABLES, Default::default(), room).unwrap();
+    let overwrite = |keys: u32| {
+        for count in 0..1_000 {
+            let mut batch = WriteBatch::new();
+            batch.put(TABLES[0], format!("{:04}", count % keys), vec![7; 1_000]);
+            engine.write(&batch).unwrap();
+        }
+        engine.size_bytes()
+    };
+    let plain = overwrite(1_000);
+    let views = [(); 2].map(|()| engine.view().unwrap());
+    assert!((10_000..20_000).contains(&(overwrite(10) - plain)));
+    assert!((1_000_000..1_100_000).contains(&(overwrite(1_000) - plain)));
+    drop(views);
+    assert_eq!(engine.size_bytes(), plain);
+}
