@@ -69,12 +69,12 @@ impl Config {
                 _ => most.commands_pending_size_max,
             },
             message_size_max: budget.part(512, most.message_size_max),
-            log_cache_size: budget.part(32, most.log_cache_size),
+            log_cache_size: budget.buffer(32, most.log_cache_size),
             unapplied_size_max: match budget {
                 MemoryBudget::Unlimited => most.unapplied_size_max,
-                _ => budget.part(32, most.unapplied_size_max),
+                _ => budget.buffer(32, most.unapplied_size_max),
             },
-            log_read_size: budget.part(64, most.log_read_size),
+            log_read_size: budget.buffer(64, most.log_read_size),
             ..most
         }
     }
@@ -105,20 +105,20 @@ impl MemoryBudget {
 
     /// Returns the size of RocksDB's cache, and again of its write buffer.
     pub(crate) fn for_rocksdb(self) -> ByteSize {
-        self.part(8, ByteSize::mib(64))
+        self.buffer(8, ByteSize::mib(64))
     }
 
     pub(crate) fn for_headers(self) -> ByteSize {
-        self.part(16, ByteSize::mib(32))
+        self.buffer(16, ByteSize::mib(32))
     }
 
     pub(crate) fn for_events(self) -> ByteSize {
-        self.part(32, ByteSize::mib(16))
+        self.buffer(32, ByteSize::mib(16))
     }
 
     /// Returns the size of the writes that may pass through consensus at once.
     pub(crate) fn for_requests(self) -> ByteSize {
-        self.part(32, ByteSize::mib(32))
+        self.buffer(32, ByteSize::mib(32))
     }
 
     /// Returns the size of the large requests that the gateway holds until their turn. Further
@@ -128,7 +128,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn for_responses(self) -> ByteSize {
-        self.part(8, MEMORY_MAX)
+        self.buffer(8, MEMORY_MAX)
     }
 
     /// Returns the memory of the default history on an engine that keeps it in memory.
@@ -154,7 +154,15 @@ impl MemoryBudget {
         store
             .with_headers_size(self.for_headers())
             .with_recent_events_size(self.for_events())
-            .with_part_size(self.part(32, ByteSize::mib(32)))
+            .with_part_size(self.buffer(32, ByteSize::mib(32)))
+    }
+
+    /// Returns a part for a cache or a buffer. Threads, the merging of files and one large response
+    /// take the same with each budget, so a small one has less to divide.
+    fn buffer(self, parts: u64, most: ByteSize) -> ByteSize {
+        let size = self.size().bytes();
+        let rest = size.saturating_sub(SMALL_BELOW.bytes().saturating_sub(size) / 2);
+        ByteSize::new(rest.max(MEMORY_MIN.bytes()) / parts).min(most)
     }
 
     /// Returns one of so many equal `parts`, but at most the size that is of any use.
@@ -165,6 +173,9 @@ impl MemoryBudget {
 
 pub(super) const MEMORY_MIN: ByteSize = ByteSize::mib(32);
 pub(super) const MEMORY_MAX: ByteSize = ByteSize::gib(1024);
+
+/// Smaller budgets give their caches and buffers less than their shares.
+const SMALL_BELOW: ByteSize = ByteSize::mib(128);
 
 /// What the process of a busy member needs besides a state in memory.
 const BESIDE_STATE: ByteSize = ByteSize::mib(96);
