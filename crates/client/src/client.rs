@@ -56,10 +56,13 @@ pub mod liveness;
 mod local;
 mod mirror;
 pub mod pending;
+mod refusals;
 pub mod request;
 mod staleness;
 pub mod streamed;
 mod wait_line;
+pub mod work_report;
+mod work_stop;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

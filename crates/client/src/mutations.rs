@@ -123,8 +123,14 @@ seed! { in add: if mutant!(M453, !draft.computed.is_empty(), false) }
 // client/recipes/transact/lane/state.rs
 seed! { in settle: *it <= mutant!(M452, self.ticket_last_current, u64::MAX) }
 
-// client/recipes/schedule.rs
-seed! { in claim_or_wait: mutant!(M437, txn.when(is_open), txn) }
+// client/recipes/schedule/record.rs
+seed! { in updating: mutant!(M437, unchanged.into_iter().fold(txn, Txn::when), txn) }
+
+// client/recipes/runner/claim.rs
+seed! { in keep_renewing: mutant!(M482, RETRY_INTERVAL.min(interval), *timeout) }
+
+// client/recipes/runner/attempt.rs
+seed! { in drop: mutant!(M483, self.end.take(), None) }
 
 // client/recipes/assignment/participant.rs
 seed! { in send_moves:

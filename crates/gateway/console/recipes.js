@@ -66,7 +66,7 @@ export function showJobs(page) {
  * @param {JobQueue} queue
  * @param {boolean} isWritable
  */
-function jobsCard({ name, ready, claimed, delayed, dead, deadJobs }, isWritable) {
+function jobsCard({ name, ready, claimed, delayed, blocked, dead, deadJobs }, isWritable) {
   const rows = deadJobs.map(({ id, payload, attempts, reason }) => [
     h("span", "mono key", id),
     preview(payload),
@@ -83,6 +83,7 @@ function jobsCard({ name, ready, claimed, delayed, dead, deadJobs }, isWritable)
       ["Ready", number(ready)],
       ["Claimed", number(claimed)],
       ["Delayed", number(delayed)],
+      ["Blocked", number(blocked)],
       ["Dead", dead > 0 ? badge("bad", "error", number(dead)) : "0"],
     ])),
     rows.length > 0 && table(["Dead job", "Payload", "Last error", ">Attempts", ">"], rows),

@@ -216,7 +216,7 @@ interface UndoPlan {
 
 type RecipeKind = "jobs" | "schedules" | "shards";
 
-interface JobQueue extends Record<"ready" | "claimed" | "delayed" | "dead", number> {
+interface JobQueue extends Record<"ready" | "claimed" | "delayed" | "blocked" | "dead", number> {
   name: string;
   deadJobs: { id: string; payload: Excerpt; attempts: number; reason: string }[];
 }

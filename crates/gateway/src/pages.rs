@@ -101,8 +101,10 @@ async fn metrics(
     request: Parts,
 ) -> Response {
     let mut all = operator.metrics();
-    if !all.prefixes.is_empty() && !may_see_prefixes(&operator, &authenticator, &request).await {
+    let has_keys = !all.prefixes.is_empty() || !all.runners.render_prometheus().is_empty();
+    if has_keys && !may_see_prefixes(&operator, &authenticator, &request).await {
         all.prefixes.clear();
+        all.runners = Default::default();
     }
     let mut page = Page(all.render_prometheus() + &process::metrics());
     counters.render(&mut page);

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, message, skip_field};
 
 use crate::delivery::{DeliveryRequest, ReleaseRequest};
-use crate::expiry::TickRequest;
+use crate::expiry::{RenewRequest, TickRequest};
 use crate::extended::ExtendedRequest;
 use crate::generation::GenerationRequest;
 use crate::group::GroupRequest;
@@ -100,6 +100,8 @@ macro_rules! with_commands {
             Group(GroupRequest) -> CommandResponse: Nested(13), 7, Ordinary;
             /// Freezes the cluster, or lets it take writes again.
             Generation(GenerationRequest) -> ResponseHeader: Nested(14), 7, Urgent;
+            /// Renews the claim of a job or of a tick.
+            Renew(RenewRequest) -> TxnResponse: Nested(15), 7, Urgent;
         }
     };
 }
@@ -153,7 +155,8 @@ macro_rules! define_commands {
                     // All forms of a restore or transaction are the same to an operator.
                     Self::GuardedRestore(_) => "Restore",
                     Self::Extended(_) | Self::Group(_) => "Txn",
-                    // Released metrics and log lines have this name.
+                    // Released metrics and log lines have these names.
+                    Self::Renew(_) => "Job",
                     Self::V2(_) => "Tree",
                     _ => name,
                 }
@@ -279,6 +282,11 @@ impl Command {
         first_field(payload).is_some_and(|field| field.urgency() == Urgency::Urgent)
     }
 
+    /// Returns whether it only renews a lease or a claim. It may then be repeated, and pass others.
+    pub fn renews(&self) -> bool {
+        matches!(self, Self::LeaseKeepAlive(_) | Self::Renew(_))
+    }
+
     /// Returns whether a payload is that of the renewal of a lease, without decoding it.
     pub fn is_renewal(payload: &[u8]) -> bool {
         first_field(payload) == Some(Self::from(LeaseKeepAliveRequest::default()).field().0)
@@ -330,7 +338,8 @@ mod tests {
         urgent.retain(|command| Command::is_urgent(&command.to_payload()));
         let names: Vec<_> = urgent.iter().map(Command::name).collect();
         let expected = "LeaseGrant LeaseRevoke Alarm LeaseCheckpoint LeaseKeepAlive LeaseExpire \
-                        MembersFound MembersChange MemberPublish Version Auth Withdraw Generation";
+                        MembersFound MembersChange MemberPublish Version Auth Withdraw Generation \
+                        Job";
         assert_eq!(names.join(" "), expected);
         assert!(!Command::is_urgent(b"") && !Command::is_urgent(b"\xff"));
     }

@@ -2,7 +2,11 @@
 //!
 //! For the crates of this workspace; applications must not use this module.
 
-use crate::{CommandRequest, KvError, Limits};
+use bytes::Bytes;
+
+use crate::jobs::{self, CLAIMS_VERSION};
+use crate::validate::check_key;
+use crate::{CommandRequest, KeyVisitor, KvError, Limits, bookkeeping};
 
 /// The most timers that one command starts, and the most that it ends.
 pub const TIMERS_PER_TICK_MAX: usize = 2_000;
@@ -19,9 +23,50 @@ pub struct TickRequest {
     /// The last timer that existed at that time.
     #[prost(uint64, tag = "3")]
     pub serial_last: u64,
+    /// After an outage: the further time of each [claim](is_claim) that is due, and has had none.
+    #[prost(uint64, tag = "4")]
+    pub grace_ms: u64,
 }
 
-impl CommandRequest for TickRequest {}
+impl CommandRequest for TickRequest {
+    fn since(&self) -> u32 {
+        if self.grace_ms > 0 { CLAIMS_VERSION } else { 0 }
+    }
+}
+
+/// Starts the time to live of a claim again. It makes no revision, and takes no space. The response
+/// succeeds if the claim was valid.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RenewRequest {
+    /// The key of the claim, which has a timer.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    /// Its create revision.
+    #[prost(int64, tag = "2")]
+    pub token: i64,
+    /// Its time from now on.
+    #[prost(uint64, tag = "3")]
+    pub ttl_ms: u64,
+}
+
+impl CommandRequest for RenewRequest {
+    fn check(&self, _limits: &Limits) -> Result<(), KvError> {
+        check_key(&self.key)?;
+        check_ttl(self.ttl_ms)
+    }
+
+    fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        visit(&mut self.key, None);
+    }
+}
+
+/// Returns whether a key with a timer is the claim of a job or of a tick.
+pub fn is_claim(key: &[u8], value: &[u8], is_job: bool) -> bool {
+    match is_job {
+        true => jobs::split(key, jobs::TAKEN).is_some(),
+        false => key.ends_with(b"/claim") && value == bookkeeping::marked(""),
+    }
+}
 
 pub(crate) fn check_ttl(ttl_ms: u64) -> Result<(), KvError> {
     let limit_ms = Limits::LEASE_TTL_MAX.unsigned_abs() * 1_000;

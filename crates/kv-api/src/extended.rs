@@ -56,6 +56,10 @@ pub struct PutOptions {
     /// Whether the key is the state of a [job](jobs), which becomes ready when it expires.
     #[prost(bool, tag = "5")]
     pub is_job: bool,
+    /// With `is_job`, whether the key is the [label](jobs::labels) of a job. Without it, whether
+    /// the value is the id of the job before it.
+    #[prost(bool, tag = "6")]
+    pub is_label: bool,
 }
 
 /// A change of a decimal number.
@@ -181,9 +185,12 @@ impl ExtendedRequest {
         let mut remaining = options.iter();
         let mut number = 0;
         visit_puts_mut(&mut txn, &mut |put| {
-            if let Some(options) = remaining.next().filter(|options| options.is_next) {
+            let Some(options) = remaining.next() else { return };
+            if options.is_next {
                 number += u32::from(!options.is_job);
                 put.key = [&put.key[..], sequence(0, number).as_bytes()].concat().into();
+            } else if options.is_label {
+                put.value = sequence(0, number).into();
             }
         });
         Self { txn, options, receipt: None, turn: None }
@@ -215,7 +222,7 @@ impl ExtendedRequest {
             // Permissions are checked before a next key is known, so it must not be read.
             let is_valid = match options.is_next {
                 true => options.addition.is_none() && !put.prev_kv && put.lease == 0,
-                false => !options.is_job,
+                false => !options.is_job && (!options.is_label || put.value.len() == SEQUENCE_SIZE),
             };
             if !is_valid || put.key.len() < options.suffix_size() {
                 return Err(KvError::MalformedCommand);
@@ -263,7 +270,8 @@ impl CommandRequest for ExtendedRequest {
 
     fn since(&self) -> u32 {
         let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
-        if has_value { OWNED_RESULTS_VERSION } else { 0 }
+        let labels = self.options.iter().any(|it| it.is_label).then_some(jobs::CLAIMS_VERSION);
+        has_value.then_some(OWNED_RESULTS_VERSION).max(labels).unwrap_or(0)
     }
 }
 

@@ -1,9 +1,13 @@
 //! The keys of jobs, and the command that moves a job from one state to another.
 //!
 //! A job has two ordinary keys below its folder. One has the payload. The name of the other is the
-//! state, and its value the number of attempts.
+//! state, and its value the number of attempts and the last error. A job with a group or a unique
+//! key also has a [label](labels).
 //!
 //! For the crates of this workspace; applications must not use this module.
+
+pub mod groups;
+pub mod labels;
 
 use bytes::Bytes;
 
@@ -23,6 +27,9 @@ pub const LATER: &str = "later/";
 /// Jobs without further attempts. The value continues with the reason.
 pub const DEAD: &str = "dead/";
 
+/// The cluster version of labels, renewals, the grace of claims, and kept errors.
+pub const CLAIMS_VERSION: u32 = 7;
+
 /// The highest number of attempts that is counted.
 pub const ATTEMPTS_MAX: u32 = 999_999;
 
@@ -31,6 +38,7 @@ pub const EXAMINED_MAX: usize = 100;
 
 /// A step of a job. The response succeeds if the step was taken. That of a claim has one range,
 /// with the state and the payload, or without keys and with whether there are `more` to examine.
+/// Its `count` is the number of jobs that it has found without attempts, and buried.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct JobRequest {
     /// The prefix of all keys of the queue.
@@ -48,6 +56,12 @@ pub struct JobRequest {
     /// For a claim: the number of attempts after which a job is dead.
     #[prost(uint32, tag = "9")]
     pub attempts_max: u32,
+    /// For a retry: the error.
+    #[prost(string, tag = "11")]
+    pub reason: String,
+    /// The time after which a job is removed that dies in this step.
+    #[prost(uint64, optional, tag = "12")]
+    pub dead_ttl_ms: Option<u64>,
 }
 
 /// The kinds of [`JobRequest`]. Times are milliseconds until the job is ready again.
@@ -76,6 +90,7 @@ pub enum JobStep {
 impl CommandRequest for JobRequest {
     fn check(&self, _limits: &Limits) -> Result<(), KvError> {
         check_key(&self.folder)?;
+        self.dead_ttl_ms.map_or(Ok(()), check_ttl)?;
         match self.step.as_ref().ok_or(KvError::MalformedCommand)? {
             JobStep::Claim(ttl_ms) => check_ttl(*ttl_ms),
             _ if self.id.len() != SEQUENCE_SIZE => Err(KvError::MalformedCommand),
@@ -88,7 +103,15 @@ impl CommandRequest for JobRequest {
 
     /// Workers must be able to empty a queue that has filled the store.
     fn space_cost(&self) -> u64 {
-        if let Some(JobStep::Bury(reason)) = &self.step { reason.len() as u64 } else { 0 }
+        if let Some(JobStep::Bury(reason)) = &self.step {
+            reason.len() as u64
+        } else {
+            self.reason.len() as u64
+        }
+    }
+
+    fn since(&self) -> u32 {
+        if self.reason.is_empty() && self.dead_ttl_ms.is_none() { 0 } else { CLAIMS_VERSION }
     }
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
@@ -105,6 +128,12 @@ pub fn key(folder: &[u8], kind: &str, id: &[u8]) -> Bytes {
 /// queue whose name ends with that kind are not among them.
 pub fn range(folder: &[u8], kind: &str) -> (Bytes, Bytes) {
     (key(folder, kind, b"0"), key(folder, kind, b":"))
+}
+
+/// Returns the folder and the id, if a key has the form of this kind.
+pub fn split<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a [u8])> {
+    let (start, id) = key.split_last_chunk::<SEQUENCE_SIZE>()?;
+    Some((start.strip_suffix(kind.as_bytes())?, id))
 }
 
 /// Returns the key that a taken or waiting job has when it is ready.

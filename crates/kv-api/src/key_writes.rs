@@ -44,6 +44,7 @@ impl Command {
             Self::LeaseRevoke(_)
             | Self::LeaseExpire(_)
             | Self::Tick(_)
+            | Self::Renew(_)
             | Self::LeaseGrant(_)
             | Self::LeaseCheckpoint(_)
             | Self::LeaseKeepAlive(_)

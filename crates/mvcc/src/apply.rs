@@ -18,6 +18,7 @@ mod history;
 mod idempotency;
 mod jobs;
 mod keys;
+mod labelled_jobs;
 pub(crate) mod large_run;
 mod leases;
 mod membership;

@@ -74,7 +74,15 @@ impl ExpiryTable {
         self.clock.serial_last += 1;
         let KeyTtl { ttl_ms, is_job } = ttl;
         let serial = self.clock.serial_last;
-        self.insert(key, KeyTimer { revision, ttl_ms, is_job, serial, deadline_ms: 0 });
+        self.insert(key, KeyTimer { revision, ttl_ms, is_job, serial, ..KeyTimer::default() });
+    }
+
+    /// Gives a timer that is due a further time.
+    pub(crate) fn spare(&mut self, key: &[u8], timer: KeyTimer, grace_ms: u64) {
+        let deadline_ms = self.clock.time_ms.saturating_add(grace_ms);
+        self.remove(key, timer);
+        self.insert(key, KeyTimer { deadline_ms, is_spared: true, ..timer });
+        self.clock.due_ms = self.clock.due_ms.into_iter().chain([deadline_ms]).min();
     }
 
     /// Adds a new timer, or one that the running command has removed.

@@ -274,3 +274,6 @@ seed! { in owned_key: mutant!(M451, handle.user().is_some(), false) }
 
 // apply/jobs.rs
 seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }
+
+// apply/labelled_jobs.rs
+seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }

@@ -123,6 +123,10 @@ impl Replica {
     /// final backup of an [archive](Replicas::archive). The client works until then. The shutdown
     /// continues even if the returned handle is dropped.
     ///
+    /// [Runners](crate::recipes::Runner) and deliveries on its client claim no more, and its shards
+    /// move. It waits for running handlers until 5 s before the end of the grace period, or for
+    /// half of a period below 10 s, and then gives their work back.
+    ///
     /// # Errors
     ///
     /// As [`Self::on_stop`].

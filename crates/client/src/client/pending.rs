@@ -9,6 +9,7 @@ use quorate_kv_api::protocol::Response;
 use quorate_types::time_slice::{self, YieldPoint};
 
 use crate::client::error::Error;
+use crate::client::refusals;
 
 /// A request in flight. Await it on any runtime, or block on it with [`Self::wait`] or
 /// [`Self::wait_timeout`].
@@ -131,6 +132,7 @@ impl<T> Pending<T> {
             PendingState::Waiting(wait, _) => wait.wait(),
             PendingState::Picking(wait, pick) => wait.wait().map(pick),
         }
+        .inspect_err(refusals::note)
     }
 
     /// Blocks the thread until the response arrives or `timeout` has passed. Returns `None` on
@@ -165,7 +167,7 @@ impl<T> Pending<T> {
         if result.is_some() {
             self.0.state = None;
         }
-        result
+        result.map(|it| it.inspect_err(refusals::note))
     }
 
     fn take_ready(&mut self) -> Option<Result<T, Error>> {
@@ -187,14 +189,15 @@ impl<T> Pending<T> {
             self.0.pace = ReadPace::Polled;
         }
         if let Some(result) = self.take_ready() {
-            return Poll::Ready(result);
+            return Poll::Ready(result.inspect_err(refusals::note));
         }
         let polled = match self.0.state.as_mut().expect(TAKEN) {
             PendingState::Waiting(wait, partial) => wait.poll_into(partial, context),
             PendingState::Picking(wait, pick) => wait.poll(context).map_ok(pick),
             PendingState::Ready(_) => Poll::Pending,
         };
-        if polled.is_ready() {
+        if let Poll::Ready(result) = &polled {
+            result.as_ref().err().into_iter().for_each(refusals::note);
             if has_waited {
                 time_slice::restart();
             }

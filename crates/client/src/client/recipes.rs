@@ -28,7 +28,8 @@
 //! | [`ServiceRegistry`] | `PREFIX/SERVICE/INSTANCE` |
 //! | [`Delivery`] | `NAME/position`, `NAME/failed/REVISION-NUMBER` |
 //! | [`Jobs`] | `NAME/job/ID`, and `NAME/STATE/ID` with `ready`, `taken`, `later` or `dead` |
-//! | [`Schedule`] | `NAME/last`, `NAME/claim` |
+//! | [`JobOptions`] | also below `NAME/label/`, `NAME/group/`, `NAME/blocked/`, `NAME/unique/` |
+//! | [`Schedule`] | `NAME/last`, `NAME/claim`, `NAME/runs` |
 //! | [`Assignment`] | `NAME/replicas/LEASE`, `NAME/owners/SHARD` |
 //! | [`RateLimit`] | `NAME/WINDOW/SUBJECT` |
 //! | [`LiveConfig`] | the given key |
@@ -60,7 +61,7 @@ mod queue_entry;
 mod queue_key;
 mod rate_limit;
 mod registry;
-mod renewal;
+mod runner;
 mod rw_lock;
 mod schedule;
 mod semaphore;
@@ -68,13 +69,16 @@ mod session;
 mod transact;
 
 pub use crate::client::recipe_error::RecipeError;
-pub use assignment::{Assignment, Shard, Shards};
+pub use crate::client::work_report::{WorkFault, WorkProblem, WorkReport};
+pub use assignment::{Assignment, Shard, ShardRoute, Shards};
 pub use barrier::Barrier;
 pub use delivery::{Delivery, FailedChange, Lag};
 pub use double_barrier::{DoubleBarrier, Participation};
 pub use election::{Election, Leadership, Observer};
 pub use guard::Guard;
-pub use jobs::{DeadJob, Job, JobCounts, Jobs};
+pub use jobs::{
+    DeadJob, EnqueuedJob, Job, JobCounts, JobOptions, JobState, JobStatus, JobTicket, Jobs,
+};
 pub use live_config::{LiveConfig, LiveState};
 pub use mutex::Mutex;
 pub use queue::{PriorityQueue, Queue};
@@ -82,6 +86,7 @@ pub use queue::{PriorityQueue, Queue};
 pub use queue_key::QueueKey;
 pub use rate_limit::{RateLimit, RateVerdict};
 pub use registry::{Instance, InstanceChange, Instances, Registration, ServiceRegistry};
+pub use runner::Runner;
 pub use rw_lock::RwLock;
 pub use schedule::{MissedTicks, Schedule, Tick};
 pub use semaphore::Semaphore;

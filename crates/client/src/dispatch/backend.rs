@@ -94,9 +94,9 @@ impl Backend for RemoteBackend {
         if command.since() > RECEIPTS_VERSION && command.since() > self.cluster_version() {
             return Pending::ready(Err(KvError::NotKnownToAll.into()));
         }
-        let body = match command {
-            Command::LeaseKeepAlive(_) => Body::Renewal(command.to_payload()),
-            _ => Body::write(shared_payload(&command, Caller::application(), None)),
+        let body = match command.renews() {
+            true => Body::Renewal(command.to_payload()),
+            false => Body::write(shared_payload(&command, Caller::application(), None)),
         };
         self.start(body, Duration::ZERO, timeout)
     }

@@ -57,6 +57,7 @@ pub(super) async fn queue(client: &Client, name: String) -> Result<Value, Error>
         "ready": counts.ready,
         "claimed": counts.claimed,
         "delayed": counts.delayed,
+        "blocked": counts.blocked,
         "dead": counts.dead,
         "deadJobs": dead.collect::<Value>(),
     }))

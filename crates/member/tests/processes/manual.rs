@@ -38,7 +38,9 @@ fn the_table_of_metrics_has_those_that_are_served() {
     let node = member_with_all_metrics(folder.path());
     let gateway = Gateway::builder(&node).listen("http://127.0.0.1:0").serve().expect("it listens");
     // The first scrub must end, and a busy machine may not count the keys in time.
-    let late = ["quorate_scrub_age_seconds", "etcd_debugging_mvcc_keys_total"];
+    let work = quorate::recipes::Jobs::new(&node, "jobs").work(async |_| Err("no job is added"));
+    thread::spawn(|| work.wait());
+    let late = ["quorate_jobs", "quorate_scrub_age_seconds", "etcd_debugging_mvcc_keys_total"];
     let deadline = Instant::now() + TIMEOUT;
     let mut served = BTreeSet::new();
     while !late.iter().all(|name| served.contains(*name)) && Instant::now() < deadline {

@@ -11,7 +11,6 @@ use quorate_kv_api::{
 use quorate_storage::KeyRange;
 
 use super::execute::{Execute as _, Execution};
-
 use crate::{Journal, Operation, RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -57,8 +56,13 @@ impl Execution<'_, '_> {
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
         let before = *self.head;
-        let result = match self.dispatch(command, since) {
-            Ok(response) => self.cluster.accounts.check().map(|()| response),
+        let executed = self.dispatch(command, since).and_then(|response| {
+            self.cluster.accounts.check()?;
+            // No limit may keep the next job of a group from starting.
+            self.settle_jobs().map(|()| response)
+        });
+        let result = match executed {
+            Ok(response) => Ok(response),
             Err(RequestError::Refused(cause)) => Err(cause),
             Err(RequestError::Failed(cause)) => return Err(cause),
             Err(other) => unreachable!("no other kind of request error exists: {other}"),
@@ -86,6 +90,9 @@ impl Execution<'_, '_> {
 
     /// Keeps what accounts, timers and holds have noted for the changes so far, or undoes it.
     pub(super) fn end_command(&mut self, is_applied: bool) {
+        if !is_applied {
+            self.jobs = Default::default();
+        }
         self.cluster.accounts.end_command(is_applied);
         self.cluster.expiry.end_command(is_applied);
         self.cluster.holds.end_command(is_applied, self.head.revision + 1);

@@ -1,5 +1,6 @@
 //! Execution of a single command.
 
+use quorate_kv_api::jobs::groups::JobChanges;
 use quorate_kv_api::protocol::CommandRow;
 use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
@@ -41,6 +42,8 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) caller: Caller,
     /// The space left in the response.
     pub(crate) room: ResponseRoom,
+    /// The labelled jobs that it has changed.
+    pub(super) jobs: JobChanges,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,
 }
@@ -53,7 +56,17 @@ impl<'a, 'p> Execution<'a, 'p> {
         id: CommandId,
         room: ResponseRoom,
     ) -> Self {
-        Self { changeset, head, cluster, v2, id, caller: Caller::default(), room, changes: 0 }
+        Self {
+            changeset,
+            head,
+            cluster,
+            v2,
+            id,
+            caller: Caller::default(),
+            room,
+            jobs: JobChanges::default(),
+            changes: 0,
+        }
     }
 
     /// Returns the revision that ranges within the command see.

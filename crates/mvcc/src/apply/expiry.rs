@@ -1,8 +1,9 @@
 //! Keys with a time to live.
 
 use bytes::Bytes;
-use quorate_kv_api::expiry::TickRequest;
-use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, jobs, key_after};
+use quorate_kv_api::expiry::{RenewRequest, TickRequest, is_claim};
+use quorate_kv_api::jobs::groups::JobKeys as _;
+use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, jobs, key_after};
 use quorate_storage::KeyRange;
 
 use crate::apply::execute::{Execute, Execution};
@@ -17,11 +18,31 @@ impl Execute for TickRequest {
         for (key, timer) in
             execution.cluster.expiry.tick(engine, self, execution.id.origin.get())?
         {
-            execution.expire(&key, timer)?;
+            execution.expire(&key, timer, self.grace_ms)?;
         }
+        execution.settle_jobs()?;
         // No limit of a prefix may stop the clock.
         execution.end_command(true);
         Ok(execution.header())
+    }
+}
+
+impl Execute for RenewRequest {
+    fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<TxnResponse, RequestError> {
+        let mut response = TxnResponse { header: execution.header(), ..TxnResponse::default() };
+        let current = execution.changeset.live_header(&self.key)?;
+        if let Some(current) = current.filter(|it| it.attributes.create_revision == self.token)
+            && let Some(ttl) = execution.end_timer(&self.key, &current)?
+        {
+            let ttl = KeyTtl { ttl_ms: self.ttl_ms, ..ttl };
+            execution.cluster.expiry.create(&self.key, current.revision.main, ttl);
+            response.succeeded = true;
+        }
+        Ok(response)
+    }
+
+    fn changes_content(&self) -> bool {
+        false
     }
 }
 
@@ -73,19 +94,32 @@ impl Execution<'_, '_> {
         Ok(version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?.ttl)
     }
 
-    fn expire(&mut self, key: &Bytes, timer: KeyTimer) -> Result<(), RequestError> {
-        let (current, record) = self.old(key, timer.is_job)?;
+    fn expire(&mut self, key: &Bytes, timer: KeyTimer, grace_ms: u64) -> Result<(), RequestError> {
+        let may_stay = grace_ms > 0 && !timer.is_spared;
+        let (current, record) = self.old(key, timer.is_job || may_stay)?;
         let Some(current) = current.filter(|it| it.revision.main == timer.revision) else {
             self.cluster.expiry.remove(key, timer);
             return Ok(());
         };
-        self.delete(key, &current, &record)?;
-        if timer.is_job
-            && let Some(ready) = jobs::ready_key(key)
-            && self.changeset.live_header(&ready)?.is_none()
-        {
-            self.put(&PutRequest::new(ready, current.value(&record)))?;
+        if may_stay && is_claim(key, &current.value(&record), timer.is_job) {
+            self.cluster.expiry.spare(key, timer, grace_ms);
+            return Ok(());
         }
-        Ok(())
+        self.delete(key, &current, &record)?;
+        if timer.is_job { self.follow_expiry(key, current.value(&record)) } else { Ok(()) }
+    }
+
+    /// Removes a dead job whose state has expired, and makes any other one due.
+    fn follow_expiry(&mut self, key: &Bytes, state: Bytes) -> Result<(), RequestError> {
+        if let Some((folder, id)) = jobs::split(key, jobs::DEAD).filter(|_| self.has_labels()) {
+            return self.set(jobs::key(folder, jobs::PAYLOAD, id), None);
+        }
+        let Some(ready) = jobs::ready_key(key) else { return Ok(()) };
+        let job = jobs::split(&ready, jobs::READY).expect("it is the key of a ready job");
+        let label = self.label(job)?;
+        if self.jobs.note_due(job, label, state.clone()) || self.has(&ready)? {
+            return Ok(());
+        }
+        self.set(ready, Some(state))
     }
 }

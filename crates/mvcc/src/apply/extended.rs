@@ -52,6 +52,10 @@ impl Execution<'_, '_> {
             check(&*self.changeset, self.head, &txn, &mut path)?;
             response.txn = self.branch(&txn, &mut path)?;
             self.complete(&txn, &mut response.txn, &mut puts.into_iter())?;
+            // The keys that new jobs get count for the limits.
+            if request.options.iter().any(|it| it.is_label) {
+                self.settle_jobs()?;
+            }
         }
         response.txn.header = self.header();
         Ok(response)
@@ -94,6 +98,8 @@ impl Execution<'_, '_> {
     ) -> Result<Option<KeyTimer>, RequestError> {
         if options.is_next {
             put.key = key_at_revision(&put.key, self.head.revision + 1);
+        } else if options.is_label {
+            put.value = key_at_revision(&put.value, self.head.revision + 1);
         }
         let (old, record) = self.old(&put.key, options.addition.is_some())?;
         if let Some(addition) = &options.addition {
@@ -145,6 +151,9 @@ impl Execution<'_, '_> {
         } else if let Some(ttl_ms) = options.ttl_ms {
             let ttl = KeyTtl { ttl_ms, is_job: options.is_job };
             self.cluster.expiry.create(&put.key, revision, ttl);
+        }
+        if options.is_label && options.is_job {
+            self.note_new_label(put)?;
         }
         let is_computed = options.is_next || options.addition.is_some();
         Ok((is_computed && self.room.is_wanted()).then(|| {

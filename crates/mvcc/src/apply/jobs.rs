@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
+use quorate_kv_api::jobs::labels::without_turn;
 use quorate_kv_api::jobs::{
     self, DEAD, EXAMINED_MAX, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN, decode_state,
     encode_state,
@@ -46,18 +47,21 @@ impl Execution<'_, '_> {
             let header = decode_live(&key, &record)?;
             self.delete(&key, &header, &record)?;
             let id = &key[request.folder.len() + READY.len()..];
+            let id = if self.has_labels() { without_turn(id) } else { id };
             let key_of = |kind| jobs::key(&request.folder, kind, id);
             let payload = key_of(PAYLOAD);
             // Deleting its payload cancels a job.
             if id.len() != SEQUENCE_SIZE || self.changeset.live_header(&payload)?.is_none() {
                 continue;
             }
-            let (attempts, _) = decode_state(&header.value(&record));
+            let (attempts, reason) = self.job_state(&header.value(&record));
             if attempts >= request.attempts_max {
-                self.put(&PutRequest::new(key_of(DEAD), encode_state(attempts, "")))?;
+                let dead = PutRequest::new(key_of(DEAD), encode_state(attempts, ""));
+                self.put_expiring(&dead, dead_ttl(request))?;
+                found.count += i64::from(self.has_labels());
                 continue;
             }
-            let taken = PutRequest::new(key_of(TAKEN), encode_state(attempts + 1, ""));
+            let taken = PutRequest::new(key_of(TAKEN), encode_state(attempts + 1, &reason));
             self.put_expiring(&taken, Some(KeyTtl { ttl_ms, is_job: true }))?;
             if self.room.is_wanted() {
                 found.kvs.extend(self.current(taken.key)?);
@@ -79,7 +83,7 @@ impl Execution<'_, '_> {
         else {
             return Ok(false);
         };
-        let (attempts, _) = decode_state(&header.value(&record));
+        let (attempts, reason) = self.job_state(&header.value(&record));
         let ttl = |ttl_ms: &u64| KeyTtl { ttl_ms: *ttl_ms, is_job: true };
         let (kind, state, ttl) = match &request.step {
             Some(JobStep::Extend(ttl_ms)) => {
@@ -88,13 +92,19 @@ impl Execution<'_, '_> {
                 return Ok(true);
             }
             Some(JobStep::Release(())) => {
-                (READY, encode_state(attempts.saturating_sub(1), ""), None)
+                (READY, encode_state(attempts.saturating_sub(1), &reason), None)
             }
-            Some(JobStep::Retry(ttl_ms)) => (LATER, encode_state(attempts, ""), Some(ttl(ttl_ms))),
+            Some(JobStep::Retry(ttl_ms)) => {
+                let label = self.label((&request.folder, &request.id))?;
+                self.jobs.note_failure(&request.folder, &request.id, label);
+                (LATER, encode_state(attempts, &request.reason), Some(ttl(ttl_ms)))
+            }
             Some(JobStep::Postpone(ttl_ms)) => {
-                (LATER, encode_state(attempts.saturating_sub(1), ""), Some(ttl(ttl_ms)))
+                (LATER, encode_state(attempts.saturating_sub(1), &reason), Some(ttl(ttl_ms)))
             }
-            Some(JobStep::Bury(reason)) => (DEAD, encode_state(attempts, reason), None),
+            Some(JobStep::Bury(reason)) => {
+                (DEAD, encode_state(attempts, reason), dead_ttl(request))
+            }
             Some(JobStep::Claim(_)) | None => return Err(KvError::MalformedCommand.into()),
         };
         self.delete(&taken, &header, &record)?;
@@ -102,8 +112,19 @@ impl Execution<'_, '_> {
         Ok(true)
     }
 
+    /// Returns the attempts of a state, and the error that the next state keeps.
+    fn job_state(&self, value: &[u8]) -> (u32, String) {
+        let (attempts, reason) = decode_state(value);
+        let reason = str::from_utf8(reason).ok().filter(|_| self.has_labels());
+        (attempts, reason.unwrap_or_default().to_owned())
+    }
+
     fn current(&self, key: Bytes) -> Result<Option<KeyValue>, StoreError> {
         let (header, record) = self.old(&key, true)?;
         Ok(header.map(|header| header.key_value(key, &record)))
     }
+}
+
+fn dead_ttl(request: &JobRequest) -> Option<KeyTtl> {
+    request.dead_ttl_ms.map(|ttl_ms| KeyTtl { ttl_ms, is_job: true })
 }

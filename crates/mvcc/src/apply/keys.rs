@@ -100,6 +100,7 @@ impl Execution<'_, '_> {
         self.count(key, old_size, Some(live.header.value_size));
         self.changeset.add_history(revision, history);
         self.changeset.set_live(key, Some(live));
+        self.note_job(key)?;
         self.changeset.relieve()?;
         Ok(PutResponse { header: ResponseHeader::at(revision.main), prev_kv })
     }
@@ -214,6 +215,7 @@ impl Execution<'_, '_> {
         self.changeset.shared.key_counts.change(key, false, revision.main);
         self.count(key, Some(header.value_size), None);
         self.changeset.set_live(key, None);
+        self.note_job(key)?;
         self.changeset.relieve()
     }
 

@@ -205,6 +205,11 @@ impl Execution<'_, '_> {
     }
 
     fn put_back(&mut self, wanted: Difference, counts: &mut Restored) -> Result<(), RequestError> {
+        if self.has_labels() {
+            for kv in wanted.before.iter().chain(&wanted.after) {
+                self.jobs.note_restored(&wanted.key, &kv.value);
+            }
+        }
         if let Some(old) = wanted.after {
             let ttl = self.former_ttl(&old)?;
             self.put_expiring(&PutRequest::new(wanted.key, old.value).lease(old.lease), ttl)?;

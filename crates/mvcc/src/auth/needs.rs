@@ -94,6 +94,10 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
             of_prefix(Write, &request.folder, check)?;
             of_prefix(Read, &request.folder, check)
         }
+        Command::Renew(request) => {
+            check(keys(Write, &request.key, b""))?;
+            check(keys(Read, &request.key, b""))
+        }
         Command::LeaseGrant(_) => check(Need::AnyUser),
         Command::LeaseRevoke(request) => check(attached(Write, request.id)),
         Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),

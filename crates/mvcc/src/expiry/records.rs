@@ -52,6 +52,9 @@ pub(crate) struct KeyTimer {
     /// 0 until the timer is started.
     #[prost(uint64, tag = "5")]
     pub(super) deadline_ms: u64,
+    /// Whether it has had the grace of a claim.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_spared: bool,
 }
 
 impl KeyTimer {

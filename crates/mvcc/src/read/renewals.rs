@@ -192,6 +192,7 @@ impl RenewalLookahead {
             | Command::Delivery(_)
             | Command::Tick(_)
             | Command::Job(_)
+            | Command::Renew(_)
             | Command::Withdraw(_)
             | Command::ForgetClients(_)
             | Command::ReleaseHistory(_) => {}

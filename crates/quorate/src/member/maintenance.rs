@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::CompactionRequest;
+use quorate_kv_api::jobs::CLAIMS_VERSION;
 use quorate_kv_api::protocol::Command;
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::core::HealthReport;
@@ -254,6 +255,7 @@ impl Maintenance {
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
+        self.expiry.lock().gives_grace = self.reader.members().version() >= CLAIMS_VERSION;
         let (tick, next_tick) =
             self.expiry.lock().step(now, leadership.leads, self.reader.expiry_clock());
         commands.extend(tick.map(Command::from));

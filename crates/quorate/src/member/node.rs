@@ -190,6 +190,7 @@ impl Node {
 
     fn of(member: Arc<Member>, owner: StopHandle, timeout: Duration) -> Self {
         let client = MemberBackend::client(&member, timeout);
+        member.inquiries.work.lock().push(client.work_board().clone());
         Self { operator: Operator { member, client }, owner, clients: None }
     }
 
@@ -308,8 +309,10 @@ impl Node {
         let ending = self.owner.end(true).expect("a node ends once");
         let member = self.member().clone();
         let client = self.client();
+        client.stop_work(client.now());
         let drained = self.clients.take().map(|clients| clients.drained(client.clone()));
         self.member().timers.executor().spawn(Box::pin(async move {
+            client.work_ended().await;
             if let Some(drained) = drained {
                 drained.await;
             }

@@ -30,11 +30,11 @@ use tokio::time::timeout;
 
 use self::connection::WatchedStream;
 use self::listener::{HttpCaller, LimitedListener};
-use crate::client::pending::Pending;
 use crate::config::route::RouteExposure;
 use crate::data::descriptors::Share;
 use crate::error::Error;
 use crate::member::node::Node;
+use crate::member::shutdown::work_time;
 use crate::member::simulated::DEVICES;
 
 impl Node {
@@ -104,7 +104,17 @@ impl Node {
     where
         L: Listener<Addr: fmt::Debug>,
     {
-        serve_with(self.entrance(), listener, app, shutdown, GRACE_PERIOD, || self.close()).await
+        let client = self.client();
+        let signal = async {
+            shutdown.await;
+            client.stop_work(client.now() + work_time(GRACE_PERIOD));
+        };
+        let entrance = self.entrance();
+        let close = async {
+            client.work_ended().await;
+            self.close().await
+        };
+        serve_with(entrance, listener, app, signal, GRACE_PERIOD, close).await
     }
 
     fn entrance(&self) -> Entrance {
@@ -173,7 +183,7 @@ pub(crate) async fn serve_with(
     app: Router,
     shutdown: impl Future<Output = ()>,
     grace_period: Duration,
-    close: impl FnOnce() -> Pending<()>,
+    close: impl Future<Output = Result<(), Error>>,
 ) -> Result<(), Error> {
     let _warned = entrance.open();
     let drain_time = grace_period / 3;
@@ -194,7 +204,7 @@ pub(crate) async fn serve_with(
     draining.send_replace(true);
     // Handlers that take longer get `Error::Stopped` from the member.
     let _late = timeout(drain_time, draining.closed()).await;
-    let closed = close().await;
+    let closed = close.await;
     drop(stop);
     let _late = timeout(drain_time, server).await;
     closed

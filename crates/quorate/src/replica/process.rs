@@ -38,6 +38,7 @@ use crate::ids::draw_number;
 use crate::member::monitoring::problems::ReplicaHealth;
 use crate::member::node::Node;
 use crate::member::operator::Operator;
+use crate::member::shutdown::work_time;
 use crate::replica::exchange::Exchange;
 use crate::replica::host::ReplicaHost as _;
 use crate::replica::readiness::{Readiness, WaitCause};
@@ -173,12 +174,23 @@ impl Shared {
     /// Begins the grace period, unless it has begun. Returns its end.
     pub(crate) fn note_signal(&self) -> quorate_types::Instant {
         let now = self.client.now();
+        self.client.stop_work(now + work_time(self.grace_period));
         *self.state.lock().deadline.get_or_insert(now + self.grace_period)
+    }
+
+    /// Returns whether the replica keeps its role for now, because the last replicas may take no
+    /// more writes once they leave. Longer handlers run beside the handover.
+    fn lets_work_finish(&self, deadline: quorate_types::Instant) -> bool {
+        self.client.has_work()
+            && deadline.saturating_since(self.client.now()) > self.grace_period / 3 * 2
     }
 
     /// Returns how the replica stops if its last handle is dropped, as when `main` fails.
     pub(crate) fn mode_of_drop(&self) -> StopMode {
         let now = self.client.now();
+        if self.state.lock().stop.is_none() {
+            self.client.stop_work(now);
+        }
         let mut state = self.state.lock();
         if state.stop.is_none() && self.is_without_volume {
             state.deadline.get_or_insert(now + self.grace_period.min(DROP_TIME_MAX));
@@ -188,7 +200,9 @@ impl Shared {
     }
 
     pub(crate) fn order(&self, mode: StopMode) {
-        self.note_signal();
+        if mode != StopMode::Kill {
+            self.note_signal();
+        }
         let mut state = self.state.lock();
         state.stop = state.stop.max(Some(mode));
         if state.outcome.is_none() {
@@ -279,12 +293,15 @@ impl Runner {
             listing.into_iter().for_each(|listing| supervisor.set_listing(listing));
             match stop {
                 Some(StopMode::Kill) => break (true, None),
-                Some(StopMode::Close) => break (false, None),
-                Some(StopMode::HandOver) => supervisor.leave(shared.note_signal(), clock.now()),
-                None => {}
+                Some(StopMode::Close) if !clock.has_work() => break (false, None),
+                Some(StopMode::HandOver) if !shared.lets_work_finish(shared.note_signal()) => {
+                    supervisor.leave(shared.note_signal(), clock.now())
+                }
+                _ => {}
             }
             let output = supervisor.step(clock.now(), &mut host);
-            if let Some(outcome) = output.outcome {
+            let awaits_work = clock.has_work() && supervisor.note().generation.is_open();
+            if let Some(outcome) = output.outcome.filter(|it| it.is_err() || !awaits_work) {
                 // A closing member would wait for a quorum that has gone.
                 let is_last = outcome.is_err() || !supervisor.note().generation.is_open();
                 let cause = outcome.err().map(|detail| StopCause::NotHandedOver { detail });
@@ -293,6 +310,7 @@ impl Runner {
             host.routes.follow(output.route, host.node.as_ref());
             if shared.switch.failure().is_some() {
                 // The folder may end with the process, and have the only copy of the data.
+                clock.stop_work(clock.now());
                 let hands_over = shared.is_without_volume;
                 shared.order(if hands_over { StopMode::HandOver } else { StopMode::Close });
             }

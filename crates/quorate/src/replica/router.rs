@@ -49,8 +49,8 @@ impl Replica {
             either.await;
             self.shared().note_signal();
         };
-        serve_with(self.entrance(), listener, app, signal, self.shared().grace_period, || {
-            self.shutdown()
+        serve_with(self.entrance(), listener, app, signal, self.shared().grace_period, async {
+            self.shutdown().await
         })
         .await
     }

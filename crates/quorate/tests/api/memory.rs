@@ -20,6 +20,7 @@ mod history;
 mod hostile;
 mod idempotency;
 mod indexes;
+mod job_groups;
 mod jobs;
 mod late;
 mod live_config;

@@ -109,6 +109,7 @@ impl FeatureNames {
             | Command::Extended(_)
             | Command::Group(_)
             | Command::Job(_)
+            | Command::Renew(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_) => {}
         }

@@ -282,7 +282,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M434, M, "", "mvcc/src/apply/jobs.rs", Together),
     recipe(Mutant::M435, M, "", "quorate/src/member/maintenance/expiry.rs", Together),
     recipe(Mutant::M436, M, "", "client/src/client/recipes/transact/commit.rs", Together),
-    recipe(Mutant::M437, M, "", "client/src/client/recipes/schedule.rs", Together),
+    recipe(Mutant::M437, M, "", "client/src/client/recipes/schedule/record.rs", Together),
     recipe(Mutant::M438, M, "", "client/src/client/recipes/assignment/participant.rs", Together),
     recipe(Mutant::M439, S, "", "mvcc/src/apply/restore.rs", Undo),
     row(Mutant::M440, L, "", "raft-node/src/core/requests.rs"),
@@ -301,6 +301,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M475, M, "", "quorate/src/tools/successor.rs", Platform),
     recipe(Mutant::M476, M, "", "quorate/src/replica/supervisor/generations.rs", Platform),
     recipe(Mutant::M477, M, "", "quorate/src/member/roles/proofs.rs", Platform),
+    recipe(Mutant::M480, M, "", "mvcc/src/apply/labelled_jobs.rs", Platform),
+    recipe(Mutant::M482, M, "", "client/src/client/recipes/runner/claim.rs", Platform),
+    recipe(Mutant::M483, M, "", "client/src/client/recipes/runner/attempt.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -19,6 +19,7 @@ mod extended;
 mod group;
 mod hash;
 mod idempotency;
+mod jobs;
 mod leases;
 mod members;
 mod native;
@@ -234,6 +235,7 @@ impl Model {
                 self.check_alarms(command)?;
                 self.carry_out(caller, command, id)
             });
+        self.settle_jobs(result.is_ok());
         let changed = self.changes > 0;
         self.revision = self.present();
         if changed {
@@ -262,6 +264,7 @@ impl Model {
             Command::Group(_) => unreachable!("a group is executed in parts"),
             Command::Generation(_) => unreachable!("only replicas have an archive"),
             Command::Tick(tick) => self.with_header(|model| model.tick(tick)),
+            Command::Renew(request) => self.renew(request).into(),
             Command::Job(request) => self.within_limits(|model| Ok(model.job(request)))?.into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
             Command::LeaseGrant(request) => {
@@ -332,6 +335,7 @@ impl Model {
         self.hashes.add((main, self.changes), key, now.as_ref());
         self.versions.add(key, main, now);
         self.forget_position(key);
+        self.note_job(key);
         self.changes += 1;
     }
 

@@ -28,7 +28,7 @@ pub(crate) fn check(records: &RemoteRecords, applied: &AppliedLog) -> Result<(),
         ends_seen = call.ended_before;
         match &call.request {
             // A renewal has no tag.
-            CallKind::Command(Command::LeaseKeepAlive(_)) => {}
+            CallKind::Command(Command::LeaseKeepAlive(_) | Command::Renew(_)) => {}
             CallKind::Command(command) => {
                 let sequence = sequences.entry(call.client).or_default();
                 *sequence += 1;

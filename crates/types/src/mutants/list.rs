@@ -583,4 +583,10 @@ mutants! {
     M476,
     /// All pods of an untried version are ready at once.
     M477,
+    /// The next job of a group goes before those of other groups.
+    M480,
+    /// A renewal of a claim that fails is not repeated in time.
+    M482,
+    /// A runner that is dropped keeps its claims.
+    M483,
 }

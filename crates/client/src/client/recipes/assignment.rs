@@ -48,6 +48,15 @@ pub struct Shards(Arc<LeaveOnDrop>);
 
 struct LeaveOnDrop(Arc<Participant>);
 
+/// Where the requests for a key belong.
+#[derive(Clone, Debug)]
+pub enum ShardRoute {
+    /// This replica owns the shard. Fence its writes with [`Shard::held`].
+    Here(Shard),
+    /// The replica with this name, which is never the own one, has owned it a moment ago.
+    There(Arc<str>),
+}
+
 impl Assignment {
     /// Creates an assignment of 1 to 4,096 shards. All replicas must use the same count.
     pub fn new(client: &Client, name: impl Into<String>, count: u32) -> Self {
@@ -104,8 +113,24 @@ impl Shards {
         crc32c::crc32c(key.as_ref()) % self.0.0.assignment.count
     }
 
+    /// Returns where a key belongs, and waits while its shard moves. It mostly reads from memory,
+    /// and also works after this replica has left.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TimedOut`] if no replica takes the shard within the time to live, the handover
+    /// timeout and the request timeout, and the [errors of every request](crate::Client#errors).
+    pub fn route(&self, key: impl AsRef<[u8]>) -> LazyRequest<ShardRoute> {
+        let participant = self.0.0.clone();
+        let number = self.shard_of(key);
+        LazyRequest::new(participant.assignment.client.runtime(), async move {
+            participant.route(number).await
+        })
+    }
+
     /// Returns the owner of a key's shard, from memory; `None` while the shard moves, or while this
-    /// replica has no lease. It may be out of date, so the owner checks with [`Self::owned`].
+    /// replica has no lease. It names this replica only while [`Self::owned`] has the shard. That
+    /// may change between two calls, so use [`Self::route`] to forward requests.
     pub fn owner_of(&self, key: impl AsRef<[u8]>) -> Option<Arc<str>> {
         self.0.0.owner(self.shard_of(key))
     }
@@ -139,8 +164,8 @@ impl Shards {
         LazyRequest::new(runtime, async move { Ok(participant.next().await) })
     }
 
-    /// Revokes all shards, and hands them over as soon as they are dropped. Call it before the
-    /// member or replica shuts down, so that no shard waits for the lease.
+    /// Revokes all shards, and hands them over as soon as they are dropped. The shutdown of a
+    /// replica does the same. In a worker, call it before the process ends.
     ///
     /// # Errors
     ///

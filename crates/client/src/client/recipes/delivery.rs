@@ -71,6 +71,7 @@ pub struct Delivery {
     pause_max: Duration,
     held_revisions_max: u64,
     session_seconds: i64,
+    timeout: Option<Duration>,
     is_stopped: Arc<AtomicBool>,
 }
 
@@ -86,6 +87,7 @@ impl Delivery {
             pause_max: Duration::from_secs(30),
             held_revisions_max: 1_000_000,
             session_seconds: 10,
+            timeout: None,
             is_stopped: Arc::default(),
         }
     }
@@ -122,6 +124,13 @@ impl Delivery {
     #[must_use]
     pub fn session_seconds(self, session_seconds: i64) -> Self {
         Self { session_seconds, ..self }
+    }
+
+    /// Sets the time after which the future of [`Self::run_async`]'s handler is dropped, and its
+    /// call has failed. Default: none. It must not be zero.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
     }
 
     /// Stores the position, unless the delivery has one: it receives all changes from now on,
@@ -171,7 +180,8 @@ impl Delivery {
     /// previous value of their key. Dropping the result ends the consumer like a crash. A panic
     /// of the handler counts as a failed call.
     ///
-    /// It outlasts changes of the leader, lost quorums and lost sessions.
+    /// It outlasts changes of the leader, lost quorums and lost sessions. At the shutdown of its
+    /// replica it hands over as after [`Self::stop`], and then ends with the member.
     ///
     /// # Errors
     ///
@@ -182,7 +192,7 @@ impl Delivery {
         &self,
         mut handler: impl FnMut(&Event) -> Result<(), E> + Send + 'static,
     ) -> LazyRequest<()> {
-        self.run_async(move |event| ready(handler(&event).map_err(|error| error.to_string())))
+        self.run_async(move |event| ready(handler(&event).map_err(|error| format!("{error:#}"))))
     }
 
     /// Does the same as [`Self::run`] with a handler that returns a future.
@@ -196,7 +206,7 @@ impl Delivery {
     ) -> LazyRequest<()> {
         let handler = move |event| {
             let handled = handler(event);
-            async move { handled.await.map_err(|error| error.to_string()) }
+            async move { handled.await.map_err(|error| format!("{error:#}")) }
         };
         LazyRequest::new(self.client.runtime(), Consumer::run(self.clone(), handler))
     }

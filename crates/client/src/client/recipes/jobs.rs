@@ -2,32 +2,41 @@
 
 mod claiming;
 mod dead;
+mod ending;
+mod enqueue;
 mod job;
+mod monitor;
+mod postponed;
+mod status;
 mod worker;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::extended::{PutOptions, SEQUENCE_SIZE};
-use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state};
+use quorate_kv_api::TxnResponse;
+use quorate_kv_api::extended::SEQUENCE_SIZE;
+use quorate_kv_api::jobs::labels::BLOCKED;
+use quorate_kv_api::jobs::{
+    self, CLAIMS_VERSION, DEAD, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN,
+};
 
 use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
+pub use self::enqueue::{EnqueuedJob, JobOptions, JobTicket};
 pub use self::job::Job;
-use super::AsyncTransaction;
-use crate::client::computed::{put_next, whole_millis};
-use crate::client::error::Error;
+pub use self::status::{JobState, JobStatus};
+use crate::client::Client;
+use crate::client::computed::whole_millis;
 use crate::client::local::ScopedKey;
 use crate::client::pending::Pending;
-use crate::client::request::{Range, TxnOp, delete, put};
-use crate::client::{Client, IN_KIND};
+use crate::client::request::{Range, delete};
 
 /// A queue of jobs with payloads of type `T`. Each job is worked on at least once: it stays until
 /// it is acknowledged, and returns if its worker fails or dies. Ready jobs are claimed oldest
-/// first.
+/// first, and [groups](JobOptions::group) take turns.
 ///
-/// The settings belong to the handle that claims. No clock of a worker has any effect.
+/// The settings belong to the handle that claims. No time of day has any effect.
 ///
 /// ```
 /// use quorate::recipes::Jobs;
@@ -56,6 +65,8 @@ struct JobQueue {
     visibility_timeout: Duration,
     attempts_max: u32,
     backoff: (Duration, Duration),
+    decode_timeout: Duration,
+    keep_dead: Option<Duration>,
 }
 
 /// The numbers of jobs at one revision.
@@ -70,6 +81,8 @@ pub struct JobCounts {
     pub delayed: u64,
     /// Jobs that have used all their attempts.
     pub dead: u64,
+    /// Jobs that wait for others of their group.
+    pub blocked: u64,
 }
 
 impl Jobs {
@@ -83,6 +96,8 @@ impl Jobs {
             visibility_timeout: Duration::from_secs(30),
             attempts_max: 10,
             backoff: (Duration::from_secs(1), Duration::from_secs(600)),
+            decode_timeout: Duration::from_secs(3_600),
+            keep_dead: None,
         };
         Self { queue, encode: |payload| Ok(payload.clone()), decode: Ok }
     }
@@ -91,7 +106,7 @@ impl Jobs {
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Jobs<T> {
     /// Returns the queue with this name, whose payloads are stored as JSON. A claim that cannot
-    /// decode a payload [fails](Job::fail) that job, and takes the next one.
+    /// decode a payload [leaves that job](Self::decode_timeout) to others, and takes the next one.
     pub fn json(client: &Client, name: impl Into<String>) -> Self {
         Self {
             queue: Jobs::new(client, name).queue,
@@ -126,46 +141,21 @@ impl<T> Jobs<T> {
         self
     }
 
-    /// Adds a job, and returns its id.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::enqueue_after`].
-    pub fn enqueue(&self, payload: &T) -> Pending<String> {
-        self.enqueue_after(payload, Duration::ZERO)
+    /// Sets how long a payload that cannot be decoded waits for a worker of another version.
+    /// Default one hour, from when this process first met it. After that, each claim
+    /// [fails](Job::fail) the job; with zero, from the first one on.
+    #[must_use]
+    pub fn decode_timeout(mut self, timeout: Duration) -> Self {
+        self.queue.decode_timeout = timeout;
+        self
     }
 
-    /// Adds a job that becomes ready after `delay`, and returns its id.
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`Self::enqueuing`] and of [`Client::put_with_ttl`].
-    pub fn enqueue_after(&self, payload: &T, delay: Duration) -> Pending<String> {
-        match self.enqueuing(payload, delay) {
-            Ok(op) => self.queue.client.txn().then(op).commit().then(|txn| {
-                Ok(id_in(&txn.nested(0).and_then(|puts| puts.kv(0)).expect(IN_KIND).key))
-            }),
-            Err(error) => Pending::ready(Err(error)),
-        }
-    }
-
-    /// Returns an operation that adds a job, for a transaction in the same namespace.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Malformed`] if the payload cannot be encoded.
-    pub fn enqueuing(&self, payload: &T, delay: Duration) -> Result<TxnOp, Error> {
-        let key = self.queue.key(PAYLOAD, "");
-        let payload = (self.encode)(payload).map_err(|cause| Error::Malformed {
-            key: key.clone(),
-            revision: 0,
-            cause: cause.into(),
-        })?;
-        let ttl_ms = (!delay.is_zero()).then(|| whole_millis(delay));
-        let options = PutOptions { ttl_ms, is_next: true, is_job: true, ..PutOptions::default() };
-        let state = self.queue.key(if delay.is_zero() { READY } else { LATER }, "");
-        let state = TxnOp::put_with(put(state, encode_state(0, "")), options);
-        Ok(self.queue.client.txn().then(put_next(key, payload)).then(state).into())
+    /// Sets the time after which a job that dies at this handle is removed, from 1 ms to 285 years.
+    /// By default it stays, and so it does while a member runs release 0.1.2.
+    #[must_use]
+    pub fn keep_dead(mut self, time: Duration) -> Self {
+        self.queue.keep_dead = Some(time);
+        self
     }
 
     /// Removes a job in any state; its worker loses the claim. Returns whether it existed.
@@ -185,42 +175,20 @@ impl<T> Jobs<T> {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn counts(&self) -> Pending<JobCounts> {
-        let mut txn = self.queue.client.txn();
-        for state in [READY, TAKEN, LATER, DEAD] {
-            txn = txn.then(self.queue.range(state).count_only());
-        }
-        txn.commit().then(|txn| {
-            let [ready, claimed, delayed, dead] =
-                [0, 1, 2, 3].map(|it| txn.count(it).unsigned_abs());
-            Ok(JobCounts { ready, claimed, delayed, dead })
-        })
+        let counts = STATES.into_iter().map(|state| self.queue.range(state).count_only());
+        counts
+            .fold(self.queue.client.txn(), |txn, count| txn.then(count))
+            .commit()
+            .then(|txn| Ok(JobCounts::of(&txn)))
     }
 }
 
-impl AsyncTransaction {
-    /// Adds a job if the transaction commits.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::enqueue_after`].
-    pub fn enqueue<T>(&mut self, jobs: &Jobs<T>, payload: &T) -> Result<(), Error> {
-        self.enqueue_after(jobs, payload, Duration::ZERO)
-    }
-
-    /// Adds a job that becomes ready `delay` after the commit.
-    ///
-    /// # Errors
-    ///
-    /// As [`Jobs::enqueuing`], and
-    /// [`RecipeError::OtherNamespace`](super::RecipeError::OtherNamespace).
-    pub fn enqueue_after<T>(
-        &mut self,
-        jobs: &Jobs<T>,
-        payload: &T,
-        delay: Duration,
-    ) -> Result<(), Error> {
-        self.client.check_same_namespace(&jobs.queue.client)?;
-        jobs.enqueuing(payload, delay).map(|op| self.write(op))
+impl JobCounts {
+    /// Reads the counts of [`STATES`].
+    fn of(txn: &TxnResponse) -> Self {
+        let [ready, claimed, delayed, dead, blocked] =
+            [0, 1, 2, 3, 4].map(|it| txn.count(it).unsigned_abs());
+        Self { ready, claimed, delayed, dead, blocked }
     }
 }
 
@@ -232,6 +200,17 @@ impl JobQueue {
     fn range(&self, kind: &str) -> Range {
         let (start, end) = jobs::range(&self.folder, kind);
         Range::between(start, end)
+    }
+
+    /// Returns the request of a step, without the fields that some member does not know.
+    fn request(&self, step: JobStep, reason: &str) -> JobRequest {
+        let mut request =
+            JobRequest { folder: self.folder.clone(), step: Some(step), ..JobRequest::default() };
+        if self.client.backend.cluster_version() >= CLAIMS_VERSION {
+            request.reason = reason.to_owned();
+            request.dead_ttl_ms = self.keep_dead.map(whole_millis);
+        }
+        request
     }
 
     fn name(&self) -> String {
@@ -254,3 +233,5 @@ impl<T> std::fmt::Debug for Jobs<T> {
         f.debug_tuple("Jobs").field(&self.queue.name()).finish()
     }
 }
+
+const STATES: [&str; 5] = [READY, TAKEN, LATER, DEAD, BLOCKED];

@@ -1,32 +1,29 @@
 //! Periodic tasks that run on one of several replicas.
 
 mod cadence;
+mod claiming;
+mod record;
 mod tick;
 
-use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
-
-use quorate_kv_api::{KeyValue, PutRequest, bookkeeping};
-use tracing::{debug, warn};
 
 use self::cadence::Cadence;
 pub use self::tick::Tick;
+#[cfg(doc)]
 use super::RecipeError;
-use super::changes::ChangeFeed;
-use super::renewal::{WorkFailure, failure_of, outlast};
+use super::runner::Runner;
 use crate::client::Client;
-use crate::client::background::persist;
-use crate::client::computed::{put_with_ttl, whole_millis};
+use crate::client::computed::whole_millis;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
 use crate::client::lazy_request::LazyRequest;
-use crate::client::request::{Range, TxnOp, mod_revision, put, version};
-use crate::client::watch::Watch;
 
 /// A task that all replicas offer to run, and that one of them runs for each tick.
 ///
 /// One tick is claimed at a time, and each is completed at most once. A tick whose replica fails or
 /// dies is claimed again. Ticks follow [`Client::time_of_day`], from the first use of the name on.
+/// Another expression or interval for the name starts from its own first use.
 ///
 /// ```
 /// use quorate::recipes::Schedule;
@@ -43,6 +40,8 @@ pub struct Schedule {
     cadence: Cadence,
     missed: MissedTicks,
     claim_timeout: Duration,
+    /// The time of day at the first use of this handle or a clone.
+    first_look_ms: Arc<OnceLock<u64>>,
 }
 
 /// What happens to ticks that were not completed in their time, because no replica ran, or the task
@@ -70,7 +69,8 @@ impl Schedule {
     /// as `Europe/Berlin` or `UTC`. With six fields, the first one has the seconds.
     ///
     /// A fixed time that a change of the clocks skips ticks at the end of the gap, and one that is
-    /// repeated ticks once.
+    /// repeated ticks once. A time is fixed unless its seconds, minutes or hours have
+    /// a `*` or a `/`.
     ///
     /// # Errors
     ///
@@ -87,7 +87,14 @@ impl Schedule {
 
     fn new(client: &Client, name: String, cadence: Cadence) -> Self {
         let claim_timeout = Duration::from_secs(10);
-        Self { client: client.clone(), name, cadence, missed: Default::default(), claim_timeout }
+        Self {
+            client: client.clone(),
+            name,
+            cadence,
+            missed: Default::default(),
+            claim_timeout,
+            first_look_ms: Arc::default(),
+        }
     }
 
     /// Sets the rule for missed ticks. Default [`MissedTicks::RunLatest`].
@@ -96,8 +103,8 @@ impl Schedule {
         Self { missed, ..self }
     }
 
-    /// Sets how long a claim outlasts a failed task or a dead replica. Default 10 s, from 1 ms to
-    /// 285 years. With a shorter one, a replica that is only slow loses its claim sooner.
+    /// Sets how long a claim outlasts a dead replica, and the first backoff. Default 10 s, from
+    /// 1 ms to 285 years. With a shorter one, a replica that is only slow loses its claim sooner.
     #[must_use]
     pub fn claim_timeout(self, claim_timeout: Duration) -> Self {
         Self { claim_timeout, ..self }
@@ -113,16 +120,23 @@ impl Schedule {
         let schedule = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
             loop {
-                if let Some(tick) = schedule.claim_or_wait().await? {
-                    return Ok(tick);
+                if let Some(tick) = schedule.take(schedule.due(false).await?).await? {
+                    return Ok(tick.renewed());
                 }
             }
         })
     }
 
-    /// Passes each tick that this caller claims to a clone of `task`. After `Ok` the tick is
-    /// completed, unless the task has put that into a transaction. Otherwise, also after a panic,
-    /// it is claimed again when the claim has timed out or the next tick is due.
+    /// Returns a runner, which offers to run each tick until its replica shuts down.
+    ///
+    /// A tick that has failed runs again after the [claim timeout](Self::claim_timeout). That wait
+    /// doubles up to an hour. It does not delay the next tick, except with [`MissedTicks::RunAll`].
+    pub fn runner(&self) -> Runner<Tick> {
+        Runner::new(&self.client, self.clone())
+    }
+
+    /// Runs each tick that this caller claims as a [runner](Self::runner) does, but never drops a
+    /// task. One that has lost its claim runs on beside the next.
     ///
     /// It returns only an error that does not end by itself, as [`Jobs::work`](super::Jobs::work).
     pub fn run<E, F>(&self, task: F) -> LazyCall<impl Future<Output = Error> + use<E, F>>
@@ -130,91 +144,7 @@ impl Schedule {
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
         F: AsyncFnOnce(&Tick) -> Result<(), E> + Clone,
     {
-        let schedule = self.clone();
-        LazyCall::new(&self.client, async move {
-            let Self { client, name, .. } = &schedule;
-            loop {
-                let tick = match schedule.next().await {
-                    Ok(tick) => tick,
-                    Err(error) => match outlast(client, name, error).await {
-                        Ok(()) => continue,
-                        Err(error) => return error,
-                    },
-                };
-                let failure = failure_of(pin!(task.clone()(&tick))).await;
-                if let Some(WorkFailure { reason, .. }) = failure {
-                    warn!(name, ?tick, reason, "a scheduled task has failed");
-                    tick.give_up();
-                } else if tick.has_own_completion() {
-                    tick.give_up();
-                } else if let Some(error) = persist(client, || tick.complete()).await {
-                    debug!(name, ?tick, %error, "the replica has not completed its tick");
-                }
-            }
-        })
-    }
-
-    /// Claims the tick that is due, or else waits until it is worth looking again.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M437))]
-    async fn claim_or_wait(&self) -> Result<Option<Tick>, Error> {
-        let client = &self.client;
-        let read = client.txn().then(Range::key(self.key(LAST))).then(Range::key(self.key(CLAIM)));
-        let found = read.commit().await?;
-        let now_ms = millis_of(client.time_of_day().await?);
-        let Some(last) = found.kv(0) else {
-            self.cadence.after(now_ms)?;
-            let create = client.txn().when(version(self.key(LAST)).equals(0));
-            return create.then(self.put_last(now_ms)).commit().await.map(|_| None);
-        };
-        let time_ms = self.choose(self.decode_last(last)?, now_ms)?;
-        if time_ms > now_ms {
-            client.after(SLEEP_MAX.min(Duration::from_millis(time_ms - now_ms))).await?;
-            return Ok(None);
-        }
-        if found.kv(1).is_some() {
-            let watch = Watch::key(self.key(CLAIM)).from_revision(found.header.revision + 1);
-            return ChangeFeed::of(client, watch.without_puts()).await?.next().await.map(|_| None);
-        }
-        let is_open = mod_revision(self.key(LAST)).equals(last.mod_revision);
-        let txn = client.txn().when(version(self.key(CLAIM)).equals(0));
-        let claim = txn.when(is_open).then(self.put_claim(self.claim_timeout)).commit().await?;
-        Ok(claim.succeeded.then(|| Tick::new(self.clone(), time_ms, claim.header.revision)))
-    }
-
-    /// Returns the time of the tick to run next.
-    fn choose(&self, last_ms: u64, now_ms: u64) -> Result<u64, Error> {
-        let next_ms = self.cadence.after(last_ms)?;
-        if next_ms > now_ms || self.missed == MissedTicks::RunAll {
-            return Ok(next_ms);
-        }
-        let latest_ms = self.cadence.latest(next_ms, now_ms);
-        match self.missed {
-            MissedTicks::SkipAfter(late) if now_ms - latest_ms > whole_millis(late) => {
-                self.cadence.after(now_ms)
-            }
-            _ => Ok(latest_ms),
-        }
-    }
-
-    fn key(&self, kind: &str) -> String {
-        format!("{}/{kind}", self.name)
-    }
-
-    fn put_last(&self, time_ms: u64) -> PutRequest {
-        put(self.key(LAST), bookkeeping::marked(time_ms.to_string()))
-    }
-
-    fn put_claim(&self, ttl: Duration) -> TxnOp {
-        put_with_ttl(self.key(CLAIM), bookkeeping::marked(""), ttl)
-    }
-
-    fn decode_last(&self, last: &KeyValue) -> Result<u64, RecipeError> {
-        let text = String::from_utf8_lossy(bookkeeping::unmarked(&last.value));
-        text.trim().parse().map_err(|_| RecipeError::BadValue {
-            key: self.key(LAST),
-            revision: last.mod_revision,
-            reason: "expected milliseconds since 1970".to_owned(),
-        })
+        self.runner().run_for_good(task)
     }
 }
 
@@ -222,12 +152,3 @@ impl Schedule {
 pub(super) fn millis_of(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
-
-/// The key with the time of the last completed tick.
-const LAST: &str = "last";
-
-/// The key that exists while a tick is claimed. Its create revision is the fencing token.
-const CLAIM: &str = "claim";
-
-/// The time of day may jump during a sleep.
-const SLEEP_MAX: Duration = Duration::from_secs(30);

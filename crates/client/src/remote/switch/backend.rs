@@ -81,7 +81,7 @@ impl SwitchBackend {
 impl Backend for SwitchBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let backend = self.clone();
-        let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
+        let is_renewal = command.renews();
         let order = if is_renewal { RequestOrder::Any } else { RequestOrder::AfterWrites };
         let submit = move |route: &Arc<Route>, left| {
             let write = OpenWrite::new(route, backend.switch.runtime.now() + left);

@@ -267,6 +267,8 @@ fn single(problem: &Problem) -> Option<Finding> {
         | Problem::NoRoomForSnapshot
         | Problem::HistoryGrows { .. }
         | Problem::MemberDown { .. } => return None,
+        // It names a key, which not every visitor may read. The pages of the recipes show it.
+        Problem::Work(_) => return None,
         Problem::Stopped(_) => (true, "Read its log, remove the cause, and start it again."),
         Problem::Repaired(_) => (false, "Check the disk. Replace it if this happens again."),
         Problem::Behind { .. } => (false, "If it does not catch up, check its disk."),

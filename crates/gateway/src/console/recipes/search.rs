@@ -91,7 +91,8 @@ impl RecipeKind {
 
 /// Returns the next key to examine. A backlog of jobs is passed at once.
 fn after(key: &[u8]) -> Bytes {
-    let kinds = [jobs::PAYLOAD, jobs::READY, jobs::TAKEN, jobs::LATER, jobs::DEAD];
+    let kinds =
+        [jobs::PAYLOAD, jobs::READY, jobs::TAKEN, jobs::LATER, jobs::DEAD, jobs::labels::LABEL];
     match before_sequence(key).filter(|it| kinds.iter().any(|kind| it.ends_with(kind.as_bytes()))) {
         Some(start) => jobs::range(start, "").1,
         None => key_after(key),

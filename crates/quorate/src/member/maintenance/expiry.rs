@@ -19,11 +19,25 @@ pub(super) struct ExpiryTicker {
     origin: Option<(u64, Instant)>,
     /// The last tick that was counted from `origin`, and when it was proposed.
     proposed: Option<(TickRequest, Instant)>,
+    /// Since when a tick is due that no member has got through, or when it will be.
+    due: Option<Instant>,
+    /// Until when claims do not end, because their workers could not renew them either.
+    grace_until: Instant,
+    /// Whether all members know that grace.
+    pub(super) gives_grace: bool,
 }
 
 impl ExpiryTicker {
     pub(super) fn new(member: MemberId) -> Self {
-        Self { member, seen: ExpiryClock::default(), origin: None, proposed: None }
+        Self {
+            member,
+            seen: ExpiryClock::default(),
+            origin: None,
+            proposed: None,
+            due: None,
+            grace_until: Instant::ZERO,
+            gives_grace: false,
+        }
     }
 
     /// Returns the tick that is due, and the latest time of the next call.
@@ -35,17 +49,23 @@ impl ExpiryTicker {
         clock: ExpiryClock,
     ) -> (Option<TickRequest>, Instant) {
         let seen = std::mem::replace(&mut self.seen, clock);
+        self.grace_until = self.grace_end(now);
+        self.due.take_if(|_| clock.time_ms != seen.time_ms || clock.count == 0);
         if clock.time_ms != seen.time_ms && !self.has_set(&clock) {
             self.origin = None;
             self.proposed = None;
             return (None, now + MILLISECOND);
         }
         let (origin_ms, since) = *self.origin.get_or_insert((clock.time_ms, now));
-        if !leads || clock.count == 0 {
+        if clock.count == 0 {
             return (None, Instant::MAX);
         }
         let due = since
             + Duration::from_millis(next_tick_ms(&clock, origin_ms).saturating_sub(origin_ms));
+        self.due = Some(due.max(now).min(self.due.unwrap_or(Instant::MAX)));
+        if !leads {
+            return (None, Instant::MAX);
+        }
         if now < due {
             return (None, due);
         }
@@ -60,8 +80,7 @@ impl ExpiryTicker {
             return (None, now + MILLISECOND);
         }
         let time_ms = origin_ms.saturating_add((now - since).as_millis() as u64);
-        let tick =
-            TickRequest { previous_ms: clock.time_ms, time_ms, serial_last: seen.serial_last };
+        let tick = TickRequest { serial_last: seen.serial_last, ..self.tick(now, clock, time_ms) };
         self.proposed = Some((tick, now));
         (Some(tick), now + pause)
     }
@@ -71,7 +90,24 @@ impl ExpiryTicker {
         let is_counted = clock.time_ms == self.seen.time_ms || self.has_set(&clock);
         let (origin_ms, since) = self.origin.filter(|_| is_counted && clock.count > 0)?;
         let time_ms = origin_ms.saturating_add(now.saturating_since(since).as_millis() as u64);
-        Some(TickRequest { previous_ms: clock.time_ms, time_ms, serial_last: clock.serial_last })
+        Some(self.tick(now, clock, time_ms))
+    }
+
+    fn tick(&self, now: Instant, clock: ExpiryClock, time_ms: u64) -> TickRequest {
+        let grace = self.grace_end(now).saturating_since(now);
+        let grace_ms = if self.gives_grace { grace.as_millis() as u64 } else { 0 };
+        TickRequest {
+            previous_ms: clock.time_ms,
+            time_ms,
+            serial_last: clock.serial_last,
+            grace_ms,
+        }
+    }
+
+    /// Returns the end of the grace. The longer an outage was, the later its workers reconnect.
+    fn grace_end(&self, now: Instant) -> Instant {
+        let outage = self.due.map(|due| now.saturating_since(due)).filter(|it| *it > OUTAGE_MIN);
+        outage.map_or(Instant::ZERO, |it| now + GRACE_MAX.min(it * 2)).max(self.grace_until)
     }
 
     /// Returns whether a reading was counted from the present origin.
@@ -109,5 +145,9 @@ const BACKLOG_PAUSE: Duration = Duration::from_millis(3);
 
 /// A tick may be lost. Of several with one previous reading, the first counts.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
+
+/// A tick that had to be repeated shows no outage yet.
+const OUTAGE_MIN: Duration = Duration::from_millis(1_500);
+const GRACE_MAX: Duration = Duration::from_secs(10);
 
 const MILLISECOND: Duration = Duration::from_millis(1);

@@ -15,6 +15,7 @@ use quorate_transport::{Transport, TransportError};
 use quorate_types::MemberId;
 
 use crate::client::status::Status;
+use crate::client::work_report::WorkBoard;
 use crate::member::Member;
 use crate::member::monitoring::problems::ReplicaHealth;
 use crate::member::remote::ClientHost;
@@ -100,6 +101,8 @@ pub(crate) struct InquiryState {
     pub(crate) host: OnceLock<Weak<ClientHost>>,
     pub(crate) outlook: Mutex<Option<ReplicaOutlook>>,
     pub(crate) health: Mutex<ReplicaHealth>,
+    /// The runners on its own client, and on that of its replica.
+    pub(crate) work: Mutex<Vec<Arc<WorkBoard>>>,
 }
 
 impl InquiryState {
@@ -107,6 +110,7 @@ impl InquiryState {
         Self {
             transport: Arc::downgrade(transport),
             zone: config.zone.clone(),
+            work: Mutex::default(),
             host: OnceLock::new(),
             outlook: Mutex::default(),
             health: Mutex::default(),

@@ -17,6 +17,7 @@ use quorate_transport::tcp::TcpStats;
 use quorate_types::ByteSize;
 
 use crate::client::status::Status;
+use crate::client::work_report::WorkReport;
 use crate::data::descriptors;
 use crate::member::Member;
 use crate::member::node::Node;
@@ -76,6 +77,8 @@ pub struct Metrics {
     pub requests_size: u64,
     /// The number of remote clients and of calls at the gateway whose writes wait for memory.
     pub writers_waiting: usize,
+    /// The queues, schedules and deliveries on which its process works.
+    pub runners: WorkReport,
 }
 
 impl Metrics {
@@ -142,6 +145,7 @@ impl Member {
             reads_waiting,
             requests_size,
             writers_waiting,
+            runners: self.work_report(),
         }
     }
 

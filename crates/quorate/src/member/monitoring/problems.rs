@@ -14,6 +14,7 @@ use quorate_types::{ByteSize, ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
 use crate::client::status::{Progress, Status};
+use crate::client::work_report::{WorkBoard, WorkProblem, WorkReport};
 use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
 use crate::member::Member;
@@ -122,6 +123,9 @@ pub enum Problem {
         /// What it may take.
         limit: ByteSize,
     },
+    /// A queue, schedule, delivery or assignment of this process needs a person. The member itself
+    /// is sound, so this should not fail a probe.
+    Work(WorkProblem),
 }
 
 /// What a replica adds to the problems and metrics of its member.
@@ -143,6 +147,7 @@ impl fmt::Display for Problem {
                 let advice = last_backup::advice(newest.as_ref());
                 write!(f, "no running member has an intact state; start one, or {advice}")
             }
+            Self::Work(problem) => problem.fmt(f),
             Self::Repaired(repair) => repair.fmt(f),
             Self::MemoryShort { size, limit } => describe_shortage(*size, *limit, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
@@ -253,7 +258,12 @@ impl Member {
         problems.extend(
             self.room.history_share.lock().percent.map(|percent| Problem::HistoryGrows { percent }),
         );
+        problems.extend(self.work_report().problems().into_iter().map(Problem::Work));
         problems
+    }
+
+    pub(crate) fn work_report(&self) -> WorkReport {
+        WorkBoard::report(self.inquiries.work.lock().iter().map(|board| &**board))
     }
 
     /// Returns the processes that claim the place of a member, and the clocks that differ.

@@ -218,7 +218,7 @@ impl InFlight {
             return Err(KvError::NotKnownToAll.into());
         }
         let command = command.filter(is_for_clients).ok_or(KvError::MalformedCommand)?;
-        let is_renewal = matches!(command, Command::LeaseKeepAlive(_));
+        let is_renewal = command.renews();
         let class = if is_renewal { RequestClass::Renewal } else { RequestClass::Ordinary };
         let size = if is_renewal { 0 } else { body.payload.len() };
         self.admit(class, size)?;
@@ -376,6 +376,7 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::Extended(_)
         | Command::Group(_)
         | Command::Job(_)
+        | Command::Renew(_)
         | Command::Compaction(_)
         | Command::LeaseGrant(_)
         | Command::LeaseRevoke(_)

@@ -143,6 +143,7 @@ impl ReplicaHost for ProcessHost {
         let respond = Arc::new(move |request: &[u8]| exchange.respond(request));
         config.replica = Some(ReplicaLink { identity: member.0.clone(), respond });
         let node = Node::open(config)?;
+        node.member().inquiries.work.lock().push(self.shared.client.work_board().clone());
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
         state.tcp.iter().for_each(|tcp| tcp.keep_contacts());

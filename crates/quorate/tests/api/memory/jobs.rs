@@ -78,7 +78,7 @@ fn a_job_that_kills_its_workers_dies() {
 fn a_payload_that_cannot_be_decoded_holds_no_other_up() {
     let node = open();
     Jobs::new(&node, "jobs").enqueue(&"seven".into()).wait().unwrap();
-    let jobs = Jobs::<u8>::json(&node, "jobs").attempts_max(1);
+    let jobs = Jobs::<u8>::json(&node, "jobs").attempts_max(1).decode_timeout(Duration::ZERO);
     jobs.enqueue(&8).wait().unwrap();
     assert_eq!(*jobs.claim().wait().unwrap().payload(), 8);
     assert!(eventually(|| jobs.dead("", 1).wait().unwrap().pop()).reason.contains("payload"));

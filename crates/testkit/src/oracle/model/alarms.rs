@@ -47,6 +47,7 @@ impl Model {
             }
             Command::Alarm(_)
             | Command::LeaseKeepAlive(_)
+            | Command::Renew(_)
             | Command::LeaseCheckpoint(_)
             | Command::HashMark(_)
             | Command::HashReport(_)
@@ -97,7 +98,10 @@ pub(crate) fn takes_space(command: &Command) -> bool {
         Command::Txn(txn) => puts(txn),
         Command::Extended(it) => it.receipt.as_ref().map_or(puts(&it.txn), |it| !it.only_repeats),
         Command::Group(group) => group.requests().any(|it| takes_space(&it.clone().into())),
-        Command::Job(it) => matches!(&it.step, Some(JobStep::Bury(reason)) if !reason.is_empty()),
+        Command::Job(it) => {
+            !it.reason.is_empty()
+                || matches!(&it.step, Some(JobStep::Bury(reason)) if !reason.is_empty())
+        }
         Command::Put(_) | Command::LeaseGrant(_) => true,
         Command::V2(request) => !request.action().removes(),
         _ => false,

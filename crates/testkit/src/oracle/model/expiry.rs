@@ -1,11 +1,11 @@
-//! Timers of keys and steps of jobs in the model.
+//! Timers of keys in the model.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
-use quorate_kv_api::jobs::{self, JobRequest, JobStep, decode_state, encode_state};
-use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
+use quorate_kv_api::expiry::{RenewRequest, TIMERS_PER_TICK_MAX, TickRequest, is_claim};
+use quorate_kv_api::jobs::groups::JobChanges;
+use quorate_kv_api::{KeyValue, TxnResponse};
 
 use super::{Model, header};
 
@@ -17,6 +17,7 @@ pub(super) struct ModelTimers {
     pub(super) of_versions: BTreeMap<(Bytes, i64), ModelTimer>,
     /// The timers that have ended their keys, with the log index of that.
     expired: Vec<(ModelTimer, u64)>,
+    pub(super) jobs: JobChanges,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +28,7 @@ pub(crate) struct ModelTimer {
     pub(super) is_job: bool,
     serial: u64,
     deadline_ms: Option<u64>,
+    is_spared: bool,
 }
 
 impl Model {
@@ -43,7 +45,14 @@ impl Model {
         let Some(revision) = self.current(key).map(|kv| kv.mod_revision) else { return };
         self.timers.serial_last += 1;
         let serial = self.timers.serial_last;
-        let timer = ModelTimer { ttl_ms, index: self.index, is_job, serial, deadline_ms: None };
+        let timer = ModelTimer {
+            ttl_ms,
+            index: self.index,
+            is_job,
+            serial,
+            deadline_ms: None,
+            is_spared: false,
+        };
         self.timers.of_versions.insert((key.clone(), revision), timer);
     }
 
@@ -70,70 +79,28 @@ impl Model {
         }
         let due = started.iter().filter(|it| it.0.deadline_ms <= Some(tick.time_ms));
         for (timer, kv) in due.take(TIMERS_PER_TICK_MAX) {
+            if tick.grace_ms > 0 && !timer.is_spared && is_claim(&kv.key, &kv.value, timer.is_job) {
+                let deadline_ms = Some(tick.time_ms + tick.grace_ms);
+                let spared = ModelTimer { deadline_ms, is_spared: true, ..*timer };
+                self.timers.of_versions.insert((kv.key.clone(), kv.mod_revision), spared);
+                continue;
+            }
             self.timers.expired.push((*timer, self.index));
             self.record(&kv.key, None);
-            let ready = jobs::ready_key(&kv.key).filter(|_| timer.is_job);
-            if let Some(ready) = ready.filter(|ready| self.current(ready).is_none()) {
-                self.put(&PutRequest::new(ready, kv.value.clone()));
+            if timer.is_job {
+                self.follow_expiry(kv);
             }
         }
     }
 
-    pub(super) fn job(&mut self, request: &JobRequest) -> TxnResponse {
-        let (succeeded, responses) = match request.step {
-            Some(JobStep::Claim(ttl_ms)) => {
-                let found = self.claim_job(request, ttl_ms);
-                (!found.kvs.is_empty(), vec![OpResponse::Range(found).into()])
-            }
-            _ => (self.step_job(request).is_some(), Vec::new()),
-        };
-        TxnResponse { header: header(self.present()), succeeded, responses }
-    }
-
-    fn claim_job(&mut self, request: &JobRequest, ttl_ms: u64) -> RangeResponse {
-        let prefix = jobs::key(&request.folder, "ready/", b"");
-        let (start, end) = jobs::range(&request.folder, "ready/");
-        let ready = self.versions.span(&start, &end, self.revision).take(jobs::EXAMINED_MAX);
-        let ready: Vec<KeyValue> = ready.cloned().collect();
-        for state in &ready {
-            self.record(&state.key, None);
-            let key = |kind| jobs::key(&request.folder, kind, &state.key[prefix.len()..]);
-            let Some(payload) = self.current(&key("job/")) else { continue };
-            let (attempts, _) = decode_state(&state.value);
-            if attempts < request.attempts_max {
-                self.put(&PutRequest::new(key("taken/"), encode_state(attempts + 1, "")));
-                self.start_timer(&key("taken/"), ttl_ms, true);
-                let kvs = self.current(&key("taken/")).into_iter().chain([payload]).collect();
-                return RangeResponse { kvs, ..RangeResponse::default() };
-            }
-            self.put(&PutRequest::new(key("dead/"), encode_state(attempts, "")));
+    pub(super) fn renew(&mut self, request: &RenewRequest) -> TxnResponse {
+        let claim = self.current(&request.key).filter(|it| it.create_revision == request.token);
+        let timer = claim.and_then(|it| self.timer_of(&it));
+        timer.into_iter().for_each(|it| self.start_timer(&request.key, request.ttl_ms, it.is_job));
+        TxnResponse {
+            header: header(self.revision),
+            succeeded: timer.is_some(),
+            responses: Vec::new(),
         }
-        RangeResponse { more: ready.len() == jobs::EXAMINED_MAX, ..RangeResponse::default() }
-    }
-
-    fn step_job(&mut self, request: &JobRequest) -> Option<()> {
-        let key = |kind| jobs::key(&request.folder, kind, &request.id);
-        let taken =
-            self.current(&key("taken/")).filter(|it| it.create_revision == request.token)?;
-        let (attempts, _) = decode_state(&taken.value);
-        let mut move_to = |kind, attempts, reason| {
-            self.record(&taken.key, None);
-            self.put(&PutRequest::new(key(kind), encode_state(attempts, reason)));
-        };
-        match request.step.as_ref()? {
-            JobStep::Release(()) => move_to("ready/", attempts.saturating_sub(1), ""),
-            JobStep::Bury(reason) => move_to("dead/", attempts, reason),
-            step @ (JobStep::Retry(ttl_ms) | JobStep::Postpone(ttl_ms)) => {
-                move_to(
-                    "later/",
-                    attempts.saturating_sub(matches!(step, JobStep::Postpone(_)).into()),
-                    "",
-                );
-                self.start_timer(&key("later/"), *ttl_ms, true);
-            }
-            JobStep::Extend(ttl_ms) => self.start_timer(&taken.key, *ttl_ms, true),
-            JobStep::Claim(_) => return None,
-        }
-        Some(())
     }
 }

@@ -77,6 +77,9 @@ impl Model {
         if response.yielded.is_none() {
             response.txn = self.computed_branch(request, txn)?;
             self.check_operations(txn, &mut Vec::new())?;
+            if request.options.iter().any(|it| it.is_label) {
+                self.start_labelled_jobs();
+            }
         }
         response.txn.header = header(self.present());
         Ok(response)
@@ -147,6 +150,8 @@ impl Model {
         let revision = self.revision + 1;
         if options.is_next {
             put.key = key_at_revision(&put.key, revision);
+        } else if options.is_label {
+            put.value = key_at_revision(&put.value, revision);
         }
         let old = self.versions.get(&put.key, self.revision).cloned();
         if let Some(addition) = options.addition {

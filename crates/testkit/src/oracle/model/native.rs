@@ -54,7 +54,8 @@ impl Model {
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
-            Command::Group(_) => OWNED_SINCE,
+            Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
+            Command::Extended(it) if it.options.iter().any(|it| it.is_label) => OWNED_SINCE,
             Command::Extended(it) if it.receipt.iter().any(|it| it.value.is_some()) => OWNED_SINCE,
             Command::Extended(_)
             | Command::Tick(_)
@@ -145,6 +146,9 @@ impl Model {
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
         for (key, _, old) in wanted {
+            for kv in self.current(&key).iter().chain(&old) {
+                self.timers.jobs.note_restored(&key, &kv.value);
+            }
             if let Some(old) = old {
                 self.put(&PutRequest::new(key.clone(), old.value.clone()).lease(old.lease));
                 if let Some(timer) = self.timer_of(&old) {

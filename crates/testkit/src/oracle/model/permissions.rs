@@ -192,6 +192,9 @@ impl AccessCheck<'_> {
             Command::Txn(txn) => self.op(&OpRequest::Txn(txn)),
             Command::Extended(request) => self.extended(&request),
             Command::Group(group) => group.requests().try_for_each(|it| self.extended(it)),
+            Command::Renew(it) => {
+                self.range(Write, &it.key, b"").and(self.range(Read, &it.key, b""))
+            }
             Command::Job(it) => self.prefix(Write, &it.folder).and(self.prefix(Read, &it.folder)),
             Command::LeaseRevoke(request) => self.lease(Write, request.id),
             Command::LeaseKeepAlive(request) => self.lease(Write, request.id),

@@ -14,8 +14,8 @@ use quorate_types::backports::extract_if;
 use quorate_types::errors::StopCause;
 
 use super::layout::ShardLayout;
-use super::{Assignment, OWNERS, REPLICAS, Shard};
-use crate::client::background::{RETRY_INTERVAL, in_background, unless};
+use super::{Assignment, OWNERS, REPLICAS, Shard, ShardRoute};
+use crate::client::background::{RETRY_INTERVAL, before, in_background, unless};
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::recipes::Session;
@@ -23,12 +23,16 @@ use crate::client::recipes::changes::ChangeFeed;
 use crate::client::request::{delete, put, version};
 use crate::client::wait_line::WaitLine;
 use crate::client::watch::Watch;
+use crate::client::work_report::WorkEntry;
+use crate::client::work_stop::{WorkGuard, WorkStop};
 
 pub(super) struct Participant {
     pub(super) assignment: Assignment,
     replica: String,
     state: Mutex<ParticipantState>,
     waiters: WaitLine,
+    stop: WorkStop,
+    entry: Arc<WorkEntry>,
 }
 
 #[derive(Default)]
@@ -47,19 +51,59 @@ struct ParticipantState {
 impl Participant {
     pub(super) async fn join(assignment: Assignment, replica: String) -> Result<Arc<Self>, Error> {
         let waiters = WaitLine::default();
-        let participant = Arc::new(Self { assignment, replica, state: Mutex::default(), waiters });
+        let stop = WorkStop::new(&assignment.client);
+        let entry = assignment.client.work_entry("shards", &assignment.name);
+        let participant =
+            Arc::new(Self { assignment, replica, state: Mutex::default(), waiters, stop, entry });
         let session = participant.enter().await?;
         let running = RunningParticipant(participant.clone());
+        let guard = WorkGuard::new(&participant.assignment.client);
         in_background(&participant.assignment.client, async move {
             let left = running.0.take_part(session).await;
             running.0.state.lock().left = Some(left);
+            drop(guard);
+            // After a shutdown, `next` waits for the end of the member, as a runner does.
+            running.0.asked_to_leave().await;
             drop(running);
         });
         Ok(participant)
     }
 
     pub(super) fn owner(&self, number: u32) -> Option<Arc<str>> {
-        self.state.lock().owners.get(&number).cloned()
+        self.known_route(number).map(|route| match route {
+            ShardRoute::Here(_) => self.replica.as_str().into(),
+            ShardRoute::There(owner) => owner,
+        })
+    }
+
+    pub(super) async fn route(&self, number: u32) -> Result<ShardRoute, Error> {
+        let Assignment { client, ttl_seconds, handover_timeout, .. } = &self.assignment;
+        let deadline = client.now()
+            + Duration::from_secs(ttl_seconds.unsigned_abs())
+            + *handover_timeout
+            + client.timeout();
+        let mut pause = Duration::ZERO;
+        while client.now() < deadline {
+            let known = self.waiters.until(|| self.known_route(number));
+            if let Some(route) = before(client, client.now() + pause, known).await? {
+                return Ok(route);
+            }
+            // A replica that leaves, or has no lease, does not follow the owners.
+            let owner = client.get(self.assignment.key(OWNERS, number)).await?;
+            if let Some(owner) = owner.filter(|it| it.value != self.replica) {
+                return Ok(ShardRoute::There(String::from_utf8_lossy(&owner.value).into()));
+            }
+            pause = RETRY_INTERVAL.min(pause + HANDOVER_INTERVAL);
+        }
+        Err(Error::TimedOut)
+    }
+
+    /// The own name also stands in the keys of revoked shards, and in those of a former process.
+    fn known_route(&self, number: u32) -> Option<ShardRoute> {
+        let state = self.state.lock();
+        let here = state.owned.get(&number).filter(|it| !it.is_revoked()).cloned();
+        let there = || state.owners.get(&number).filter(|it| ***it != self.replica).cloned();
+        here.map(ShardRoute::Here).or_else(|| there().map(ShardRoute::There))
     }
 
     pub(super) fn owned(&self, numbers: Range<u32>) -> Vec<Shard> {
@@ -114,7 +158,7 @@ impl Participant {
             let share = unless(session.lost(), self.keep_share(&session));
             unless(self.leaving(), share).await;
             self.revoke_all();
-            self.handover(|| self.may_all_move()).await;
+            unless(self.stop.overdue(Duration::ZERO), self.handover(|| self.may_all_move())).await;
             self.forget_all();
             let closed = match session.close().await {
                 Err(Error::Refused(KvError::LeaseNotFound { .. })) => Ok(()),
@@ -131,6 +175,10 @@ impl Participant {
     }
 
     async fn leaving(&self) {
+        unless(self.stop.begun(), self.asked_to_leave()).await;
+    }
+
+    async fn asked_to_leave(&self) {
         self.waiters.until(|| self.state.lock().is_leaving.then_some(())).await;
     }
 
@@ -165,6 +213,7 @@ impl Participant {
         let requests = self.send_moves(layout, session.lease());
         if requests.is_empty() {
             self.state.lock().failure = None;
+            self.entry.set_refusal(None);
             let watch =
                 Watch::prefix(self.assignment.key("", "")).from_revision(layout.revision + 1);
             let mut changes = ChangeFeed::of(&self.assignment.client, watch).await?;
@@ -241,6 +290,7 @@ impl Participant {
 
     async fn pause_after(&self, error: Error) {
         let factor = if error.is_retryable() { 1 } else { 5 };
+        self.entry.set_refusal(Some(&error));
         self.state.lock().failure = Some(error);
         if self.assignment.client.after(RETRY_INTERVAL * factor).await.is_err() {
             // The member has stopped, and drops this work.

@@ -1,26 +1,29 @@
 //! The loop that waits for its turn and hands changes to the handler.
 
-use std::any::Any;
 use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
-use std::task::Poll;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_kv_api::delivery::Position;
 use quorate_kv_api::{Event, KvError};
 use quorate_types::ByteSize;
-use tracing::warn;
+use tracing::{Instrument as _, info_span, warn};
 
 use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
+use crate::client::recipes::limit::TimeLimit;
+use crate::client::recipes::runner::failure::{WorkFailure, failure_of};
 use crate::client::watch::Watch;
+use crate::client::work_report::{AttemptOutcome, WorkEntry};
 
 pub(super) struct Consumer<H> {
     handler: H,
+    entry: Arc<WorkEntry>,
 }
 
 impl<H, F> Consumer<H>
@@ -29,14 +32,25 @@ where
     F: Future<Output = Result<(), String>>,
 {
     pub(super) async fn run(delivery: Delivery, handler: H) -> Result<(), Error> {
-        let mut consumer = Self { handler };
+        let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
+        let mut consumer = Self { handler, entry };
         let mut is_created = false;
+        if delivery.timeout == Some(Duration::ZERO) {
+            return Err(super::RecipeError::invalid("timeout", "it is zero"));
+        }
         while !is_stopped(&delivery) {
             match consumer.take_turn(&delivery, &mut is_created).await {
                 Ok(()) | Err(End::Stopped) => break,
-                Err(End::Failed(error)) if !is_temporary(&error) => return Err(error),
+                Err(End::Failed(error)) if !is_temporary(&error) => {
+                    consumer.entry.set_ended(&error);
+                    return Err(error);
+                }
                 Err(_) => delivery.client.after(RETRY_INTERVAL).await?,
             }
+        }
+        // After a shutdown it ends with the member, as a runner does.
+        while !delivery.is_stopped.load(Ordering::Relaxed) {
+            delivery.client.after(RETRY_INTERVAL).await?;
         }
         Ok(())
     }
@@ -112,40 +126,41 @@ where
         let mut attempts = 0_u32;
         loop {
             turn.check()?;
-            let Err(error) = self.call(event).await else { break };
             attempts = attempts.saturating_add(1);
+            let name = &self.entry.name;
+            let span =
+                info_span!("delivery", name, revision = event.revision(), attempt = attempts);
+            let Some(error) = self.call(delivery, event).instrument(span).await? else { break };
             let is_last = attempts >= delivery.attempts_max;
             if is_last && move_aside(turn, event, &error, after).await? {
+                self.entry.count(AttemptOutcome::Dead);
                 return Ok(());
             }
+            self.entry.count(AttemptOutcome::Failed);
             turn.store_progress().await?;
             let pause_min = if is_last { RETRY_INTERVAL } else { Duration::ZERO };
             turn.wait(delivery.client.after(pause.min(delivery.pause_max).max(pause_min))).await?;
             turn.check_cluster().await?;
             pause = pause.saturating_mul(2);
         }
+        self.entry.count(AttemptOutcome::Done);
         turn.position = after;
         Ok(())
     }
 
-    /// Calls the handler once. A panic is a failure: it would end each consumer in turn.
-    async fn call(&mut self, event: &Event) -> Result<(), String> {
-        let handler = &mut self.handler;
-        let mut call = pin!(async move { handler(event.clone()).await });
-        poll_fn(|context| {
-            let polled = catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context)));
-            polled.unwrap_or_else(|payload| Poll::Ready(Err(describe_panic(payload))))
-        })
-        .await
-    }
-}
-
-/// Returns the message of a panic. Other unwinding goes on, because it cancels the thread.
-fn describe_panic(payload: Box<dyn Any + Send>) -> String {
-    let text = payload.downcast_ref::<String>().map(String::as_str);
-    match text.or_else(|| payload.downcast_ref::<&str>().copied()) {
-        Some(text) => format!("the handler panicked: {text}"),
-        None => resume_unwind(payload),
+    /// Calls the handler once, and returns why it has failed.
+    async fn call(&mut self, delivery: &Delivery, event: &Event) -> Result<Option<String>, Error> {
+        let Self { handler, entry } = self;
+        let client = &delivery.client;
+        let _running = entry.begin_attempt(client);
+        let call = pin!(async move { handler(event.clone()).await });
+        let limit = TimeLimit::new(client, delivery.timeout);
+        let failure = limit.wait(client, async { Ok(failure_of(call).await) }).await?;
+        let reason =
+            failure.unwrap_or(delivery.timeout.map(WorkFailure::timed_out)).map(|it| it.reason);
+        Ok(reason.inspect(|reason| {
+            warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
+        }))
     }
 }
 

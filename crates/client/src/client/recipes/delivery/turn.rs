@@ -13,9 +13,12 @@ use quorate_types::Instant;
 use super::Delivery;
 use super::version_5::{self, ConsumerLock};
 use crate::client::IN_KIND;
+use crate::client::backend::{TaskHandle, TaskKind};
+use crate::client::background::persist;
 use crate::client::error::Error;
 use crate::client::recipes::Session;
 use crate::client::recipes::limit::TimeLimit;
+use crate::client::work_stop::{WorkGuard, WorkStop};
 
 /// The turn of a consumer. Dropping it lets another one take over.
 pub(super) struct ConsumerTurn<'a> {
@@ -29,6 +32,8 @@ pub(super) struct ConsumerTurn<'a> {
     stored_at: Instant,
     /// The position from which on the cluster knew of no waiting change when the turn began.
     idle_from: Option<Position>,
+    /// Lets a shutdown wait for the turn, and ends that with the grace period.
+    _keeper: TaskHandle,
 }
 
 /// The reason why a turn ends.
@@ -57,11 +62,28 @@ impl<'a> ConsumerTurn<'a> {
         } else {
             (claim(delivery).await?, None)
         };
+        let guard = WorkGuard::new(&delivery.client);
+        let stop = WorkStop::new(&delivery.client);
+        let lease = session.lease();
+        let keeper = async move {
+            stop.overdue(Duration::ZERO).await;
+            persist(&stop.client, || stop.client.lease_revoke(lease)).await;
+            drop(guard);
+        };
+        let _keeper = delivery.client.runtime.spawn(TaskKind::Own, Box::pin(keeper));
         let (position, state) = delivery.state().await?;
         let stored_at = delivery.client.now();
         let idle_from = state.last_change;
-        let turn =
-            Self { delivery, session, lock, position, stored: position, stored_at, idle_from };
+        let turn = Self {
+            delivery,
+            session,
+            lock,
+            position,
+            stored: position,
+            stored_at,
+            idle_from,
+            _keeper,
+        };
         turn.check_cluster().await?;
         Ok(turn)
     }
@@ -177,7 +199,7 @@ fn check(delivery: &Delivery, session: &Session) -> Result<(), End> {
 }
 
 pub(super) fn is_stopped(delivery: &Delivery) -> bool {
-    delivery.is_stopped.load(Ordering::Relaxed)
+    delivery.is_stopped.load(Ordering::Relaxed) || delivery.client.is_stopping()
 }
 
 /// How often a waiting process checks whether it must end, or can become the consumer.

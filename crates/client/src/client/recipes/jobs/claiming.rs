@@ -12,11 +12,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, READY};
 use quorate_kv_api::{OpResponse, TxnResponse};
+use tracing::warn;
 
-use super::job::JobClaim;
-use super::{Job, JobQueue, Jobs};
-use crate::client::backend::TaskHandle;
-use crate::client::background::{in_background, persist};
+use super::ending::{JobClaim, JobEnding};
+use super::postponed::PostponeCause;
+use super::{Job, JobQueue, Jobs, PayloadError, id_in};
+use crate::client::backend::{TaskHandle, TaskKind};
+use crate::client::background::{in_background, persist, unless};
 use crate::client::computed::whole_millis;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
@@ -25,10 +27,12 @@ use crate::client::recipes::RecipeError;
 use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::limit::TimeLimit;
 use crate::client::recipes::making::{CreationWait, TakeBack};
-use crate::client::recipes::renewal::keep_renewing;
+use crate::client::recipes::runner::attempt::RunContext;
 use crate::client::request::Range;
 use crate::client::wait_line::WaitLine;
 use crate::client::watch::Watch;
+use crate::client::work_report::AttemptOutcome;
+use crate::client::work_stop::WorkGuard;
 
 /// The workers of one queue in this process.
 #[derive(Default)]
@@ -80,7 +84,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     /// a setting, and the [errors of every request](crate::Client#errors). After an unknown
     /// outcome, a job may have lost an attempt, and returns after its visibility timeout.
     pub fn claim(&self) -> LazyRequest<Job<T>> {
-        self.claim_within(None).then(|job| Ok(job.expect("there is no time limit")))
+        self.claim_by_hand(None).then(|job| Ok(job.expect("there is no time limit")))
     }
 
     /// Claims a job, or returns `None` if there is none within `timeout`, which may be zero.
@@ -89,38 +93,59 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     ///
     /// As [`Self::claim`].
     pub fn claim_timeout(&self, timeout: Duration) -> LazyRequest<Option<Job<T>>> {
-        self.claim_within(Some(timeout))
+        self.claim_by_hand(Some(timeout))
     }
 
-    fn claim_within(&self, timeout: Option<Duration>) -> LazyRequest<Option<Job<T>>> {
-        let Self { queue, decode, .. } = self.clone();
-        LazyRequest::new(queue.client.runtime(), async move {
-            let client = &queue.client;
-            let request = queue.claim_request()?;
-            let limit = TimeLimit::new(client, timeout);
-            loop {
-                let permit = limit.wait(client, queue.permit()).await?;
-                let is_last = permit.is_none();
-                // This member may lag, so only a quorum can say that there is no job.
-                if is_last && client.range(queue.ready(1)).await?.kvs.is_empty() {
-                    return Ok(None);
-                }
-                let claim = client.write(request.clone());
-                let (_, response) = CreationWait::new(queue.clone(), claim).await?;
-                permit.into_iter().for_each(|permit| permit.end(response.succeeded));
-                match response.kvs(0) {
-                    [state, payload] => {
-                        let claim = JobClaim::new(queue.clone(), state);
-                        match decode(payload.value.clone()) {
-                            Ok(payload) => return Ok(Some(Job::new(claim, payload))),
-                            Err(cause) => drop(claim.fail(format!("invalid payload: {cause}"))),
-                        }
-                    }
-                    _ if is_last && !has_more(&response) => return Ok(None),
-                    _ => {}
-                }
-            }
+    fn claim_by_hand(&self, timeout: Option<Duration>) -> LazyRequest<Option<Job<T>>> {
+        let jobs = self.clone();
+        LazyRequest::new(self.queue.client.runtime(), async move {
+            Ok(jobs.claim_within(timeout, None).await?.map(|(job, _)| job))
         })
+    }
+
+    /// Claims a job, unless the time is over or the runner stops before a claim is sent.
+    pub(super) async fn claim_within(
+        &self,
+        timeout: Option<Duration>,
+        runner: Option<&RunContext>,
+    ) -> Result<Option<(Job<T>, Option<WorkGuard>)>, Error> {
+        let queue = &self.queue;
+        let client = &queue.client;
+        queue.claim_request()?;
+        let limit = TimeLimit::new(client, timeout);
+        loop {
+            let permit = match runner {
+                Some(runner) => unless(runner.stop.begun(), queue.permit()).await.transpose()?,
+                None => limit.wait(client, queue.permit()).await?,
+            };
+            let guard = runner.and_then(|runner| runner.stop.admit());
+            let is_last = permit.is_none();
+            // This member may lag, so only a quorum can say that there is no job.
+            if runner.is_some() && guard.is_none()
+                || is_last && client.range(queue.ready(1)).await?.kvs.is_empty()
+            {
+                return Ok(None);
+            }
+            let claim = client.write(queue.claim_request()?);
+            let (_, response) = CreationWait::new(queue.clone(), claim).await?;
+            permit.into_iter().for_each(|permit| permit.end(response.succeeded));
+            let count = |outcome| runner.iter().for_each(|runner| runner.entry.count(outcome));
+            for _ in 0..response.count(0) {
+                warn!(name = queue.name(), "a job is dead, because its last claim has expired");
+                count(AttemptOutcome::Dead);
+            }
+            match response.kvs(0) {
+                [state, payload] => {
+                    let claim = JobClaim::new(queue, state);
+                    match (self.decode)(payload.value.clone()) {
+                        Ok(payload) => return Ok(Some((Job { claim, payload }, guard))),
+                        Err(cause) => count(queue.pass_on(claim, &cause)),
+                    }
+                }
+                _ if is_last && !has_more(&response) => return Ok(None),
+                _ => {}
+            }
+        }
     }
 }
 
@@ -129,14 +154,32 @@ impl JobQueue {
         if self.attempts_max == 0 {
             return Err(RecipeError::ZeroCount { name: self.name() }.into());
         }
-        let request = JobRequest {
-            folder: self.folder.clone(),
-            step: Some(JobStep::Claim(whole_millis(self.visibility_timeout))),
-            attempts_max: self.attempts_max,
-            ..JobRequest::default()
-        };
+        if self.keep_dead == Some(Duration::ZERO) {
+            return Err(RecipeError::invalid("time of dead jobs", "it is zero"));
+        }
+        let step = JobStep::Claim(whole_millis(self.visibility_timeout));
+        let request = JobRequest { attempts_max: self.attempts_max, ..self.request(step, "") };
         quorate_kv_api::CommandRequest::check(&request, self.client.backend.limits())?;
         Ok(request)
+    }
+
+    /// Leaves a job that cannot be decoded to other workers, or fails it once they have had time.
+    fn pass_on(&self, claim: Arc<JobClaim>, cause: &PayloadError) -> AttemptOutcome {
+        let (waited, pause) = self.note_postponed(&claim.id, PostponeCause::Undecodable);
+        let is_over = waited >= self.decode_timeout;
+        let reason = format!("invalid payload: {cause}");
+        let ending =
+            if is_over { claim.failure(None, &reason) } else { JobEnding::Postpone(pause) };
+        let outcome = ending.outcome();
+        if is_over || waited.is_zero() {
+            warn!(name = self.name(), id = claim.id, reason, ?outcome, "cannot decode a job");
+        }
+        let guard = WorkGuard::new(&self.client);
+        in_background(&self.client, async move {
+            persist(&claim.queue.client, || claim.finish(&ending)).await;
+            drop(guard);
+        });
+        outcome
     }
 
     /// Waits until there seems to be a job for this worker.
@@ -146,7 +189,12 @@ impl JobQueue {
             self.pool.supervision.get_or_init(|| {
                 let line = self.pool.line.clone();
                 let client = self.client.clone();
-                keep_renewing(&self.client, STALL_MAX, move || line.skip_stalled(&*client.runtime))
+                let task = async move {
+                    while client.after(STALL_MAX / 4).await.is_ok() {
+                        line.skip_stalled(&*client.runtime);
+                    }
+                };
+                self.client.runtime.spawn(TaskKind::Own, Box::pin(task))
             });
         }
         ticket.first().await;
@@ -160,6 +208,7 @@ impl JobQueue {
 
     async fn look_for_job(&self) -> Result<ClaimPermit, Error> {
         let mut pause = PAUSE_FIRST;
+        let mut has_yielded = false;
         loop {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
                 return Ok(permit);
@@ -168,7 +217,15 @@ impl JobQueue {
             let ready = self.ready(before.in_flight + LOOK_AHEAD).local();
             let found = self.client.range(ready).await?;
             if found.kvs.is_empty() {
+                has_yielded = false;
                 self.next_job(found.header.revision).await?;
+            } else if !has_yielded
+                && found.kvs.len() < LOOK_AHEAD
+                && found.kvs.iter().all(|it| self.has_postponed(&id_in(&it.key)))
+            {
+                // A worker of another version may be able to decode them.
+                has_yielded = true;
+                self.client.after(SPREAD_MAX + PAUSE_MAX).await?;
             } else if !self.pool.note_ready(found.kvs.len(), before) {
                 // The claims in flight may get these jobs, or may have got others.
                 self.client.after(pause).await?;
@@ -188,7 +245,7 @@ impl JobQueue {
         }
     }
 
-    fn ready(&self, limit: usize) -> Range {
+    pub(super) fn ready(&self, limit: usize) -> Range {
         self.range(READY).keys_only().limit(limit as i64).without_count()
     }
 }
@@ -198,11 +255,13 @@ impl TakeBack<TxnResponse> for JobQueue {
     fn take_back(&mut self, making: Option<Pending<TxnResponse>>) {
         let Some(making) = making else { return };
         let queue = self.clone();
+        let guard = WorkGuard::new(&self.client);
         in_background(&self.client, async move {
             if let Some(state) = making.await.ok().as_ref().and_then(|response| response.kv(0)) {
-                let claim = JobClaim::new(queue.clone(), state);
-                persist(&queue.client, || claim.step(JobStep::Release(()))).await;
+                let claim = JobClaim::new(&queue, state);
+                persist(&queue.client, || claim.finish(&JobEnding::Release)).await;
             }
+            drop(guard);
         });
     }
 }
@@ -252,6 +311,7 @@ const LOOK_AHEAD: usize = 32;
 const STALL_MAX: Duration = Duration::from_secs(1);
 
 const SPREAD_FIRST: Duration = Duration::from_millis(50);
-const SPREAD_MAX: Duration = Duration::from_secs(2);
+/// A job waits so long at most if the process that has won all claims stops or is busy.
+const SPREAD_MAX: Duration = Duration::from_millis(400);
 const PAUSE_FIRST: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);

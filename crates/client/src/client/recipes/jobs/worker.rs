@@ -1,81 +1,129 @@
-//! The loop of a worker.
+//! Workers: what an attempt means for its job.
 
-use std::pin::pin;
-use std::time::Duration;
+use std::sync::Arc;
 
-use quorate_types::Instant;
-use tracing::{debug, warn};
+use quorate_kv_api::TxnResponse;
+use quorate_kv_api::jobs::{JobStep, PAYLOAD};
+use quorate_types::executor::TaskFuture;
+use tracing::{Span, info_span};
 
+use super::ending::{JobClaim, JobEnding};
+use super::monitor::QueueMonitor;
+use super::postponed::PostponeCause;
 use super::{Job, Jobs};
-use crate::client::background::persist;
+use crate::client::computed::whole_millis;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
-use crate::client::recipes::renewal::{WorkFailure, failure_of, outlast};
+use crate::client::pending::Pending;
+use crate::client::recipes::RecipeError;
+use crate::client::recipes::runner::attempt::{KeptClaim, RunContext};
+use crate::client::recipes::runner::claim::{AnyClaim, AttemptEnd, ClaimedWork, WorkClaim};
+use crate::client::recipes::runner::{NextClaim, Runner, WorkSource};
+use crate::client::request::Range;
+use crate::client::work_report::{AttemptOutcome, WorkEntry};
 
 impl<T: Send + Unpin + 'static> Jobs<T> {
-    /// Claims one job after the other, and passes each to a clone of `handler`. Call it several
-    /// times to work on several jobs at once.
+    /// Returns a runner, which works on the jobs until its replica shuts down.
     ///
-    /// The claim is extended while the handler runs. After `Ok` the job is acknowledged. It
-    /// [fails](Job::fail) after an error or a panic, and if the handler has put the acknowledgement
-    /// into a transaction that did not succeed. Dropping the call leaves the present job to its
-    /// visibility timeout.
+    /// If a handler fails after the quota or a limit has refused one of its requests, the attempt
+    /// does not count. The job then waits, from 1 s up to about 30 s.
+    pub fn runner(&self) -> Runner<Job<T>> {
+        Runner::new(&self.queue.client, self.clone())
+    }
+
+    /// Works on one job after the other as a [runner](Self::runner) does, but never drops a
+    /// handler. One that has lost its claim runs on beside the next.
     ///
-    /// If the handler returns a refusal by the quota or by a limit, the attempt does not count. The
-    /// job and the worker then wait, from 1 s up to 30 s.
-    ///
-    /// It outlasts outages and limits, and returns only an error that does not end by itself: the
-    /// member has stopped, a permission is missing, or a setting is invalid.
+    /// It returns only an error that does not end by itself: the member has stopped, a permission
+    /// is missing, or a setting is invalid.
     pub fn work<E, F>(&self, handler: F) -> LazyCall<impl Future<Output = Error> + use<T, E, F>>
     where
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
         F: AsyncFnOnce(&Job<T>) -> Result<(), E> + Clone,
     {
+        self.runner().run_for_good(handler)
+    }
+}
+
+impl<T> Runner<Job<T>> {
+    /// Sets how many handlers run at once. Default 1, which is also the least.
+    pub fn concurrency(mut self, concurrency: usize) -> Self {
+        self.concurrency = concurrency;
+        self
+    }
+}
+
+impl<T: Send + Unpin + 'static> WorkSource<Job<T>> for Jobs<T> {
+    fn name(&self) -> (&'static str, String) {
+        ("jobs", self.queue.name())
+    }
+
+    fn claim(&self, context: Arc<RunContext>) -> NextClaim<Job<T>> {
         let jobs = self.clone();
-        LazyCall::new(&self.queue.client, async move {
-            let client = &jobs.queue.client;
-            let name = jobs.queue.name();
-            let mut pause = PAUSE_FIRST;
-            let mut refused_at = Instant::ZERO;
-            loop {
-                let job = match jobs.claim().await {
-                    Ok(job) => job,
-                    Err(error) => match outlast(client, &name, error).await {
-                        Ok(()) => continue,
-                        Err(error) => return error,
-                    },
-                };
-                let renewal = job.keep_extending();
-                let failure = failure_of(pin!(handler.clone()(&job))).await;
-                if let Some(WorkFailure { reason, .. }) = &failure {
-                    warn!(name, id = job.id(), attempt = job.attempt(), reason, "a job has failed");
-                }
-                if client.now() > refused_at + 2 * PAUSE_MAX {
-                    pause = PAUSE_FIRST;
-                }
-                let has_own_acknowledgement = job.has_own_acknowledgement();
-                let end = || match &failure {
-                    Some(WorkFailure { is_refusal: true, .. }) => job.postpone(pause),
-                    Some(WorkFailure { reason, .. }) => job.fail(reason),
-                    // This has no effect if that transaction has succeeded.
-                    None if has_own_acknowledgement => job.fail(UNCOMMITTED),
-                    None => job.acknowledge(),
-                };
-                if let Some(error) = persist(client, end).await {
-                    debug!(name, id = job.id(), %error, "the worker has not ended its claim");
-                }
-                drop(renewal);
-                if failure.is_some_and(|failure| failure.is_refusal) {
-                    refused_at = client.now();
-                    let _stopped = client.after(pause).await;
-                    pause = PAUSE_MAX.min(pause * 2);
-                }
+        Pending::steps(self.queue.client.runtime(), async move {
+            let Some((job, _guard)) = jobs.claim_within(None, Some(&context)).await? else {
+                return Ok(None);
+            };
+            let kept = KeptClaim::new(AnyClaim(job.claim.clone()), &context);
+            Ok(Some((job, kept)))
+        })
+    }
+
+    fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture {
+        Box::pin(QueueMonitor::run(self.queue.clone(), entry))
+    }
+}
+
+impl ClaimedWork for JobClaim {
+    fn claim(&self) -> &WorkClaim {
+        &self.claim
+    }
+
+    fn span(&self, queue: &str) -> Span {
+        info_span!("job", queue, id = self.id, attempt = self.attempt)
+    }
+
+    fn renew_as_write(&self) -> Pending<TxnResponse> {
+        self.send(JobStep::Extend(whole_millis(self.queue.visibility_timeout)), "")
+    }
+
+    fn end(self: Arc<Self>, end: &AttemptEnd) -> Pending<AttemptOutcome> {
+        let own = self.ending.lock().clone();
+        let is_own = own.is_some();
+        let is_in_transaction = self.claim.is_ending() && !is_own;
+        let ending = own.unwrap_or_else(|| self.ending_after(end));
+        if ending.outcome() != AttemptOutcome::Postponed {
+            self.queue.forget_postponed(&self.id);
+        }
+        Pending::steps(self.queue.client.runtime(), async move {
+            let payload = Range::key(self.queue.key(PAYLOAD, &self.id)).count_only();
+            if is_in_transaction
+                && self.queue.client.range(payload.at_least(self.claim.token)).await?.count == 0
+            {
+                return Ok(AttemptOutcome::Done);
+            }
+            // The handler's own request may have failed.
+            match self.finish(&ending).await {
+                Err(Error::Recipe(RecipeError::ClaimLost { .. })) if is_own => Ok(ending.outcome()),
+                result => result.map(|()| ending.outcome()),
             }
         })
     }
 }
 
-const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
+impl JobClaim {
+    fn ending_after(&self, end: &AttemptEnd) -> JobEnding {
+        match end {
+            // This has no effect if that transaction has succeeded.
+            AttemptEnd::Succeeded if self.claim.is_ending() => self.failure(None, UNCOMMITTED),
+            AttemptEnd::Succeeded => JobEnding::Acknowledge,
+            AttemptEnd::Failed(failure) if failure.refuser.is_some() => {
+                JobEnding::Postpone(self.queue.note_postponed(&self.id, PostponeCause::Refused).1)
+            }
+            AttemptEnd::Failed(failure) => self.failure(None, &failure.reason),
+            AttemptEnd::Stopped | AttemptEnd::Lost => JobEnding::Release,
+        }
+    }
+}
 
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";

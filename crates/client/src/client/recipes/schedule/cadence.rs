@@ -13,13 +13,39 @@ pub(super) enum Cadence {
 impl Cadence {
     #[cfg(feature = "cron")]
     pub(super) fn cron(expression: &str, zone: &str) -> Result<Self, Error> {
-        let cron = expression.trim().parse().map_err(|cause: croner::errors::CronError| {
+        use croner::parser::{CronParser, FixedTimeRule};
+        let parser =
+            CronParser::builder().sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard);
+        let cron = parser.build().parse(expression.trim()).map_err(|cause| {
             RecipeError::invalid("cron expression", format!("{expression:?}: {cause}"))
         })?;
+        // The zones of the system may be newer, but an image may have only some.
         let zone = jiff::tz::TimeZone::get(zone.trim())
+            .or_else(|_| jiff::tz::TimeZoneDatabase::bundled().get(zone.trim()))
             .map_err(|cause| RecipeError::invalid("time zone", cause))?;
         let cadence = Self::Cron(Box::new(cron), zone);
         cadence.after(0).map(|_| cadence)
+    }
+
+    /// Returns a text that differs between cadences.
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Interval(every_ms) => format!("{every_ms} ms"),
+            #[cfg(feature = "cron")]
+            Self::Cron(cron, zone) => {
+                let words = cron.as_str().split_whitespace().chain(zone.iana_name());
+                Vec::from_iter(words).join(" ").to_uppercase()
+            }
+        }
+    }
+
+    pub(super) fn ticks_at(&self, time_ms: u64) -> bool {
+        time_ms == 0 || self.after(time_ms - 1).is_ok_and(|it| it == time_ms)
+    }
+
+    /// Returns the time from a tick to the next one.
+    pub(super) fn gap_ms(&self, time_ms: u64) -> u64 {
+        self.after(time_ms).map_or(u64::MAX, |next_ms| next_ms - time_ms)
     }
 
     /// Returns the first tick after a time.
@@ -84,6 +110,16 @@ mod tests {
                 assert_eq!(cadence.after(time).unwrap(), ticks[index + 1], "after {time}");
                 assert_eq!(cadence.latest(ticks[0], time), ticks[index], "up to {time}");
             }
+        }
+    }
+
+    #[cfg(feature = "cron")]
+    #[test]
+    fn each_time_of_a_list_ticks_once_when_the_clocks_change() {
+        let cadence = Cadence::cron("0 2,14 * * *", "Europe/Berlin").unwrap();
+        for midnight_ms in [1_743_289_200_000, 1_761_429_600_000] {
+            let ticks = std::iter::successors(Some(midnight_ms), |it| cadence.after(*it).ok());
+            assert_eq!(ticks.skip(1).take_while(|it| *it < midnight_ms + 80_000_000).count(), 2);
         }
     }
 

@@ -21,6 +21,7 @@ use super::lane::{LaneSeat, TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
+use crate::client::refusals;
 use crate::client::request::Range;
 
 /// What a transaction keeps from one attempt to the next.
@@ -172,7 +173,11 @@ impl AsyncTransaction {
         }
         match self.commit().await {
             CommitVerdict::Committed(revision) => return Ok(Some(revision)),
-            CommitVerdict::Failed(error) => return Err(error),
+            CommitVerdict::Failed(error) => {
+                // Another task may have sent the group.
+                refusals::note(&error);
+                return Err(error);
+            }
             CommitVerdict::Repeat => {}
             CommitVerdict::RepeatAlone => self.attempts.is_alone = true,
             CommitVerdict::Conflict { key, has_yielded, .. } => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::extended::PutOptions;
+use quorate_kv_api::extended::{PutOptions, visit_puts};
 use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, OpRequest, prefix_end};
 
 use super::attempts::{AttemptState, TxnAttempts};
@@ -131,6 +131,23 @@ impl AsyncTransaction {
     /// [`RecipeError::RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
     pub fn require(&mut self, compare: Compare) {
         self.draft.requirements.push(compare);
+    }
+
+    /// Returns the number of next keys so far, up to the operation that puts `last`, and whether
+    /// there is one.
+    pub(crate) fn count_next_keys(&self, last: Option<&Bytes>) -> (u32, bool) {
+        let mut count = 0;
+        let mut is_found = false;
+        for op in &self.draft.computed {
+            count += op.options.iter().filter(|it| it.is_next && !it.is_job).count() as u32;
+            visit_puts(std::slice::from_ref(&op.request), &mut |put| {
+                is_found |= Some(&put.key) == last
+            });
+            if is_found {
+                break;
+            }
+        }
+        (count, is_found)
     }
 
     /// Returns the mod revision of a key that was read; 0 if there is none.

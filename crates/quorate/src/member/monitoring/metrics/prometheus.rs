@@ -33,7 +33,7 @@ impl Metrics {
         self.peers(&mut text);
         self.connections(&mut text);
         self.descriptors(&mut text);
-        text.0
+        text.0 + &self.runners.render_prometheus()
     }
 
     fn consensus(&self, text: &mut Page) {

@@ -1,0 +1,120 @@
+//! The group and the unique key of a job, and the keys that these add to its queue.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{READY, key};
+use crate::extended::{SEQUENCE_SIZE, sequence};
+
+/// The labels, by the ids of their jobs.
+pub const LABEL: &str = "label/";
+/// The states of jobs that wait for others of their group, by group and id.
+pub const BLOCKED: &str = "blocked/";
+
+/// The longest name of a group, and the longest unique key.
+pub const NAME_SIZE_MAX: usize = 1_024;
+/// Each step in a group writes the list of its running jobs.
+pub const CONCURRENCY_MAX: u32 = 1_000;
+
+/// What a job has besides its payload. It never changes.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct JobLabel {
+    /// The name of its group.
+    #[prost(string, optional, tag = "1")]
+    pub group: Option<String>,
+    /// It starts while fewer jobs of that group run.
+    #[prost(uint32, tag = "2")]
+    pub concurrency: u32,
+    /// Its unique key.
+    #[prost(string, optional, tag = "3")]
+    pub unique: Option<String>,
+}
+
+/// A group that has jobs.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct GroupRecord {
+    /// The jobs that count for its concurrency.
+    #[prost(message, repeated, tag = "1")]
+    pub admitted: Vec<AdmittedJob>,
+    /// The id of its first blocked job. So no scan passes the deleted keys before that.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub front: Option<Bytes>,
+}
+
+/// A job that is ready, claimed, or waits without letting the next one start.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AdmittedJob {
+    /// Its id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: Bytes,
+    /// The revision at which it ceased to be blocked; 0 if it never was.
+    #[prost(int64, tag = "2")]
+    pub turn: i64,
+}
+
+impl JobLabel {
+    /// Returns the stored form.
+    pub fn to_value(&self) -> Bytes {
+        [MARK, &self.encode_to_vec()].concat().into()
+    }
+
+    /// Reads the stored form; `None` for any other value.
+    pub fn from_value(value: &[u8]) -> Option<Self> {
+        Self::decode(value.strip_prefix(MARK)?).ok().filter(|label| label.fault().is_none())
+    }
+
+    /// Returns the setting that is beyond its limit, with the reason.
+    pub fn fault(&self) -> Option<(&'static str, String)> {
+        for (setting, name) in [("group", &self.group), ("unique key", &self.unique)] {
+            if let Some(size) = name.as_ref().map(String::len).filter(|it| *it > NAME_SIZE_MAX) {
+                return Some((
+                    setting,
+                    format!("it has {size} bytes, expected at most {NAME_SIZE_MAX}"),
+                ));
+            }
+        }
+        let count = self.concurrency;
+        (self.group.is_some() && !(1..=CONCURRENCY_MAX).contains(&count)).then(|| {
+            ("concurrency of a group", format!("it is {count}, expected 1 to {CONCURRENCY_MAX}"))
+        })
+    }
+}
+
+impl AdmittedJob {
+    /// Returns the key of its state until its next claim. It sorts behind the jobs that were ready
+    /// before its turn, so groups alternate.
+    pub fn turn_key(&self, folder: &[u8]) -> Bytes {
+        key(folder, READY, &[sequence(self.turn, 0).as_bytes(), &self.id].concat())
+    }
+}
+
+/// Returns the id in the name of a ready job, which may begin with a turn.
+pub fn without_turn(name: &[u8]) -> &[u8] {
+    if name.len() == 2 * SEQUENCE_SIZE { &name[SEQUENCE_SIZE..] } else { name }
+}
+
+/// Returns the key of a [`GroupRecord`].
+pub fn group_key(folder: &[u8], group: &str) -> Bytes {
+    named(folder, "group/", group, b"")
+}
+
+/// Returns the key of the state of a blocked job.
+pub fn blocked_key(folder: &[u8], group: &str, id: &[u8]) -> Bytes {
+    named(folder, BLOCKED, group, id)
+}
+
+/// Returns the key that has the id of the job with a unique key.
+pub fn unique_key(folder: &[u8], unique: &str) -> Bytes {
+    named(folder, "unique/", unique, b"")
+}
+
+/// The length keeps names apart that begin alike, and the dot keeps one from ending like a kind.
+fn named(folder: &[u8], kind: &str, name: &str, id: &[u8]) -> Bytes {
+    key(folder, &format!("{kind}{}.{name}.", name.len()), id)
+}
+
+/// Its first byte occurs in no UTF-8 text.
+const MARK: &[u8] = b"\xffjob";
+
+// A label is put with the options of a state.
+const _: () = assert!(LABEL.len() == READY.len());
