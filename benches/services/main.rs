@@ -4,15 +4,15 @@
 //! cargo bench -p quorate-benches --bench services -- [PART...] [N]
 //! ```
 //!
-//! The parts are `rates`, `jobs`, `idle`, `caches`, `backlog` and `expiry`.
-//! `N` is the number of jobs or keys of the last two parts; default a million.
+//! The parts are `rates`, `jobs`, `idle`, `caches`, `groups`, `backlog` and `expiry`.
+//! `N` is the number of jobs or keys of the last three parts; default a million.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate::recipes::Jobs;
+use quorate::recipes::{JobOptions, Jobs};
 use quorate::{Client, Error, Range, add};
 use quorate_benches::cluster::{At, EngineKind, Members, Network, Shape};
 use quorate_benches::process::cpu_time;
@@ -25,7 +25,9 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        parts = ["rates", "jobs", "idle", "caches", "backlog", "expiry"].map(str::to_owned).into();
+        parts = ["rates", "jobs", "idle", "caches", "groups", "backlog", "expiry"]
+            .map(str::to_owned)
+            .into();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
     for part in parts {
@@ -36,6 +38,7 @@ fn main() -> Outcome {
             "jobs" => runtime.block_on(rates(&callers(&members, 256), JOBS))?,
             "idle" => runtime.block_on(idle(&members))?,
             "caches" => runtime.block_on(caches(&callers(&members, 1)[0]))?,
+            "groups" => runtime.block_on(groups(&callers(&members, 64), count))?,
             "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,
             "expiry" => runtime.block_on(expiry(&members, count))?,
             other => return Err(format!("unknown part {other}").into()),
@@ -57,6 +60,8 @@ enum Call {
     /// An enqueue, a claim and an acknowledgement.
     Job,
     Enqueue,
+    /// An enqueue into one of so many groups that run in order.
+    EnqueueInGroups(u64),
     Work,
     PutWithTtl(Duration),
 }
@@ -82,6 +87,11 @@ impl Call {
                 jobs.claim().await?.acknowledge().await
             }
             Self::Enqueue => jobs.enqueue(&value).await.map(drop),
+            Self::EnqueueInGroups(count) => {
+                let options =
+                    JobOptions::default().group(format!("{} of {count}", number % count), 1);
+                jobs.enqueue_with(&value, &options).await.map(drop)
+            }
             Self::Work => jobs.claim().await?.acknowledge().await,
             Self::PutWithTtl(ttl) => {
                 db.put_with_ttl(format!("ttl/{number}"), value, ttl).await.map(drop)
@@ -197,6 +207,28 @@ async fn backlog(clients: &[Client], count: u64) -> Outcome {
         println!("{call:?}, a second in each tenth of {count} jobs: {rates:.0?}");
     }
     Ok(())
+}
+
+/// Compares the work on plain jobs with that on many groups, and behind a blocked one.
+async fn groups(clients: &[Client], count: u64) -> Outcome {
+    let measure = async |enqueue: Call, count: u64| {
+        enqueue.repeat(clients, count).await?;
+        println!(
+            "{enqueue:?}: {:.0} jobs a second are done",
+            Call::Work.repeat(clients, count).await?.0
+        );
+        Outcome::Ok(())
+    };
+    measure(Call::Enqueue, count / 50).await?;
+    measure(Call::EnqueueInGroups(200), count / 50).await?;
+    measure(Call::EnqueueInGroups(count / 10), count / 5).await?;
+    Call::EnqueueInGroups(1).repeat(clients, count).await?;
+    let _first = Jobs::new(&clients[0], "jobs")
+        .visibility_timeout(Duration::from_secs(3_600))
+        .claim()
+        .await?;
+    println!("behind {count} blocked jobs:");
+    measure(Call::EnqueueInGroups(200), count / 50).await
 }
 
 async fn expiry(members: &Members, count: u64) -> Outcome {

@@ -97,14 +97,14 @@ async fn run(
     let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
     let orders = orders.index("customer", |order| order.customer.clone());
     let orders = orders.unique("reference", |order| order.reference.clone());
-    let shipping = Jobs::json(&db, "shipping").visibility_timeout(SHIPPING_TIMEOUT);
+    let shipping = Jobs::json(&db, "shipping");
     let cron = variable_or("SHOP_REPORT_CRON", "30 2 * * *");
     let nightly = Schedule::cron(&db, "nightly", &cron, "Europe/Berlin")?;
     let shop = Shop { replica: replica.clone(), db: db.clone(), orders, shipping };
-    for shop in std::iter::repeat_n(shop.clone(), WORKERS) {
-        tokio::spawn(shop.shipping.clone().work(async move |job| ship(&shop, job).await));
-    }
-    tokio::spawn(nightly.run(async move |tick| write_report(&db, tick).await));
+    let runner = shop.shipping.runner().concurrency(WORKERS).timeout(SHIPPING_TIMEOUT);
+    let shipper = shop.clone();
+    tokio::spawn(runner.run(async move |job| ship(&shipper, job).await));
+    tokio::spawn(nightly.runner().run(async move |tick| write_report(&db, tick).await));
     let app = Router::new()
         .route("/live", get("running\n"))
         .route("/ready", get(ready))
@@ -239,10 +239,12 @@ async fn ready(State(shop): State<Shop>) -> (StatusCode, String) {
     (status, format!("{readiness}\n"))
 }
 
-/// Returns the metrics of the member if this replica has one, and of the jobs if there is a quorum.
+/// Returns the metrics of the jobs, and those of the member if this replica has one.
 async fn metrics(State(shop): State<Shop>) -> String {
-    let metrics = shop.replica.operator().map(|member| member.metrics().render_prometheus());
-    let mut text = metrics.unwrap_or_default();
+    let mut text = match shop.replica.operator() {
+        Some(member) => member.metrics().render_prometheus(),
+        None => shop.db.work_report().render_prometheus(),
+    };
     if shop.replica.readiness().is_ready()
         && let Ok(jobs) = shop.shipping.counts().await
     {
@@ -300,6 +302,6 @@ fn variable_or(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
-/// The orders that a replica ships at once, and after how long those of a dead replica return.
+/// The orders that a replica ships at once, and the time for one.
 const WORKERS: usize = 8;
-const SHIPPING_TIMEOUT: Duration = Duration::from_secs(5);
+const SHIPPING_TIMEOUT: Duration = Duration::from_secs(20);

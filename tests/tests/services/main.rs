@@ -12,6 +12,7 @@ mod planted_bugs;
 mod processes;
 mod promises;
 mod roles;
+mod runners;
 #[path = "../../common/sampling.rs"]
 mod sampling;
 mod serving;

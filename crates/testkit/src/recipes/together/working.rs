@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::recipes::{AsyncTransaction, Job, JobCounts, Jobs, RecipeError};
+use quorate::recipes::{AsyncTransaction, Job, JobCounts, JobOptions, Jobs, RecipeError};
 use quorate::{Client, Error, put};
+use quorate_kv_api::extended::SEQUENCE_SIZE;
 
 use super::tenant::{self, HOME};
 use super::{Feature, Outcome, repeat, within};
@@ -32,7 +33,15 @@ fn step(me: &Actor) -> Outcome {
     let db = me.db();
     let jobs = queue(&db);
     let Some(job) = jobs.claim().wait_timeout(millis(me.random(0..300))).transpose()? else {
-        match me.random(0..2) {
+        let options = JobOptions::default().group("group", 1).delay(millis(100 * me.random(0..2)));
+        let unique = options.clone().unique(me.random(0..3).to_string());
+        match me.random(0..4) {
+            2 => drop(
+                jobs.enqueue_with(&7, &options)
+                    .wait()
+                    .and(jobs.enqueue_with(&7, &unique).wait())?,
+            ),
+            3 => drop(db.transact(async |tx| tx.enqueue_with(&jobs, &7, &unique).await).wait()?),
             0 => drop(jobs.enqueue_after(&7, millis(me.random(0..300))).wait()?),
             _ => drop(db.transact(async |tx| tx.enqueue(&jobs, &7)).wait()?),
         }
@@ -93,8 +102,15 @@ fn audit(_: &RunHistory, facts: &Facts<'_>) -> Outcome {
         for change in revision {
             let name = str::from_utf8(&change.key[folder.len()..]).unwrap_or_default();
             let (kind, id) = name.split_once('/').unwrap_or_default();
+            if ["label", "group", "unique"].contains(&kind) {
+                continue;
+            }
+            let id = &id[id.len().saturating_sub(SEQUENCE_SIZE)..];
+            // The name of a state may have a turn or a group before the id.
+            let kind = if kind == "job" { kind } else { name };
             let own = kinds.entry(id).or_default();
             match (&change.now, &change.before) {
+                (None, None) => drop(own.remove(kind)),
                 (None, Some(before)) => {
                     own.remove(kind);
                     let is_state = kind != "job" && !facts.is_of_restore(change);

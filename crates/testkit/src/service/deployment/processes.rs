@@ -40,6 +40,9 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     let (config, replicas) = SHAPE.get().settings(env);
     let replica = Replica::start(config, replicas)?;
     let signal = env.shutdown();
+    if SHAPE.get().has_workloads() {
+        executor::spawn(executor::current(), workloads::runners::serve(env, replica.client()));
+    }
     let serving = async {
         tokio::select! {
             biased;

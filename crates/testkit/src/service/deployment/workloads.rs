@@ -13,6 +13,7 @@ mod locks;
 mod queues;
 mod registries;
 mod routes;
+pub(super) mod runners;
 mod schedules;
 mod shards;
 mod tenants;
@@ -56,6 +57,7 @@ workloads! {
     routes: change, pass_a_write;
     waiters: wake;
     jobs: step_by_step, work, work_hindered, bury, contend => audit;
+    runners: take_turns, keep_order, outlast_a_cut, drop_at_work;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
     registries: register, discover;
     caches: follow, load;

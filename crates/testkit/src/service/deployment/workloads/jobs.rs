@@ -136,7 +136,8 @@ async fn acknowledge(db: &Client, job: &Job<i64>) -> Tried {
 pub(super) async fn work(me: &Caller) -> Tried {
     let jobs = Jobs::<usize>::json(&me.own, "jobs")
         .visibility_timeout(secs(3))
-        .backoff(millis(200), secs(1));
+        .backoff(millis(200), secs(1))
+        .decode_timeout(secs(2));
     Jobs::new(&me.own, "jobs").enqueue(&"undecodable".into()).await?;
     let attempts = RefCell::new([0; 3]);
     let done = RefCell::new([false; 3]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate::recipes::{Assignment, RecipeError, Shard, Shards};
+use quorate::recipes::{Assignment, RecipeError, Shard, ShardRoute, Shards};
 use quorate::{Client, Error, Range, delete, put, range};
 use tokio::time::sleep;
 
@@ -52,11 +52,24 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
     let second = assignment.join("second").await?;
     sleep((begun + handover - SLACK).saturating_sub(now())).await;
     kept.retain(Shard::is_revoked);
+    let loops = |key: &u8| {
+        first.owned([*key]).is_none() && first.owner_of([*key]).as_deref() == Some("first")
+    };
+    ensure((0..50).find(loops).is_none(), "no replica forwards to itself", &kept);
+    let moving = (0..=255).find(|key| kept.iter().any(|it| it.number() == first.shard_of([*key])));
+    let route = first.route([moving.unwrap_or(0)]);
     let waits = kept.len() == COUNT as usize / 2
         && second.all_owned().is_empty()
         && is_held(&me.own, &kept[0]).await?;
     me.expect(waits, "a revoked shard stays while its owner keeps it", &kept);
     kept.truncate(pick(&[0, 1]));
+    let route = route.await?;
+    me.expect(
+        matches!(&route, ShardRoute::There(it) if &**it == "second"),
+        "a route waits while its shard moves",
+        &route,
+    );
+    drop(route);
     let before = spread(me, &[&first, &second], SLACK).await?;
     for shard in &kept {
         me.expect(!is_held(&me.own, shard).await?, "a former owner is fenced", shard);

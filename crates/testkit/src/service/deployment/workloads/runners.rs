@@ -1,0 +1,164 @@
+//! Runners and groups of jobs, also through the shutdown of their replica.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate::recipes::{Job, JobCounts, JobOptions, Jobs};
+use quorate::{Client, Error, Range, put_next};
+use tokio::time::{sleep, timeout};
+
+use crate::exemptions::Exemption;
+use crate::service::Env;
+use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate};
+use crate::service::deployment::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
+use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::deployment::processes::DROPS_REPLICA;
+use crate::service::deployment::unreliable::UnreliableBackend;
+use crate::service::executor::now;
+use crate::service::journal::ensure;
+use crate::sim::{millis, secs};
+
+/// The ids of the jobs of all replicas that have started, and their payloads.
+#[derive(Default)]
+struct Started(BTreeSet<(String, Duration)>);
+
+/// Runs in each replica until that has stopped. A payload is the time of its enqueue.
+pub(in crate::service::deployment) async fn serve(env: Env, db: Client) {
+    let jobs = Jobs::<Duration>::json(&db, "runners/all");
+    let working = jobs.runner().concurrency(16).run(async |job: &Job<Duration>| {
+        let enqueued = *job.payload();
+        let is_first = env.shared(|it: &mut Started| it.0.insert((job.id().to_owned(), enqueued)));
+        let holds = is_first && now() - enqueued <= secs(2);
+        if holds || !Exemption::Disturbed.applies(!is_calm_since(enqueued) || DROPS_REPLICA.get()) {
+            ensure(
+                holds,
+                "an update runs no job twice, and delays none",
+                (job, is_first, now() - enqueued),
+            );
+        }
+        sleep(up_to(secs(2))).await;
+        Tried::Ok(())
+    });
+    let producing = async {
+        loop {
+            sleep(up_to(secs(4) + IDLE_UNTIL.get().saturating_sub(now()))).await;
+            if IS_WORKING.get() && db.get("any").await.is_ok() {
+                tolerate(jobs.enqueue(&now())).await;
+            }
+        }
+    };
+    let _ended = tokio::join!(working, async {
+        tokio::select! {
+            biased;
+            () = env.shutdown() => {}
+            _ = db.after(secs(86_400)) => {}
+            () = producing => {}
+        }
+    });
+}
+
+pub(super) async fn take_turns(me: &Caller) -> Tried {
+    let jobs = Jobs::<u8>::json(&me.own, "jobs");
+    let concurrency = pick(&[1, 2]);
+    for number in [10, 11, 12, 20, 21] {
+        let options = JobOptions::default()
+            .group((number / 10).to_string(), concurrency)
+            .unique(number.to_string());
+        let (one, other) = tokio::try_join!(
+            jobs.enqueue_with(&number, &options),
+            jobs.enqueue_with(&number, &options)
+        )?;
+        ensure(
+            one.id == other.id && one.is_new != other.is_new,
+            "a unique job is added once",
+            (one, other),
+        );
+    }
+    for expected in [10, 20, 11, 21, 12] {
+        let job = jobs.claim_timeout(AT_ONCE).await?.ok_or(Error::TimedOut)?;
+        ensure(*job.payload() == expected, "groups take turns", (job.payload(), expected));
+        if chance(70) { job.acknowledge().await? } else { jobs.cancel(job.id()).await.map(drop)? }
+    }
+    let left = me.own.list(Range::prefix("jobs")).await?;
+    ensure(left.is_empty(), "a job that is done leaves no keys", left);
+    Ok(())
+}
+
+/// Lets the jobs of one group fail, time out and wait.
+pub(super) async fn keep_order(me: &Caller) -> Tried {
+    let jobs = Jobs::<u8>::json(&me.own, "jobs")
+        .visibility_timeout(secs(3))
+        .backoff(millis(200), secs(1))
+        .attempts_max(1_000);
+    let concurrency = pick(&[1, 1, 2]);
+    let hindrances = RefCell::new(0..4);
+    let working = jobs.runner().concurrency(4).timeout(secs(4)).run(async |job: &Job<u8>| {
+        let claimed = jobs.counts().await?.claimed;
+        ensure(claimed <= concurrency.into(), "a group keeps its concurrency", claimed);
+        let hindrance = chance(50).then(|| hindrances.borrow_mut().next()).flatten();
+        match hindrance {
+            Some(0) => Err(Error::NoLeader),
+            Some(1) => job.interrupted().await,
+            Some(2) => job.postpone(secs(1)).await,
+            Some(_) => job.release().await,
+            None => job
+                .acknowledging()
+                .then(put_next("done/", vec![*job.payload()]))
+                .commit()
+                .await
+                .map(drop),
+        }
+    });
+    let producing = async {
+        let options = JobOptions::default().group("group", concurrency);
+        for number in 0..5 {
+            me.own.transact(async |tx| tx.enqueue_with(&jobs, &number, &options).await).await?;
+        }
+        let is_drained = async || Ok(jobs.counts().await? == JobCounts::default());
+        me.until(secs(20), "workers finish all jobs", is_drained).await
+    };
+    tokio::select! {
+        biased;
+        result = working => return result,
+        result = producing => result?,
+    }
+    let done =
+        Vec::from_iter(me.own.list(Range::prefix("done/")).await?.iter().map(|it| it.value[0]));
+    ensure(
+        done.len() == 5 && (concurrency > 1 || done.is_sorted()),
+        "a group keeps its order",
+        done,
+    );
+    Ok(())
+}
+
+/// Fails the first renewal of a claim, and stops the runner meanwhile.
+pub(super) async fn outlast_a_cut(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let jobs = Jobs::<u8>::json(&db, "jobs").visibility_timeout(secs(8));
+    let id = jobs.enqueue(&0).await?;
+    let working = jobs.runner().until(db.after(secs(3))).run(async |_: &Job<u8>| {
+        backend.cut(secs(3));
+        db.after(secs(10)).await
+    });
+    me.within(secs(12), "a runner ends after its handlers", working).await?;
+    let left = jobs.status(&id).await?;
+    me.expect(left.is_none(), "a worker extends its claim", left);
+    Ok(())
+}
+
+pub(super) async fn drop_at_work(me: &Caller) -> Tried {
+    let jobs = Jobs::<u8>::json(&me.own, "jobs").attempts_max(1);
+    jobs.enqueue(&0).await?;
+    let starts = Cell::new(0);
+    let working = jobs.work(async |job: &Job<u8>| {
+        starts.set(starts.get() + 1);
+        job.interrupted().await
+    });
+    let _dropped = timeout(up_to(pick(&[millis(100), secs(2)])), working).await;
+    linger().await;
+    let job = jobs.claim_timeout(SLACK * 2).await?;
+    me.expect(job.is_some() && starts.get() <= 1, "a dropped worker gives its job back", starts);
+    Ok(())
+}
