@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::service::{Pod, Shop, TIMEOUT, Version};
+use crate::service::{Pod, Shop, TIMEOUT, Version, enqueue_in_group};
 use crate::{Outcome, ports};
 
 /// Three voters, a stand-by, and a replica without data.
@@ -45,6 +45,12 @@ pub(crate) fn roll() -> Outcome {
         (rolled, writers.map(|writer| writer.join().expect("a writer returns its errors")))
     });
     rolled?;
+    for names in [["a", "b", "c"]; 2] {
+        enqueue_in_group(&fleet.addresses, &names)?;
+        for name in names {
+            assert_eq!(workers[0].ship()?, name, "a released worker lets a group go on");
+        }
+    }
     for ((count, watch), fence) in counts.into_iter().zip(watches).zip(fences) {
         let count = count?;
         let seen: Vec<i64> = watch.take(count.try_into()?).collect::<Outcome<_>>()?;

@@ -56,6 +56,19 @@ impl Version {
     }
 }
 
+/// Adds jobs that run in order, as only the present version can.
+pub(crate) fn enqueue_in_group(addresses: &[String], names: &[&'static str]) -> Outcome {
+    use quorate::recipes::{JobOptions, Jobs};
+    let connector =
+        quorate::Connector::new(addresses, quorate::ClientCredentials::secret(CLIENT_SECRET));
+    let jobs = Jobs::new(&connector.timeout(TIMEOUT).connect().wait()?, "jobs");
+    for name in names {
+        let options = JobOptions::default().group("group", 1).unique(*name);
+        jobs.enqueue_with(&(*name).into(), &options).wait()?;
+    }
+    Ok(())
+}
+
 mod released {
     use v0_1_2 as quorate;
     include!("service/calls.rs");

@@ -144,6 +144,9 @@ fn a_slow_tenant_and_a_full_one_delay_another_by_less_than_a_second() {
         let jobs = Jobs::<String>::json(&db, "jobs").attempts_max(1);
         for _ in 0..30 {
             jobs.enqueue_with(&"slow".into(), &JobOptions::default().group("slow", 2)).await?;
+            jobs.enqueue_with(&"full".into(), &JobOptions::default().group("full", 2)).await?;
+        }
+        for _ in 0..8 {
             jobs.enqueue(&"full".into()).await?;
         }
         let work = jobs.runner().concurrency(6).run(async |job| {
@@ -157,7 +160,7 @@ fn a_slow_tenant_and_a_full_one_delay_another_by_less_than_a_second() {
                 sleep(secs(1)).await;
                 assert_eq!(jobs.status(&id).await?, None);
             }
-            assert!(matches!(faults_after(&db, 0).await[..], [WorkFault::PostponedJobs(30)]));
+            assert!(matches!(faults_after(&db, 0).await[..], [WorkFault::PostponedJobs(10)]));
             Ok(())
         })
         .await

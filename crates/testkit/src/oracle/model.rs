@@ -267,9 +267,7 @@ impl Model {
             Command::Renew(request) => self.renew(request).into(),
             Command::Job(request) => self.within_limits(|model| Ok(model.job(request)))?.into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
-            Command::LeaseGrant(request) => {
-                CommandResponse::LeaseGrant(self.lease_grant(request, id)?)
-            }
+            Command::LeaseGrant(request) => self.lease_grant(request, id)?.into(),
             Command::LeaseRevoke(request) => {
                 CommandResponse::LeaseRevoke(self.lease_revoke(request.id)?)
             }

@@ -79,6 +79,8 @@ fn a_shutdown_gives_all_kinds_of_work_back_within_the_grace_period() {
             stopped.await??;
             ticks.await??;
             env.shared(|has_ended: &mut bool| *has_ended = true);
+            let _again = Replica::start(env.replica_config(), env.replicas())?;
+            pending::<()>().await;
         } else if env.number() == 1 {
             while !env.shared(|has_ended: &mut bool| *has_ended) {
                 sleep(millis(100)).await;

@@ -41,7 +41,7 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     let replica = Replica::start(config, replicas)?;
     let signal = env.shutdown();
     if SHAPE.get().has_workloads() {
-        executor::spawn(executor::current(), workloads::runners::serve(env, replica.client()));
+        tokio::spawn(workloads::runners::serve(env, replica.client()));
     }
     let serving = async {
         tokio::select! {

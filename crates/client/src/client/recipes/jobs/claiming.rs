@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, READY};
-use quorate_kv_api::{OpResponse, TxnResponse};
+use quorate_kv_api::{KeyValue, OpResponse, TxnResponse};
 use tracing::warn;
 
 use super::ending::{JobClaim, JobEnding};
@@ -208,6 +208,7 @@ impl JobQueue {
 
     async fn look_for_job(&self) -> Result<ClaimPermit, Error> {
         let mut pause = PAUSE_FIRST;
+        let mut yielding = None;
         let mut has_yielded = false;
         loop {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
@@ -216,17 +217,26 @@ impl JobQueue {
             let before = *self.pool.state.lock();
             let ready = self.ready(before.in_flight + LOOK_AHEAD).local();
             let found = self.client.range(ready).await?;
+            let revision = found.header.revision;
             if found.kvs.is_empty() {
+                yielding = None;
                 has_yielded = false;
-                self.next_job(found.header.revision).await?;
-            } else if !has_yielded
-                && found.kvs.len() < LOOK_AHEAD
-                && found.kvs.iter().all(|it| self.has_postponed(&id_in(&it.key)))
-            {
-                // A worker of another version may be able to decode them.
-                has_yielded = true;
-                self.client.after(SPREAD_MAX + PAUSE_MAX).await?;
-            } else if !self.pool.note_ready(found.kvs.len(), before) {
+                self.next_job(revision).await?;
+                continue;
+            }
+            // A worker of another version may be able to decode them, so it goes first.
+            let is_foreign = |it: &KeyValue| {
+                self.postponed_for(&id_in(&it.key)) == Some(PostponeCause::Undecodable)
+            };
+            if !has_yielded && !found.more && found.kvs.iter().all(is_foreign) {
+                let limit = *yielding
+                    .get_or_insert(TimeLimit::new(&self.client, Some(SPREAD_MAX + PAUSE_MAX)));
+                if limit.wait(&self.client, self.next_job(revision)).await?.is_none() {
+                    has_yielded = true;
+                }
+                continue;
+            }
+            if !self.pool.note_ready(found.kvs.len(), before) {
                 // The claims in flight may get these jobs, or may have got others.
                 self.client.after(pause).await?;
                 pause = PAUSE_MAX.min(pause * 2);

@@ -22,6 +22,7 @@ struct PostponedJobs {
 struct PostponedJob {
     since: Instant,
     returns: Instant,
+    cause: PostponeCause,
 }
 
 /// Why a job is postponed.
@@ -52,18 +53,17 @@ impl JobQueue {
         }
         // Many such jobs must neither use the workers up, nor return together.
         pause += pause / 1_000 * (self.client.random() % 500) as u32;
-        all.jobs.insert(name, PostponedJob { since, returns: now + pause });
+        all.jobs.insert(name, PostponedJob { since, returns: now + pause, cause });
         (now - since, pause)
     }
 
-    /// Returns whether another process is more likely to finish a job.
-    pub(super) fn has_postponed(&self, id: &str) -> bool {
-        let all = self.postponed().lock();
-        !all.jobs.is_empty() && all.jobs.contains_key(&self.postponed_name(id))
+    pub(super) fn postponed_for(&self, id: &str) -> Option<PostponeCause> {
+        let all = Some(self.postponed().lock()).filter(|all| !all.jobs.is_empty())?;
+        all.jobs.get(&self.postponed_name(id)).map(|job| job.cause)
     }
 
     pub(super) fn forget_postponed(&self, id: &str) {
-        if self.has_postponed(id) {
+        if self.postponed_for(id).is_some() {
             self.postponed().lock().jobs.remove(&self.postponed_name(id));
         }
     }

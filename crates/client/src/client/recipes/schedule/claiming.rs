@@ -57,7 +57,7 @@ impl Schedule {
         (state, time_ms): (ScheduleState, u64),
     ) -> Result<Option<Tick>, Error> {
         let mut before = state.record.clone();
-        // An expression that returns after a rollback starts anew, too.
+        // An expression that returns after a rollback also starts from then.
         before.cadences.retain(|it| it.text == self.cadence.text());
         let plan = TickPlan {
             schedule: self.clone(),

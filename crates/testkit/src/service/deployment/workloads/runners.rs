@@ -26,7 +26,7 @@ struct Started(BTreeSet<(String, Duration)>);
 /// Runs in each replica until that has stopped. A payload is the time of its enqueue.
 pub(in crate::service::deployment) async fn serve(env: Env, db: Client) {
     let jobs = Jobs::<Duration>::json(&db, "runners/all");
-    let working = jobs.runner().concurrency(16).run(async |job: &Job<Duration>| {
+    let working = jobs.runner().concurrency(16).run(async move |job: &Job<Duration>| {
         let enqueued = *job.payload();
         let is_first = env.shared(|it: &mut Started| it.0.insert((job.id().to_owned(), enqueued)));
         let holds = is_first && now() - enqueued <= secs(2);

@@ -38,6 +38,25 @@ async fn is_held(db: &Client, shard: &Shard) -> Tried<bool> {
     Ok(is_held)
 }
 
+/// Returns a check of the route to a shard that moves from the first replica to the second.
+fn check_route<'a>(
+    me: &'a Caller,
+    first: &Shards,
+    moving: &[Shard],
+) -> impl Future<Output = Tried> + use<'a> {
+    let key = (0..=255).find(|key| moving.iter().any(|it| it.number() == first.shard_of([*key])));
+    let key = [key.unwrap_or(0)];
+    let loops = first.owned(key).is_none() && first.owner_of(key).as_deref() == Some("first");
+    ensure(!loops, "no replica forwards to itself", moving);
+    let route = first.route(key);
+    async move {
+        let route = route.await?;
+        let is_right = matches!(&route, ShardRoute::There(it) if &**it == "second");
+        me.expect(is_right, "a route waits while its shard moves", route);
+        Ok(())
+    }
+}
+
 pub(super) async fn hand_over(me: &Caller) -> Tried {
     let assignment = Assignment::new(&me.own, "shards", COUNT);
     let handover = secs(pick(&[3, 5, 8]));
@@ -52,24 +71,13 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
     let second = assignment.join("second").await?;
     sleep((begun + handover - SLACK).saturating_sub(now())).await;
     kept.retain(Shard::is_revoked);
-    let loops = |key: &u8| {
-        first.owned([*key]).is_none() && first.owner_of([*key]).as_deref() == Some("first")
-    };
-    ensure((0..50).find(loops).is_none(), "no replica forwards to itself", &kept);
-    let moving = (0..=255).find(|key| kept.iter().any(|it| it.number() == first.shard_of([*key])));
-    let route = first.route([moving.unwrap_or(0)]);
+    let routed = check_route(me, &first, &kept);
     let waits = kept.len() == COUNT as usize / 2
         && second.all_owned().is_empty()
         && is_held(&me.own, &kept[0]).await?;
     me.expect(waits, "a revoked shard stays while its owner keeps it", &kept);
     kept.truncate(pick(&[0, 1]));
-    let route = route.await?;
-    me.expect(
-        matches!(&route, ShardRoute::There(it) if &**it == "second"),
-        "a route waits while its shard moves",
-        &route,
-    );
-    drop(route);
+    routed.await?;
     let before = spread(me, &[&first, &second], SLACK).await?;
     for shard in &kept {
         me.expect(!is_held(&me.own, shard).await?, "a former owner is fenced", shard);
