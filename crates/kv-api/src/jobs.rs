@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::expiry::check_ttl;
 use crate::extended::{SEQUENCE_SIZE, parse_number};
 use crate::validate::check_key;
-use crate::{CommandRequest, KeyVisitor, KvError, Limits};
+use crate::{CommandRequest, KeyVisitor, KvError, Limits, key_after};
 
 /// The payloads.
 pub const PAYLOAD: &str = "job/";
@@ -56,12 +56,40 @@ pub struct JobRequest {
     /// For a claim: the number of attempts after which a job is dead.
     #[prost(uint32, tag = "9")]
     pub attempts_max: u32,
-    /// For a retry: the error.
+    /// For a retry or a postponement: the error.
     #[prost(string, tag = "11")]
     pub reason: String,
     /// The time after which a job is removed that dies in this step.
     #[prost(uint64, optional, tag = "12")]
     pub dead_ttl_ms: Option<u64>,
+    /// For a claim: the id of the newest job that its worker keeps postponing. Later ones go first.
+    #[prost(string, tag = "13")]
+    pub passed_last: String,
+    /// With that: the id after which the claim seeks among the earlier ones.
+    #[prost(string, tag = "14")]
+    pub resumes_after: String,
+    /// With that: whether the earlier ones go first this time.
+    #[prost(bool, tag = "15")]
+    pub prefers_passed: bool,
+}
+
+impl JobRequest {
+    /// Returns the ranges of ready jobs in which a claim seeks, in their order.
+    pub fn claimed_ranges(&self) -> Vec<(Bytes, Bytes)> {
+        let (start, end) = range(&self.folder, READY);
+        let after = |id: &str| {
+            key_after(&key(&self.folder, READY, id.as_bytes())).clamp(start.clone(), end.clone())
+        };
+        let mut ranges = Vec::new();
+        if !self.passed_last.is_empty() {
+            let later = after(&self.passed_last);
+            ranges.extend((!self.prefers_passed).then(|| (later.clone(), end.clone())));
+            ranges.push((after(&self.resumes_after), later));
+            ranges.retain(|(start, end)| start < end);
+        }
+        ranges.push((start, end));
+        ranges
+    }
 }
 
 /// The kinds of [`JobRequest`]. Times are milliseconds until the job is ready again.
@@ -111,7 +139,11 @@ impl CommandRequest for JobRequest {
     }
 
     fn since(&self) -> u32 {
-        if self.reason.is_empty() && self.dead_ttl_ms.is_none() { 0 } else { CLAIMS_VERSION }
+        if self.reason.is_empty() && self.passed_last.is_empty() && self.dead_ttl_ms.is_none() {
+            0
+        } else {
+            CLAIMS_VERSION
+        }
     }
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {

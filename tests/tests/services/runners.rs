@@ -66,12 +66,13 @@ fn a_cancelled_job_frees_its_worker_and_only_a_runner_drops_the_handler() {
     check(async |db| {
         for is_runner in [false, true] {
             let jobs = Jobs::<u64>::json(&db, "jobs");
-            let ids = [jobs.enqueue(&9).await?, jobs.enqueue(&0).await?];
+            let ids = [jobs.enqueue(&40).await?, jobs.enqueue(&0).await?];
             let ended = RefCell::new(Vec::new());
             let handler = async |job: &quorate::recipes::Job<u64>| {
-                take(*job.payload())
-                    .await
-                    .inspect(|()| ended.borrow_mut().push(job.is_interrupted()))
+                let txn = job.acknowledging();
+                take(*job.payload()).await?;
+                ended.borrow_mut().push(job.is_interrupted());
+                txn.commit().await.map(drop)
             };
             let work = async {
                 if is_runner {
@@ -83,7 +84,7 @@ fn a_cancelled_job_frees_its_worker_and_only_a_runner_drops_the_handler() {
             let cancel = async {
                 sleep(secs(1)).await;
                 jobs.cancel(&ids[0]).await?;
-                take(10).await
+                take(41).await
             };
             beside(work, cancel).await?;
             assert_eq!(ended.take(), if is_runner { &[false][..] } else { &[false, true] });
@@ -197,5 +198,135 @@ fn the_age_of_a_waiting_job_and_an_ended_runner_are_reported() {
             Ok(())
         })
         .await
+    });
+}
+
+#[test]
+fn work_waits_a_while_for_a_cancelled_handler() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        let ids = [jobs.enqueue(&20).await?, jobs.enqueue(&0).await?];
+        beside(jobs.work(async |job| take(*job.payload()).await), async {
+            sleep(secs(1)).await;
+            tokio::try_join!(jobs.cancel(&ids[0]), take(15))?;
+            assert_eq!(state(&jobs, &ids[1]).await, Some((JobState::Ready, 0)));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn more_refused_jobs_than_the_handlers_can_repeat_starve_no_other() {
+    check(async |db| {
+        db.set_limits("1", PrefixLimits::default().keys(0)).await?;
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        let mut ids = Vec::new();
+        for number in 0..40 {
+            let (payload, delay) = if number == 35 { (0, 200) } else { (1, 0) };
+            ids.push(jobs.enqueue_after(&payload, secs(delay)).await?);
+        }
+        let work = jobs.work(async |job| {
+            take(job.payload() * 2).await?;
+            db.put(job.payload().to_string(), "").await.map(drop)
+        });
+        beside(work, async {
+            sleep(secs(150)).await;
+            for (id, seconds) in [(&jobs.enqueue(&0).await?, 5), (&ids[35], 140)] {
+                sleep(secs(seconds)).await;
+                assert_eq!(state(&jobs, id).await, None);
+            }
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_refusal_after_which_the_handler_goes_on_excuses_no_failure() {
+    check(async |db| {
+        db.set_limits("cache", PrefixLimits::default().keys(0)).await?;
+        let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1);
+        let id = jobs.enqueue(&0).await?;
+        let work = jobs.work(async |_| {
+            let _optional = db.put("cache", "").await;
+            take(1).await.and(Err(Error::NoLeader))
+        });
+        beside(work, take(3)).await?;
+        assert_eq!(state(&jobs, &id).await, Some((JobState::Dead, 1)));
+        Ok(())
+    });
+}
+
+#[test]
+fn old_workers_delay_the_payloads_of_a_new_one_by_less_than_two_seconds() {
+    let sim = calm().workers(3, async |env| {
+        Err(Jobs::<bool>::json(&env.connect().await?, "jobs")
+            .work(async |_| take(0).await)
+            .await
+            .into())
+    });
+    let sim = sim.check_end(async |env| {
+        let jobs = Jobs::<u64>::json(&env.connect().await?, "jobs");
+        let job = async |number: u64| {
+            sleep(millis(300 * number)).await;
+            let id = jobs.enqueue_with(&0, &JobOptions::default().group("g", 1)).await.unwrap().id;
+            sleep(secs(2)).await;
+            assert_eq!(state(&jobs, &id).await, None, "{number}");
+        };
+        beside(
+            jobs.work(async |_| take(0).await),
+            futures_util::future::join_all((0..60).map(job)),
+        )
+        .await;
+        Ok(())
+    });
+    sim.seeds(0..3).run();
+}
+
+#[test]
+fn a_claim_with_a_timeout_ends_among_payloads_of_another_version() {
+    check(async |db| {
+        for _ in 0..100 {
+            Jobs::new(&db, "jobs").enqueue(&"new".into()).await?;
+        }
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        jobs.enqueue(&0).await?;
+        for has_job in [true, false] {
+            assert_eq!(timeout(secs(15), jobs.claim_timeout(secs(0))).await??.is_some(), has_job);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_stuck_group_and_a_change_that_was_moved_aside_are_reported() {
+    check(async |db| {
+        let delivery = quorate::recipes::Delivery::new(&db, "mirror", "jobs/job/")
+            .attempts_max(1)
+            .timeout(secs(1));
+        delivery.create().await?;
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        for _ in 0..2 {
+            jobs.enqueue_with(&0, &JobOptions::default().group("g", 1)).await?;
+        }
+        let work = beside(
+            delivery.run_async(|_| take(9)),
+            jobs.work(async |job| job.postpone(secs(999)).await),
+        );
+        assert!(matches!(
+            beside(work, faults_after(&db, 6)).await[..],
+            [WorkFault::FailedChanges(2)]
+        ));
+        beside(jobs.work(async |_| take(0).await), async {
+            sleep(secs(60)).await;
+            let page = db.work_report().render_prometheus();
+            assert!(
+                page.trim().rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 55.0,
+                "{page}"
+            );
+        })
+        .await;
+        Ok(())
     });
 }

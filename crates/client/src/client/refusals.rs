@@ -6,37 +6,28 @@ use quorate_kv_api::KvError;
 
 use crate::client::error::Error;
 
-/// Who refuses requests for now, although they may be sound.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Refuser {
-    /// The limits of one prefix.
-    Prefix,
-    /// The whole store.
-    Store,
-}
-
 thread_local! {
-    static NOTED: Cell<Option<Refuser>> = const { Cell::new(None) };
+    static NOTED: Cell<Option<KvError>> = const { Cell::new(None) };
 }
 
-impl Refuser {
-    pub(super) fn of(error: &Error) -> Option<Self> {
-        use KvError::{Corrupt, LimitExceeded, NoSpace, NotKnownToAll};
-        match error {
-            Error::Refused(LimitExceeded { .. } | NotKnownToAll) => Some(Self::Prefix),
-            Error::Refused(NoSpace | Corrupt) => Some(Self::Store),
-            _ => None,
-        }
+/// Returns the cause if the store refuses a request for now, although that may be sound.
+pub(super) fn refusal_in(error: &Error) -> Option<&KvError> {
+    use KvError::{Corrupt, LimitExceeded, NoSpace, NotKnownToAll};
+    match error {
+        Error::Refused(it @ (LimitExceeded { .. } | NotKnownToAll | NoSpace | Corrupt)) => Some(it),
+        _ => None,
     }
 }
 
 /// Notes an error that the code on this thread receives.
 pub(super) fn note(error: &Error) {
-    NOTED.set(NOTED.get().max(Refuser::of(error)));
+    if let Some(refusal) = refusal_in(error) {
+        let _thread_ends = NOTED.try_with(|noted| noted.set(Some(refusal.clone())));
+    }
 }
 
-/// Returns the result of `work`, which must not unwind, and who has refused it meanwhile.
-pub(super) fn during<T>(work: impl FnOnce() -> T) -> (T, Option<Refuser>) {
+/// Returns the result of `work`, which must not unwind, and the last refusal that it has received.
+pub(super) fn during<T>(work: impl FnOnce() -> T) -> (T, Option<KvError>) {
     let outer = NOTED.take();
     (work(), NOTED.replace(outer))
 }

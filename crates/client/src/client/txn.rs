@@ -3,6 +3,8 @@
 mod idempotency;
 mod outcome;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
@@ -32,6 +34,7 @@ impl Client {
             request: TxnRequest::default(),
             at_least: None,
             options: Default::default(),
+            unsent: None,
         }
     }
 
@@ -83,6 +86,16 @@ pub struct Txn {
     pub(crate) at_least: Option<i64>,
     /// Those of `success` and of `failure`.
     options: [BranchOptions; 2],
+    unsent: Option<UnsentMark>,
+}
+
+/// Sets its flag when it is dropped, which is before its transaction is sent.
+pub(crate) struct UnsentMark(pub(crate) Arc<AtomicBool>);
+
+impl Drop for UnsentMark {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
 }
 
 /// The options of the first puts of a branch, and the number of all its puts.
@@ -166,6 +179,10 @@ impl Txn {
         op.request
     }
 
+    pub(crate) fn carrying(self, unsent: UnsentMark) -> Self {
+        Self { unsent: Some(unsent), ..self }
+    }
+
     /// Sends the transaction. All operations of one branch take effect at one revision, or none
     /// does.
     ///
@@ -193,6 +210,7 @@ impl Txn {
         if self.options.iter().any(|branch| !branch.options.is_empty()) {
             return self.run().then(|outcome| Ok(outcome.response));
         }
+        drop(self.unsent);
         once_reached(self.client, self.at_least, |client| client.txn_with(self.request))
     }
 

@@ -44,6 +44,10 @@ pub enum WorkFault {
     DeadJobs(u64),
     /// So many jobs wait, because this process cannot decode them, or their writes are refused.
     PostponedJobs(u64),
+    /// A job that is ready or blocked has waited for so long, which is more than ten minutes.
+    Waiting(Duration),
+    /// The delivery has moved so many changes aside.
+    FailedChanges(u64),
     /// A runner has ended with this error. That lasts until another one of the name starts.
     Ended(Error),
     /// Nothing can be claimed, because the store refuses that with this error.
@@ -232,6 +236,14 @@ impl fmt::Display for WorkFault {
                 f,
                 "jobs that cannot be decoded or whose writes are refused: {count}; see the log"
             ),
+            Self::Waiting(time) => write!(
+                f,
+                "a job has waited for {} s; its group is stuck, or the handlers are too few",
+                time.as_secs()
+            ),
+            Self::FailedChanges(count) => {
+                write!(f, "changes that were moved aside: {count}; handle and discard them")
+            }
             Self::Ended(error) => write!(f, "its runner has ended: {error}"),
             Self::Refused(error) => write!(f, "nothing can be claimed: {error}"),
             Self::Failing(count) => write!(f, "failed attempts in a row: {count}; see the log"),

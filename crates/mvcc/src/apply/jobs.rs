@@ -38,10 +38,12 @@ impl Execution<'_, '_> {
         ttl_ms: u64,
         found: &mut RangeResponse,
     ) -> Result<bool, RequestError> {
-        let (start, end) = jobs::range(&request.folder, READY);
-        let ready = KeyRange::new(start, end);
+        let ranges =
+            request.claimed_ranges().into_iter().map(|(start, end)| KeyRange::new(start, end));
+        let ranges = Vec::from_iter(ranges);
         for _ in 0..EXAMINED_MAX {
-            let Some((key, record)) = self.changeset.first_live(&ready)? else {
+            let first = ranges.iter().find_map(|it| self.changeset.first_live(it).transpose());
+            let Some((key, record)) = first.transpose()? else {
                 return Ok(false);
             };
             let header = decode_live(&key, &record)?;
@@ -100,7 +102,8 @@ impl Execution<'_, '_> {
                 (LATER, encode_state(attempts, &request.reason), Some(ttl(ttl_ms)))
             }
             Some(JobStep::Postpone(ttl_ms)) => {
-                (LATER, encode_state(attempts.saturating_sub(1), &reason), Some(ttl(ttl_ms)))
+                let reason = if request.reason.is_empty() { &reason } else { &request.reason };
+                (LATER, encode_state(attempts.saturating_sub(1), reason), Some(ttl(ttl_ms)))
             }
             Some(JobStep::Bury(reason)) => {
                 (DEAD, encode_state(attempts, reason), dead_ttl(request))

@@ -20,6 +20,10 @@ fn a_changed_expression_starts_from_now_and_so_does_its_rollback() {
             tick.complete().await?;
             sleep(secs(20)).await;
         }
+        // None of these ticks before it is replaced, and the time of each passes while it is away.
+        for (seconds, present) in [("45", 2), ("15", 20), ("45", 30), ("15", 20)] {
+            assert!(timeout(secs(present), schedule(seconds)?.next()).await.is_err(), "{seconds}");
+        }
         Ok(())
     });
 }

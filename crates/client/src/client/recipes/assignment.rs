@@ -165,7 +165,7 @@ impl Shards {
     }
 
     /// Revokes all shards, and hands them over as soon as they are dropped. The shutdown of a
-    /// replica does the same. In a worker, call it before the process ends.
+    /// replica does the same if another one has joined. A worker calls it before its process ends.
     ///
     /// # Errors
     ///

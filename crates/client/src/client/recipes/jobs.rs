@@ -51,9 +51,10 @@ use crate::client::request::{Range, delete};
 pub struct Jobs<T = Bytes> {
     queue: JobQueue,
     encode: fn(&T) -> Result<Bytes, PayloadError>,
-    decode: fn(Bytes) -> Result<T, PayloadError>,
+    decode: Decoder<T>,
 }
 
+type Decoder<T> = fn(Bytes) -> Result<T, PayloadError>;
 type PayloadError = Box<dyn std::error::Error + Send + Sync>;
 
 /// What does not depend on the type of the payloads.

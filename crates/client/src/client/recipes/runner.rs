@@ -25,7 +25,7 @@ use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
 use crate::client::local::ScopedKey;
 use crate::client::pending::Pending;
-use crate::client::refusals::Refuser;
+use crate::client::refusals::refusal_in;
 use crate::client::work_report::WorkEntry;
 use crate::client::work_stop::WorkStop;
 
@@ -268,7 +268,7 @@ impl<I: Send + Unpin + 'static> AnySource<I> {
                 }
                 Err(error) => error,
             };
-            if Refuser::of(&error).is_none() && !error.is_retryable() && !error.is_outcome_unknown()
+            if refusal_in(&error).is_none() && !error.is_retryable() && !error.is_outcome_unknown()
             {
                 return Err(error);
             }

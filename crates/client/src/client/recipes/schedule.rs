@@ -5,7 +5,8 @@ mod claiming;
 mod record;
 mod tick;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use self::cadence::Cadence;
@@ -41,7 +42,7 @@ pub struct Schedule {
     missed: MissedTicks,
     claim_timeout: Duration,
     /// The time of day at the first use of this handle or a clone.
-    first_look_ms: Arc<OnceLock<u64>>,
+    first_look_ms: Arc<AtomicU64>,
 }
 
 /// What happens to ticks that were not completed in their time, because no replica ran, or the task
@@ -93,7 +94,7 @@ impl Schedule {
             cadence,
             missed: Default::default(),
             claim_timeout,
-            first_look_ms: Arc::default(),
+            first_look_ms: Arc::new(u64::MAX.into()),
         }
     }
 
@@ -136,7 +137,8 @@ impl Schedule {
     }
 
     /// Runs each tick that this caller claims as a [runner](Self::runner) does, but never drops a
-    /// task. One that has lost its claim runs on beside the next.
+    /// task. If one still runs a claim timeout after it has lost its claim, the next one starts
+    /// beside it.
     ///
     /// It returns only an error that does not end by itself, as [`Jobs::work`](super::Jobs::work).
     pub fn run<E, F>(&self, task: F) -> LazyCall<impl Future<Output = Error> + use<E, F>>

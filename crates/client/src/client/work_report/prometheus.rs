@@ -11,25 +11,26 @@ impl WorkReport {
     /// Renders the metrics in the text format of Prometheus, version 0.0.4. The text of a member
     /// contains them already.
     pub fn render_prometheus(&self) -> String {
-        let parts =
-            [
-                self.metric("work_attempts_total", "ended attempts of this process", |it| {
-                    labelled("outcome", OUTCOMES.into_iter().zip(it.outcomes))
-                }),
-                self.metric("work_seconds_total", "time of those attempts", |it| {
-                    plain(it.time.as_secs_f64())
-                }),
-                self.metric("work_running", "running handlers", |it| plain(it.running as f64)),
-                self.metric("work_problems", "present problems", |it| {
-                    plain(it.faults().count() as f64)
-                }),
-                self.metric("jobs", "jobs in the queue", |it| {
-                    labelled("state", it.depth.into_iter().flat_map(|it| it.0))
-                }),
-                self.metric("jobs_oldest_seconds", "wait of the oldest ready job", |it| {
-                    it.depth.map_or(Vec::new(), |(_, age)| plain(age.as_secs_f64()))
-                }),
-            ];
+        let parts = [
+            self.metric("work_attempts_total", "ended attempts of this process", |it| {
+                labelled("outcome", OUTCOMES.into_iter().zip(it.outcomes))
+            }),
+            self.metric("work_seconds_total", "time of those attempts", |it| {
+                plain(it.time.as_secs_f64())
+            }),
+            self.metric("work_running", "running handlers", |it| plain(it.running as f64)),
+            self.metric(
+                "work_problems",
+                "present problems",
+                |it| plain(it.faults().count() as f64),
+            ),
+            self.metric("jobs", "jobs in the queue", |it| {
+                labelled("state", it.depth.into_iter().flat_map(|it| it.0))
+            }),
+            self.metric("jobs_oldest_seconds", "wait of the oldest ready or blocked job", |it| {
+                it.depth.map_or(Vec::new(), |(_, age)| plain(age.as_secs_f64()))
+            }),
+        ];
         parts.concat()
     }
 

@@ -25,9 +25,12 @@ impl Model {
 
     fn claim_job(&mut self, request: &JobRequest, ttl_ms: u64) -> RangeResponse {
         let prefix = jobs::key(&request.folder, "ready/", b"");
-        let (start, end) = jobs::range(&request.folder, "ready/");
-        let ready = self.versions.span(&start, &end, self.revision).take(jobs::EXAMINED_MAX);
-        let ready: Vec<KeyValue> = ready.cloned().collect();
+        let mut ready: Vec<KeyValue> = Vec::new();
+        for (start, end) in request.claimed_ranges() {
+            let further =
+                self.versions.span(&start, &end, self.revision).filter(|it| !ready.contains(it));
+            ready.append(&mut further.take(jobs::EXAMINED_MAX - ready.len()).cloned().collect());
+        }
         let mut count = 0;
         for state in &ready {
             self.record(&state.key, None);
@@ -65,6 +68,7 @@ impl Model {
                 self.bury(request, &key("dead/"), encode_state(attempts, reason));
             }
             JobStep::Postpone(ttl_ms) => {
+                let reason = if request.reason.is_empty() { reason } else { &request.reason };
                 move_to("later/", attempts.saturating_sub(1), reason);
                 self.start_timer(&key("later/"), *ttl_ms, true);
             }

@@ -45,6 +45,8 @@ struct ParticipantState {
     /// The error of the last attempt to join or to take shards.
     failure: Option<Error>,
     is_leaving: bool,
+    /// Lets a shutdown wait for the handover, while there is another replica.
+    guard: Option<WorkGuard>,
     left: Option<Result<(), Error>>,
 }
 
@@ -57,11 +59,11 @@ impl Participant {
             Arc::new(Self { assignment, replica, state: Mutex::default(), waiters, stop, entry });
         let session = participant.enter().await?;
         let running = RunningParticipant(participant.clone());
-        let guard = WorkGuard::new(&participant.assignment.client);
+
         in_background(&participant.assignment.client, async move {
             let left = running.0.take_part(session).await;
             running.0.state.lock().left = Some(left);
-            drop(guard);
+            running.0.state.lock().guard = None;
             // After a shutdown, `next` waits for the end of the member, as a runner does.
             running.0.asked_to_leave().await;
             drop(running);
@@ -92,6 +94,10 @@ impl Participant {
             let owner = client.get(self.assignment.key(OWNERS, number)).await?;
             if let Some(owner) = owner.filter(|it| it.value != self.replica) {
                 return Ok(ShardRoute::There(String::from_utf8_lossy(&owner.value).into()));
+            }
+            let replicas = crate::Range::prefix(self.assignment.key(REPLICAS, "")).count_only();
+            if self.stop.has_begun() && client.range(replicas).await?.count == 0 {
+                break;
             }
             pause = RETRY_INTERVAL.min(pause + HANDOVER_INTERVAL);
         }
@@ -175,7 +181,12 @@ impl Participant {
     }
 
     async fn leaving(&self) {
-        unless(self.stop.begun(), self.asked_to_leave()).await;
+        let shutdown = async {
+            self.stop.begun().await;
+            // The only replica keeps its shards for the handlers that still run.
+            self.waiters.until(|| self.state.lock().guard.is_some().then_some(())).await;
+        };
+        unless(shutdown, self.asked_to_leave()).await;
     }
 
     async fn asked_to_leave(&self) {
@@ -233,6 +244,7 @@ impl Participant {
         let owners = layout.owners.iter().map(|(number, kv)| (*number, name(&kv.value))).collect();
         let mut state = self.state.lock();
         state.owners = owners;
+        state.guard = (layout.replicas.len() > 1).then(|| WorkGuard::new(&self.assignment.client));
         let is_lost = |number: &u32, shard: &Shard| {
             let owner = layout.owners.get(number).map(|kv| (kv.create_revision, kv.lease));
             owner != Some((shard.token(), session.lease()))

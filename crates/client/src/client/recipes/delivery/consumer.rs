@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_kv_api::delivery::Position;
+use quorate_kv_api::delivery::{FAILED, Position};
 use quorate_kv_api::{Event, KvError};
 use quorate_types::ByteSize;
 use tracing::{Instrument as _, info_span, warn};
@@ -14,12 +14,15 @@ use tracing::{Instrument as _, info_span, warn};
 use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
+use crate::client::backend::TaskKind;
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
 use crate::client::recipes::limit::TimeLimit;
+use crate::client::recipes::runner::MONITOR_INTERVAL;
 use crate::client::recipes::runner::failure::{WorkFailure, failure_of};
+use crate::client::request::Range;
 use crate::client::watch::Watch;
-use crate::client::work_report::{AttemptOutcome, WorkEntry};
+use crate::client::work_report::{AttemptOutcome, WorkEntry, WorkFault};
 
 pub(super) struct Consumer<H> {
     handler: H,
@@ -33,6 +36,8 @@ where
 {
     pub(super) async fn run(delivery: Delivery, handler: H) -> Result<(), Error> {
         let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
+        let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
+        let _monitor = delivery.client.runtime.spawn(TaskKind::Foreign, monitor);
         let mut consumer = Self { handler, entry };
         let mut is_created = false;
         if delivery.timeout == Some(Duration::ZERO) {
@@ -161,6 +166,16 @@ where
         Ok(reason.inspect(|reason| {
             warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
         }))
+    }
+}
+
+/// Reports the changes that were moved aside.
+async fn monitor(delivery: Delivery, entry: Arc<WorkEntry>) {
+    while delivery.client.after(MONITOR_INTERVAL).await.is_ok() {
+        let failed = Range::prefix(delivery.key(FAILED)).count_only().local();
+        if let Ok(count) = delivery.client.range(failed).await.map(|it| it.count.unsigned_abs()) {
+            entry.set_found(Vec::from_iter((count > 0).then_some(WorkFault::FailedChanges(count))));
+        }
     }
 }
 

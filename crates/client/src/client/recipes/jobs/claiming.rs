@@ -4,19 +4,21 @@
 //! claim than there are jobs. Processes that have claimed in vain pause for a random time before
 //! they look.
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::jobs::{JobRequest, JobStep, READY};
+use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, READY};
 use quorate_kv_api::{KeyValue, OpResponse, TxnResponse};
+use quorate_types::Instant;
 use tracing::warn;
 
 use super::ending::{JobClaim, JobEnding};
 use super::postponed::PostponeCause;
-use super::{Job, JobQueue, Jobs, PayloadError, id_in};
+use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in};
 use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::background::{in_background, persist, unless};
 use crate::client::computed::whole_millis;
@@ -113,10 +115,13 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
         let client = &queue.client;
         queue.claim_request()?;
         let limit = TimeLimit::new(client, timeout);
+        let mut passed = BTreeSet::new();
         loop {
             let permit = match runner {
-                Some(runner) => unless(runner.stop.begun(), queue.permit()).await.transpose()?,
-                None => limit.wait(client, queue.permit()).await?,
+                Some(runner) => {
+                    unless(runner.stop.begun(), queue.permit(self.decode)).await.transpose()?
+                }
+                None => limit.wait(client, queue.permit(self.decode)).await?,
             };
             let guard = runner.and_then(|runner| runner.stop.admit());
             let is_last = permit.is_none();
@@ -126,7 +131,9 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
             {
                 return Ok(None);
             }
-            let claim = client.write(queue.claim_request()?);
+            let mut request = queue.claim_request()?;
+            queue.pass_postponed(&mut request, !is_last);
+            let claim = client.write(request);
             let (_, response) = CreationWait::new(queue.clone(), claim).await?;
             permit.into_iter().for_each(|permit| permit.end(response.succeeded));
             let count = |outcome| runner.iter().for_each(|runner| runner.entry.count(outcome));
@@ -140,6 +147,9 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
                     match (self.decode)(payload.value.clone()) {
                         Ok(payload) => return Ok(Some((Job { claim, payload }, guard))),
                         Err(cause) => count(queue.pass_on(claim, &cause)),
+                    }
+                    if is_last && !passed.insert(state.key.clone()) {
+                        return Ok(None);
                     }
                 }
                 _ if is_last && !has_more(&response) => return Ok(None),
@@ -168,8 +178,11 @@ impl JobQueue {
         let (waited, pause) = self.note_postponed(&claim.id, PostponeCause::Undecodable);
         let is_over = waited >= self.decode_timeout;
         let reason = format!("invalid payload: {cause}");
-        let ending =
-            if is_over { claim.failure(None, &reason) } else { JobEnding::Postpone(pause) };
+        let ending = if is_over {
+            claim.failure(None, &reason)
+        } else {
+            JobEnding::postpone(pause, &reason)
+        };
         let outcome = ending.outcome();
         if is_over || waited.is_zero() {
             warn!(name = self.name(), id = claim.id, reason, ?outcome, "cannot decode a job");
@@ -183,7 +196,7 @@ impl JobQueue {
     }
 
     /// Waits until there seems to be a job for this worker.
-    async fn permit(&self) -> Result<ClaimPermit, Error> {
+    async fn permit<T>(&self, decode: Decoder<T>) -> Result<ClaimPermit, Error> {
         let ticket = self.pool.line.join();
         if !ticket.is_first() {
             self.pool.supervision.get_or_init(|| {
@@ -198,7 +211,7 @@ impl JobQueue {
             });
         }
         ticket.first().await;
-        let mut found = pin!(self.look_for_job());
+        let mut found = pin!(self.look_for_job(decode));
         poll_fn(|context| {
             ticket.note_poll(context.waker());
             found.as_mut().poll(context)
@@ -206,10 +219,9 @@ impl JobQueue {
         .await
     }
 
-    async fn look_for_job(&self) -> Result<ClaimPermit, Error> {
+    async fn look_for_job<T>(&self, decode: Decoder<T>) -> Result<ClaimPermit, Error> {
         let mut pause = PAUSE_FIRST;
-        let mut yielding = None;
-        let mut has_yielded = false;
+        let mut yielding: Option<(i64, Instant)> = None;
         loop {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
                 return Ok(permit);
@@ -218,30 +230,43 @@ impl JobQueue {
             let ready = self.ready(before.in_flight + LOOK_AHEAD).local();
             let found = self.client.range(ready).await?;
             let revision = found.header.revision;
-            if found.kvs.is_empty() {
-                yielding = None;
-                has_yielded = false;
+            let Some(first) = found.kvs.first().map(|it| it.mod_revision) else {
                 self.next_job(revision).await?;
                 continue;
-            }
-            // A worker of another version may be able to decode them, so it goes first.
-            let is_foreign = |it: &KeyValue| {
-                self.postponed_for(&id_in(&it.key)) == Some(PostponeCause::Undecodable)
             };
-            if !has_yielded && !found.more && found.kvs.iter().all(is_foreign) {
-                let limit = *yielding
-                    .get_or_insert(TimeLimit::new(&self.client, Some(SPREAD_MAX + PAUSE_MAX)));
-                if limit.wait(&self.client, self.next_job(revision)).await?.is_none() {
-                    has_yielded = true;
-                }
-                continue;
-            }
-            if !self.pool.note_ready(found.kvs.len(), before) {
+            // A worker of another version may be able to decode them, so it goes first.
+            let now = self.client.now();
+            yielding.take_if(|it| it.0 != first);
+            let (_, until) = *yielding.get_or_insert((first, now + SPREAD_MAX + PAUSE_MAX));
+            if now < until && !found.more && self.are_undecodable(&found.kvs, decode).await? {
+                TimeLimit::new(&self.client, Some(until - now))
+                    .wait(&self.client, self.next_job(revision))
+                    .await?;
+            } else if !self.pool.note_ready(found.kvs.len(), before) {
                 // The claims in flight may get these jobs, or may have got others.
                 self.client.after(pause).await?;
                 pause = PAUSE_MAX.min(pause * 2);
             }
         }
+    }
+
+    /// Looks at payloads before their claims, but only after one has failed.
+    async fn are_undecodable<T>(
+        &self,
+        ready: &[KeyValue],
+        decode: Decoder<T>,
+    ) -> Result<bool, Error> {
+        if !self.meets_undecodable() {
+            return Ok(false);
+        }
+        for state in ready.iter().rev() {
+            let payload =
+                self.client.get(Range::key(self.key(PAYLOAD, &id_in(&state.key))).local());
+            if payload.await?.is_some_and(|it| decode(it.value).is_ok()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Waits until a job becomes ready after `revision`, and then for a random time.

@@ -34,7 +34,7 @@ pub(super) struct JobClaim {
 pub(super) enum JobEnding {
     Acknowledge,
     Release,
-    Postpone(Duration),
+    Postpone(Duration, String),
     Retry(Duration, String),
     Bury(String),
 }
@@ -44,11 +44,15 @@ impl JobEnding {
         Self::Bury(shortened(reason))
     }
 
+    pub(super) fn postpone(delay: Duration, reason: &str) -> Self {
+        Self::Postpone(delay, shortened(reason))
+    }
+
     pub(super) fn outcome(&self) -> AttemptOutcome {
         match self {
             Self::Acknowledge => AttemptOutcome::Done,
             Self::Release => AttemptOutcome::Returned,
-            Self::Postpone(_) => AttemptOutcome::Postponed,
+            Self::Postpone(..) => AttemptOutcome::Postponed,
             Self::Retry(..) => AttemptOutcome::Failed,
             Self::Bury(_) => AttemptOutcome::Dead,
         }
@@ -82,7 +86,7 @@ impl JobClaim {
     }
 
     pub(super) fn check(&self, ending: &JobEnding) -> Result<(), KvError> {
-        let (JobEnding::Postpone(delay) | JobEnding::Retry(delay, _)) = ending else {
+        let (JobEnding::Postpone(delay, _) | JobEnding::Retry(delay, _)) = ending else {
             return Ok(());
         };
         self.request(JobStep::Postpone(whole_millis(*delay)), "")
@@ -93,7 +97,10 @@ impl JobClaim {
         self.unless_lost(match ending {
             JobEnding::Acknowledge => self.acknowledging().commit(),
             JobEnding::Release => self.send(JobStep::Release(()), ""),
-            JobEnding::Postpone(delay) => self.send(JobStep::Postpone(whole_millis(*delay)), ""),
+            JobEnding::Postpone(delay, reason) => {
+                let step = JobStep::Postpone(whole_millis(*delay));
+                self.or_without_reason(self.send(step.clone(), reason), step)
+            }
             JobEnding::Retry(delay, reason) => {
                 let step = JobStep::Retry(whole_millis(*delay));
                 self.or_without_reason(self.send(step.clone(), reason), step)

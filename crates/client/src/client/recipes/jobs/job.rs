@@ -84,8 +84,7 @@ impl<T> Job<T> {
     /// Returns a transaction that removes the job if the claim is still valid. Operations that the
     /// caller adds to it take effect once for the job.
     pub fn acknowledging(&self) -> Txn {
-        self.claim.claim.note_ending();
-        self.claim.acknowledging()
+        self.claim.acknowledging().carrying(self.claim.claim.prepare_ending())
     }
 
     /// Lets the claim last for `timeout` from now.
@@ -112,7 +111,7 @@ impl<T> Job<T> {
     ///
     /// [`KvError::InvalidTtl`]; see also [`Job`].
     pub fn postpone(&self, delay: Duration) -> Pending<()> {
-        self.end(JobEnding::Postpone(delay))
+        self.end(JobEnding::postpone(delay, ""))
     }
 
     /// Lets the job return after its backoff, or [buries](Self::bury) it after the last attempt.
@@ -148,7 +147,7 @@ impl<T> Job<T> {
         if let Err(invalid) = self.claim.check(&ending) {
             return Pending::ready(Err(invalid.into()));
         }
-        self.claim.claim.note_ending();
+        drop(self.claim.claim.prepare_ending());
         self.claim.ending.lock().get_or_insert(ending.clone());
         self.claim.finish(&ending)
     }
@@ -159,7 +158,7 @@ impl AsyncTransaction {
     /// transaction takes effect once for the job.
     pub fn acknowledge<T>(&mut self, job: &Job<T>) {
         self.require(job.held());
-        job.claim.claim.note_ending();
+        self.unsent.push(job.claim.claim.prepare_ending());
         job.claim.deletions().into_iter().for_each(|deletion| self.write(deletion));
     }
 }

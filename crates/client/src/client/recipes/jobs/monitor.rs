@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::KeyValue;
+use quorate_kv_api::jobs::labels::{BLOCKED, JobLabel, LABEL, blocked_key};
 use quorate_kv_api::jobs::{self, PAYLOAD, READY};
 use quorate_types::Instant;
 
@@ -12,6 +13,7 @@ use super::{JobCounts, JobQueue, STATES, id_in};
 use crate::client::error::Error;
 use crate::client::history::Keys;
 use crate::client::recipes::runner::MONITOR_INTERVAL;
+use crate::client::request::Range;
 use crate::client::txn::Txn;
 use crate::client::work_report::{WorkEntry, WorkFault};
 
@@ -45,11 +47,15 @@ impl QueueMonitor {
             self.seen.splice(..0, older);
         }
         self.seen.push((found.header.revision, queue.client.now()));
-        let age = match found.kvs(STATES.len()).iter().map(|it| self.due_since(it)).min() {
+        let JobCounts { ready, claimed, delayed, dead, blocked } = JobCounts::of(&found);
+        let oldest_blocked = if blocked > 0 { self.oldest_blocked().await? } else { None };
+        let waiting = found.kvs(STATES.len()).iter().chain(&oldest_blocked);
+        let oldest = waiting.map(|it| self.due_since(it)).min();
+        let age = match oldest {
             Some((revision, key)) => self.age_of(revision, key).await,
             None => Duration::ZERO,
         };
-        let JobCounts { ready, claimed, delayed, dead, blocked } = JobCounts::of(&found);
+
         let states = [
             ("ready", ready),
             ("claimed", claimed),
@@ -59,17 +65,43 @@ impl QueueMonitor {
         ];
         entry.state.lock().depth = Some((states, age));
         let postponed = queue.count_postponed().min(ready + claimed + delayed);
-        let faults =
-            [(dead, WorkFault::DeadJobs(dead)), (postponed, WorkFault::PostponedJobs(postponed))];
-        entry.set_found(faults.into_iter().filter(|it| it.0 > 0).map(|it| it.1).collect());
+        let faults = [
+            (dead > 0).then_some(WorkFault::DeadJobs(dead)),
+            (postponed > 0).then_some(WorkFault::PostponedJobs(postponed)),
+            (age > WAIT_MAX).then_some(WorkFault::Waiting(age)),
+        ];
+        entry.set_found(faults.into_iter().flatten().collect());
         Ok(())
     }
 
-    /// Returns the change since which a ready job waits: its enqueue, if it was blocked.
+    /// Seeks among the oldest labelled jobs, because blocked ones are sorted by their groups. If
+    /// those are all dead or delayed, it returns the oldest of one group.
+    async fn oldest_blocked(&self) -> Result<Option<KeyValue>, Error> {
+        let JobQueue { client, folder, .. } = &self.queue;
+        let first = |kind, count| self.queue.range(kind).limit(count).without_count().local();
+        let labels = client.range(first(LABEL, DATED_MAX as i64)).await?.kvs;
+        let mut reads = Vec::new();
+        for label in labels {
+            let group = JobLabel::from_value(&label.value).and_then(|it| it.group);
+            let key = group.map(|it| blocked_key(folder, &it, id_in(&label.key).as_bytes()));
+            reads.extend(key.map(|key| client.get(Range::key(key).local())));
+        }
+        for read in reads {
+            if let Some(state) = read.await? {
+                return Ok(Some(state));
+            }
+        }
+        Ok(client.range(first(BLOCKED, 1)).await?.kvs.pop())
+    }
+
+    /// Returns the change since which a job waits: its enqueue, if it was blocked before its turn.
     fn due_since(&self, state: &KeyValue) -> (i64, bytes::Bytes) {
         let id = id_in(&state.key);
         match id.split('-').next().and_then(|it| it.parse().ok()) {
-            Some(revision) if jobs::split(&state.key, READY).is_none() => {
+            Some(revision)
+                if state.key.starts_with(&self.queue.key(READY, ""))
+                    && jobs::split(&state.key, READY).is_none() =>
+            {
                 (revision, self.queue.key(PAYLOAD, &id))
             }
             _ => (state.mod_revision, state.key.clone()),
@@ -93,4 +125,5 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The oldest job is sought among so many of the next ones.
 const DATED_MAX: usize = 100;
+const WAIT_MAX: Duration = Duration::from_secs(600);
 const SEEN_MAX: usize = 512;

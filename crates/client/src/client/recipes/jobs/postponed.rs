@@ -1,28 +1,36 @@
 //! The jobs that this process has postponed through no fault of theirs. The store cannot keep their
 //! backoff, because it may be full.
+//!
+//! Such jobs return before all younger ones, again and again. So most claims pass them, and the
+//! others go through them in a circle.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_kv_api::jobs::{CLAIMS_VERSION, JobRequest};
 use quorate_types::Instant;
 
 use super::JobQueue;
 
-/// The key of a queue's folder after its namespace, and an id.
-type PostponedName = (Vec<u8>, String);
-
+/// By the folder of the queue, after its namespace.
 #[derive(Default)]
-struct PostponedJobs {
-    jobs: BTreeMap<PostponedName, PostponedJob>,
+struct PostponedQueues {
+    queues: BTreeMap<Vec<u8>, PostponedJobs>,
     cleaned: Option<Instant>,
 }
 
-#[derive(Clone, Copy)]
-struct PostponedJob {
-    since: Instant,
-    returns: Instant,
-    cause: PostponeCause,
+#[derive(Default)]
+struct PostponedJobs {
+    /// By id: when each was first postponed, and when it returns.
+    jobs: BTreeMap<String, (Instant, Instant)>,
+    newest: String,
+    /// The job that was last postponed again.
+    repeated: String,
+    /// Until when claims pass them.
+    passed_until: Option<Instant>,
+    has_undecodable: bool,
+    claims: u64,
 }
 
 /// Why a job is postponed.
@@ -36,62 +44,83 @@ impl JobQueue {
     /// Returns for how long this process has postponed a job, and the next pause.
     pub(super) fn note_postponed(&self, id: &str, cause: PostponeCause) -> (Duration, Duration) {
         let now = self.client.now();
-        let mut all = self.postponed().lock();
+        let mut all = self.client.local.part::<Mutex<PostponedQueues>>().lock();
         if all.cleaned.is_none_or(|it| now > it + PAUSE_MAX) {
             all.cleaned = Some(now);
-            all.jobs.retain(|_, job| now < job.returns + KEPT_FOR);
+            all.queues.retain(|_, own| {
+                own.jobs.retain(|_, (_, returns)| now < *returns + KEPT_FOR);
+                !own.jobs.is_empty()
+            });
         }
-        let name = self.postponed_name(id);
-        let known = all.jobs.get(&name).map(|it| it.since);
+        let own = all.queues.entry(self.whole_folder()).or_default();
+        let known = own.jobs.get(id).map(|it| it.0);
         let since = known.unwrap_or(now);
-        let mut pause = match cause {
-            PostponeCause::Undecodable => ((now - since) / 8).clamp(PAUSE_FIRST / 10, PAUSE_MAX),
-            PostponeCause::Refused => (now - since).clamp(PAUSE_FIRST, PAUSE_MAX),
+        let pause = match cause {
+            PostponeCause::Undecodable => ((now - since) / 8).max(PAUSE_FIRST / 10),
+            PostponeCause::Refused => (now - since).max(PAUSE_FIRST),
         };
-        if known.is_none() && all.jobs.len() >= JOBS_MAX {
-            return (Duration::ZERO, PAUSE_MAX * 2);
-        }
-        // Many such jobs must neither use the workers up, nor return together.
+        // Many such jobs must neither keep the cluster busy, nor return together.
+        let mut pause = pause.max(PAUSE_FOR_EACH * own.jobs.len() as u32).min(PAUSE_MAX);
         pause += pause / 1_000 * (self.client.random() % 500) as u32;
-        all.jobs.insert(name, PostponedJob { since, returns: now + pause, cause });
+        if known.is_some() || own.jobs.len() < JOBS_MAX {
+            own.jobs.insert(id.to_owned(), (since, now + pause));
+        }
+        id.clone_into(if id > &*own.newest { &mut own.newest } else { &mut own.repeated });
+        own.passed_until = Some(now + PASSED_FOR);
+        own.has_undecodable |= cause == PostponeCause::Undecodable;
         (now - since, pause)
     }
 
-    pub(super) fn postponed_for(&self, id: &str) -> Option<PostponeCause> {
-        let all = Some(self.postponed().lock()).filter(|all| !all.jobs.is_empty())?;
-        all.jobs.get(&self.postponed_name(id)).map(|job| job.cause)
+    pub(super) fn forget_postponed(&self, id: &str) {
+        self.while_postponing(|own| own.jobs.remove(id));
     }
 
-    pub(super) fn forget_postponed(&self, id: &str) {
-        if self.postponed_for(id).is_some() {
-            self.postponed().lock().jobs.remove(&self.postponed_name(id));
+    /// Returns whether it has lately met payloads of another version.
+    pub(super) fn meets_undecodable(&self) -> bool {
+        self.while_postponing(|own| own.has_undecodable) == Some(true)
+    }
+
+    /// Lets a claim pass the postponed jobs, unless it is their turn and it `may_return` to them.
+    pub(super) fn pass_postponed(&self, claim: &mut JobRequest, may_return: bool) {
+        if self.client.backend.cluster_version() >= CLAIMS_VERSION {
+            self.while_postponing(|own| {
+                own.claims += 1;
+                claim.passed_last.clone_from(&own.newest);
+                claim.resumes_after.clone_from(&own.repeated);
+                claim.prefers_passed = may_return && own.claims.is_multiple_of(CLAIMS_PER_RETURN);
+            });
         }
     }
 
     /// Returns the number of jobs that it keeps postponing. An update alone does not take so long.
     pub(super) fn count_postponed(&self) -> u64 {
         let now = self.client.now();
-        let all = self.postponed().lock();
-        let own = all.jobs.range(self.postponed_name("")..self.postponed_name(":"));
-        own.filter(|(_, it)| it.returns > it.since + PAUSE_MAX && now < it.returns + PAUSE_MAX * 4)
-            .count() as u64
+        let lasts = |(since, returns): &&(Instant, Instant)| {
+            *returns > *since + PAUSE_MAX && now < *returns + PASSED_FOR
+        };
+        self.while_postponing(|own| own.jobs.values().filter(lasts).count() as u64).unwrap_or(0)
     }
 
-    fn postponed(&self) -> &Mutex<PostponedJobs> {
-        self.client.local.part()
+    fn while_postponing<T>(&self, work: impl FnOnce(&mut PostponedJobs) -> T) -> Option<T> {
+        let all = self.client.local.part::<Mutex<PostponedQueues>>().lock();
+        let mut all = Some(all).filter(|all| !all.queues.is_empty())?;
+        let own = all.queues.get_mut(&self.whole_folder())?;
+        (!own.jobs.is_empty() && Some(self.client.now()) < own.passed_until).then(|| work(own))
     }
 
-    fn postponed_name(&self, id: &str) -> PostponedName {
-        let namespace = self.client.namespace.as_deref().unwrap_or_default();
-        ([namespace, &self.folder].concat(), id.to_owned())
+    fn whole_folder(&self) -> Vec<u8> {
+        [self.client.namespace.as_deref().unwrap_or_default(), &self.folder].concat()
     }
 }
 
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_FOR_EACH: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+const PASSED_FOR: Duration = Duration::from_secs(150);
+const CLAIMS_PER_RETURN: u64 = 4;
 
-/// They take about 3 MB. Further jobs get a long pause at once.
-const JOBS_MAX: usize = 16_384;
+/// They take about a megabyte for a queue. Further jobs have the longest pause anyway.
+const JOBS_MAX: usize = 10_000;
 
 /// A job may go to other processes many times before it returns here.
 const KEPT_FOR: Duration = Duration::from_secs(3_600);

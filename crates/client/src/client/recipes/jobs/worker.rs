@@ -1,6 +1,7 @@
 //! Workers: what an attempt means for its job.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::jobs::{JobStep, PAYLOAD};
@@ -25,14 +26,15 @@ use crate::client::work_report::{AttemptOutcome, WorkEntry};
 impl<T: Send + Unpin + 'static> Jobs<T> {
     /// Returns a runner, which works on the jobs until its replica shuts down.
     ///
-    /// If a handler fails after the quota or a limit has refused one of its requests, the attempt
+    /// If a handler fails because the quota or a limit has refused one of its requests, the attempt
     /// does not count. The job then waits, from 1 s up to about 30 s.
     pub fn runner(&self) -> Runner<Job<T>> {
         Runner::new(&self.queue.client, self.clone())
     }
 
     /// Works on one job after the other as a [runner](Self::runner) does, but never drops a
-    /// handler. One that has lost its claim runs on beside the next.
+    /// handler. If one still runs a visibility timeout after it has lost its claim, the next one
+    /// starts beside it.
     ///
     /// It returns only an error that does not end by itself: the member has stopped, a permission
     /// is missing, or a setting is invalid.
@@ -92,7 +94,7 @@ impl ClaimedWork for JobClaim {
         let is_own = own.is_some();
         let is_in_transaction = self.claim.is_ending() && !is_own;
         let ending = own.unwrap_or_else(|| self.ending_after(end));
-        if ending.outcome() != AttemptOutcome::Postponed {
+        if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
             self.queue.forget_postponed(&self.id);
         }
         Pending::steps(self.queue.client.runtime(), async move {
@@ -117,8 +119,13 @@ impl JobClaim {
             // This has no effect if that transaction has succeeded.
             AttemptEnd::Succeeded if self.claim.is_ending() => self.failure(None, UNCOMMITTED),
             AttemptEnd::Succeeded => JobEnding::Acknowledge,
-            AttemptEnd::Failed(failure) if failure.refuser.is_some() => {
-                JobEnding::Postpone(self.queue.note_postponed(&self.id, PostponeCause::Refused).1)
+            AttemptEnd::Failed(failure) if failure.refusal.is_some() => {
+                match self.queue.note_postponed(&self.id, PostponeCause::Refused) {
+                    (waited, _) if failure.is_presumed && waited > PRESUMED_FOR => {
+                        self.failure(None, &failure.reason)
+                    }
+                    (_, pause) => JobEnding::postpone(pause, &failure.reason),
+                }
             }
             AttemptEnd::Failed(failure) => self.failure(None, &failure.reason),
             AttemptEnd::Stopped | AttemptEnd::Lost => JobEnding::Release,
@@ -127,3 +134,6 @@ impl JobClaim {
 }
 
 const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
+
+/// An error that does not name its refusal may have another cause, so its job must die in the end.
+const PRESUMED_FOR: Duration = Duration::from_secs(3_600);

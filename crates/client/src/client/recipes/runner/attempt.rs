@@ -14,7 +14,7 @@ use super::claim::{AnyClaim, AttemptEnd};
 use super::failure::{WorkFailure, failure_of};
 use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::background::{RETRY_INTERVAL, in_background, unless};
-use crate::client::refusals::Refuser;
+
 use crate::client::work_report::{AttemptOutcome, RunningAttempt, WorkEntry};
 use crate::client::work_stop::{RETURN_TIME, WorkGuard, WorkStop};
 
@@ -26,7 +26,7 @@ pub(in crate::client) struct RunContext {
     pub(super) drops_handlers: bool,
     /// The handlers that still run although they were interrupted.
     pub(super) orphans: AtomicUsize,
-    /// The first and the last time at which the whole store has refused a handler.
+    /// The first and the last time of a refusal that concerns all its work.
     pub(super) refused: Mutex<Option<(Instant, Instant)>>,
 }
 
@@ -59,7 +59,11 @@ where
             // The handler is polled first, so it sees its interruption before it is dropped.
             let returned = async { failure = handled.as_mut().await };
             let interruption = unless(returned, claim.interruption()).await;
-            if interruption.is_some() && !context.drops_handlers {
+            // Its caller may rely on one handler at a time, so only one that hangs is left behind.
+            if interruption.is_some()
+                && !context.drops_handlers
+                && unless(handled.as_mut(), claim.client.after(claim.timeout)).await.is_some()
+            {
                 context.orphans.fetch_add(1, Ordering::Relaxed);
                 failure = handled.await;
                 context.orphans.fetch_sub(1, Ordering::Relaxed);
@@ -69,7 +73,7 @@ where
         };
         kept.record(end.clone()).await;
         drop(kept);
-        if matches!(end, AttemptEnd::Failed(it) if it.refuser == Some(Refuser::Store)) {
+        if matches!(end, AttemptEnd::Failed(it) if it.refuses_all(&context.entry.name)) {
             context.pause().await;
         }
     };

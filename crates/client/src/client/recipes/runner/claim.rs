@@ -17,6 +17,7 @@ use crate::client::background::{RETRY_INTERVAL, unless};
 use crate::client::computed::whole_millis;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision};
+use crate::client::txn::UnsentMark;
 use crate::client::wait_line::WaitLine;
 use crate::client::work_report::AttemptOutcome;
 
@@ -24,9 +25,11 @@ pub(in crate::client) struct WorkClaim {
     pub(in crate::client) client: Client,
     key: Bytes,
     pub(in crate::client) token: i64,
-    timeout: Duration,
-    /// Whether the handler has begun to end the claim, so that the end of its key is no loss.
+    pub(super) timeout: Duration,
+    /// Whether the handler has prepared a request that ends the claim.
     is_ending: AtomicBool,
+    /// Whether it may have sent that, so that the end of the key is no loss.
+    is_sent: Arc<AtomicBool>,
     interruption: OnceLock<AttemptEnd>,
     /// Whether the handler has learned of that.
     is_noticed: AtomicBool,
@@ -73,6 +76,7 @@ impl WorkClaim {
             token,
             timeout,
             is_ending: AtomicBool::new(false),
+            is_sent: Arc::default(),
             interruption: OnceLock::new(),
             is_noticed: AtomicBool::new(false),
             waiters: WaitLine::default(),
@@ -83,8 +87,9 @@ impl WorkClaim {
         create_revision(self.key.clone()).equals(self.token)
     }
 
-    pub(in crate::client) fn note_ending(&self) {
+    pub(in crate::client) fn prepare_ending(&self) -> UnsentMark {
         self.is_ending.store(true, Ordering::SeqCst);
+        UnsentMark(self.is_sent.clone())
     }
 
     pub(in crate::client) fn is_ending(&self) -> bool {
@@ -118,7 +123,8 @@ impl WorkClaim {
         while self.client.after(LOOK_INTERVAL).await.is_ok() {
             let read = Range::key(self.key.clone()).keys_only().at_least(self.token);
             let token = self.client.get(read).await.map(|it| it.map(|kv| kv.create_revision));
-            if token.is_ok_and(|it| it != Some(self.token)) && !self.is_ending() {
+            if token.is_ok_and(|it| it != Some(self.token)) && !self.is_sent.load(Ordering::SeqCst)
+            {
                 return;
             }
         }

@@ -6,14 +6,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::task::Poll;
 
-use crate::client::refusals::{self, Refuser};
+use quorate_kv_api::KvError;
+
+use crate::client::refusals::{self, refusal_in};
 
 /// Why the application's work has failed.
 #[derive(Clone)]
 pub(in crate::client) struct WorkFailure {
     pub(in crate::client) reason: String,
-    /// Who has refused one of its requests, so that the work itself may be sound.
-    pub(in crate::client) refuser: Option<Refuser>,
+    /// The refusal of a request that has caused it, so that the work itself may be sound.
+    pub(in crate::client) refusal: Option<KvError>,
+    /// Whether the error has only followed that refusal at once, and does not name it.
+    pub(in crate::client) is_presumed: bool,
 }
 
 /// Awaits the application's work, and returns its error or panic. Otherwise work that always panics
@@ -21,14 +25,16 @@ pub(in crate::client) struct WorkFailure {
 pub(in crate::client) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
     mut work: Pin<&mut impl Future<Output = Result<(), E>>>,
 ) -> impl Future<Output = Option<WorkFailure>> {
-    let mut refuser = None;
+    let mut refusal = None;
     poll_fn(move |context| {
         let (polled, noted) =
             refusals::during(|| catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))));
-        refuser = refuser.max(noted);
+        let is_fresh = noted.is_some();
+        refusal = noted.or(refusal.take());
         let panic = match polled {
             Ok(polled) => {
-                return polled.map(|it| Some(WorkFailure::of(&*it.err()?.into(), refuser)));
+                return polled
+                    .map(|it| Some(WorkFailure::of(&*it.err()?.into(), refusal.take(), is_fresh)));
             }
             Err(panic) => panic,
         };
@@ -45,24 +51,42 @@ pub(in crate::client) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
 
 impl WorkFailure {
     pub(in crate::client) fn new(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), refuser: None }
+        Self { reason: reason.into(), refusal: None, is_presumed: false }
     }
 
     pub(in crate::client) fn timed_out(timeout: std::time::Duration) -> Self {
         Self::new(format!("the handler has timed out after {timeout:?}"))
     }
 
-    fn of(error: &(dyn StdError + 'static), mut refuser: Option<Refuser>) -> Self {
+    /// Returns whether the refusal concerns all work of a queue or schedule.
+    pub(super) fn refuses_all(&self, name: &str) -> bool {
+        match &self.refusal {
+            Some(KvError::LimitExceeded { prefix, .. }) => {
+                format!("{name}/").as_bytes().starts_with(prefix)
+            }
+            other => matches!(other, Some(KvError::NoSpace | KvError::Corrupt)),
+        }
+    }
+
+    fn of(error: &(dyn StdError + 'static), mut refusal: Option<KvError>, is_fresh: bool) -> Self {
         let mut reason = error.to_string();
         for cause in std::iter::successors(Some(error), |it| (*it).source()).take(CAUSES_MAX) {
             // The request may have been that of another task.
-            refuser = refuser.max(cause.downcast_ref().and_then(Refuser::of));
+            refusal = cause.downcast_ref().and_then(refusal_in).cloned().or(refusal);
             let text = cause.to_string();
             if !reason.contains(&text) {
                 reason = format!("{reason}: {text}");
             }
         }
-        Self { reason, refuser }
+        let unnamed = refusal.as_ref().map(KvError::to_string).filter(|it| !reason.contains(it));
+        match unnamed {
+            None => Self { reason, refusal, is_presumed: false },
+            Some(text) if is_fresh => {
+                Self { reason: format!("{reason} (after: {text})"), refusal, is_presumed: true }
+            }
+            // The handler has gone on after it.
+            Some(_) => Self::new(reason),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which tick is due, and its claim.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_kv_api::TxnResponse;
@@ -73,8 +74,12 @@ impl Schedule {
     /// Returns the time after which this expression ticks, or else records it.
     async fn start_of(&self, state: &ScheduleState) -> Result<Option<u64>, Error> {
         let text = self.cadence.text();
-        let first_ms = state.now_ms.min(*self.first_look_ms.get_or_init(|| state.now_ms));
-        let known = state.record.cadences.iter().find(|it| it.text == text);
+        let first_ms =
+            state.now_ms.min(self.first_look_ms.fetch_min(state.now_ms, Ordering::Relaxed));
+        // A handle that is younger than another expression belongs to a rollback.
+        let newest = state.record.cadences.first();
+        let is_rollback = newest.is_some_and(|it| it.text != text && it.since_ms < first_ms);
+        let known = state.record.cadences.iter().find(|it| it.text == text && !is_rollback);
         if let Some((known, (last_ms, _))) = known.zip(state.last.as_ref()) {
             return Ok(Some(known.since_ms.max(*last_ms)));
         }
@@ -86,6 +91,7 @@ impl Schedule {
         if is_changed || state.last.is_none() {
             self.cadence.after(first_ms)?;
         }
+        record.cadences.retain(|it| it.text != text);
         record
             .cadences
             .insert(0, CadenceStart { text, since_ms: if is_changed { first_ms } else { 0 } });

@@ -23,7 +23,7 @@ const RUNS: &str = "runs";
 /// milliseconds since 1970.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct RunRecord {
-    /// That of the last claim, and those that have appeared since.
+    /// That of the last claim, and those that have appeared since; the newest first.
     #[prost(message, repeated, tag = "1")]
     pub(super) cadences: Vec<CadenceStart>,
     /// The mod revision of `last` for which the further fields hold.

@@ -109,8 +109,7 @@ impl Tick {
     /// Returns a transaction that completes the tick if the claim is still valid. Operations that
     /// the caller adds to it take effect once for the tick.
     pub fn completing(&self) -> Txn {
-        self.claimed.claim.note_ending();
-        self.claimed.completing()
+        self.claimed.completing().carrying(self.claimed.claim.prepare_ending())
     }
 }
 
@@ -119,7 +118,7 @@ impl AsyncTransaction {
     /// transaction takes effect once for the tick.
     pub fn complete(&mut self, tick: &Tick) {
         self.require(tick.held());
-        tick.claimed.claim.note_ending();
+        self.unsent.push(tick.claimed.claim.prepare_ending());
         tick.claimed.writes().into_iter().for_each(|write| self.write(write));
     }
 }

@@ -68,6 +68,7 @@ impl AsyncTransaction {
     pub(super) fn new(client: &Client, count_max: u32) -> Self {
         Self {
             client: client.clone(),
+            unsent: Vec::new(),
             draft: TxnDraft::default(),
             attempt: AttemptState::default(),
             attempts: TxnAttempts { count_max, ..TxnAttempts::default() },
@@ -171,6 +172,7 @@ impl AsyncTransaction {
         if !is_ok || !has_effect || self.attempt.is_compacted {
             return self.end_without_commit(is_ok).await;
         }
+        self.unsent.clear();
         match self.commit().await {
             CommitVerdict::Committed(revision) => return Ok(Some(revision)),
             CommitVerdict::Failed(error) => {

@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::client::computed::AddOp;
 use crate::client::error::Error;
 use crate::client::request::{Range, TxnOp, put};
-use crate::client::txn::Txn;
+use crate::client::txn::{Txn, UnsentMark};
 
 /// One attempt of [`Client::transact`]. All reads see one revision, and the earlier writes of the
 /// transaction. Return their errors from the closure, because it may have to run again.
@@ -26,6 +26,7 @@ pub struct AsyncTransaction {
     pub(super) draft: TxnDraft,
     pub(super) attempt: AttemptState,
     pub(super) attempts: TxnAttempts,
+    pub(crate) unsent: Vec<UnsentMark>,
 }
 
 impl AsyncTransaction {
