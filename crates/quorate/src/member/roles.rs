@@ -196,8 +196,7 @@ impl Situation<'_> {
         if self.wish.final_stops.is_some() {
             return !seat.is_voter;
         }
-        let others = self.voters().filter(|it| it.id != seat.id && it.is_ready()).count();
-        let keeps_quorum = others > self.voters().count() / 2;
+        let keeps_quorum = self.has_quorum_without(seat, Seat::is_ready);
         let has_help =
             self.learners().any(Seat::is_good) || !self.candidates.is_empty() || !self.is_informed;
         let can_transfer = seat.is_leader && self.voters().any(Seat::is_ready);
@@ -209,6 +208,16 @@ impl Situation<'_> {
             || self.learners().any(|it| it.is_good() && it.is_unconfirmed)
             || self.is_new && self.learners().any(|it| it.is_good() || it.is_unconfirmed);
         !seat.is_voter || !can_transfer && !can_swap && (keeps_quorum || !has_help)
+    }
+
+    /// Returns whether a quorum runs without a member, even if only until its own shutdown ends.
+    pub(crate) fn runs_without(&self, seat: &Seat) -> bool {
+        self.has_quorum_without(seat, Seat::is_alive)
+    }
+
+    fn has_quorum_without(&self, seat: &Seat, counts: fn(&Seat) -> bool) -> bool {
+        self.voters().filter(|it| it.id != seat.id && counts(it)).count()
+            > self.voters().count() / 2
     }
 
     /// Returns whether another replica has to fetch the data.

@@ -299,6 +299,9 @@ impl Runner {
                 }
                 _ => {}
             }
+            if supervisor.note_work(clock.has_work(), stop.is_some(), clock.now()) {
+                clock.stop_work(clock.now());
+            }
             let output = supervisor.step(clock.now(), &mut host);
             let awaits_work = clock.has_work() && supervisor.note().generation.is_open();
             if let Some(outcome) = output.outcome.filter(|it| it.is_err() || !awaits_work) {

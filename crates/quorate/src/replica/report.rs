@@ -127,6 +127,12 @@ pub(crate) struct Report {
     /// Whether it has begun to.
     #[prost(bool, tag = "41")]
     pub(crate) is_restoring: bool,
+    /// Whether its application has claimed work, which it needs a quorum to end.
+    #[prost(bool, tag = "42")]
+    pub(crate) has_work: bool,
+    /// Whether its shutdown waits for that.
+    #[prost(bool, tag = "43")]
+    pub(crate) is_finishing: bool,
 }
 
 /// A replica with newer data.
@@ -220,6 +226,9 @@ pub(crate) struct Verdict {
     pub(crate) is_held: bool,
     #[prost(message, optional, tag = "16")]
     pub(crate) archive: Option<ArchiveHealth>,
+    /// The cluster is about to take no more writes, so a stopping replica gives its work back.
+    #[prost(bool, tag = "17")]
+    pub(crate) ends_work: bool,
 }
 
 /// What the leader knows of the archive.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 
-use quorate::Replica;
 use quorate::recipes::{
     Assignment, Delivery, JobCounts, JobOptions, JobState, Jobs, Schedule, ShardRoute,
 };
+use quorate::{Archive, Replica};
 use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{FaultClass, Faults, Sim, millis, secs};
 use tokio::time::{Instant, sleep, timeout};
@@ -128,4 +128,47 @@ fn living_workers_keep_their_claims_through_an_outage() {
         .await
     });
     sim.faults(Faults::none()).run_for(secs(90)).seeds(0..8).run();
+}
+
+/// Stops four replicas at once, one of which needs 18 s for its job. Checks that after their start.
+fn stop_all(has_volumes: bool, expected: Option<(JobState, u32)>) {
+    for busy in 0..4 {
+        let sim = Sim::new("all").replicas(4, async move |env| {
+            let archived = env.replicas().without_volumes().archive(Archive::folder("archive"));
+            let replicas = if has_volumes { env.replicas() } else { archived };
+            let replica = Replica::start(env.replica_config(), replicas.clone())?;
+            let signal = sleep(secs(20));
+            let mut id = None;
+            if env.number() == busy {
+                sleep(secs(18)).await;
+                let jobs = Jobs::<u64>::json(&replica.client(), "jobs");
+                id = Some(jobs.enqueue(&0).await?);
+                tokio::spawn(jobs.runner().run(async |_| take(20).await));
+            }
+            signal.await;
+            tokio::try_join!(replica.shutdown(), take(30))?;
+            let replica = Replica::start(env.replica_config(), replicas)?;
+            if let Some(id) = id {
+                replica.on_ready().await?;
+                assert_eq!(state(&Jobs::json(&replica.client(), "jobs"), &id).await, expected);
+                env.reached("checked");
+            }
+            pending().await
+        });
+        sim.faults(Faults::none())
+            .run_for(secs(70))
+            .seeds(sampling::seeds(0..10))
+            .must_reach("checked")
+            .run();
+    }
+}
+
+#[test]
+fn a_quorum_stays_for_the_last_handler_when_all_replicas_stop() {
+    stop_all(true, None);
+}
+
+#[test]
+fn jobs_are_given_back_before_the_final_backup() {
+    stop_all(false, Some((JobState::Ready, 0)));
 }

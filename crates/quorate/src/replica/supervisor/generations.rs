@@ -8,7 +8,7 @@ use quorate_kv_api::protocol::CommandRow as _;
 use quorate_types::Instant;
 use tracing::{error, info};
 
-use self::GenerationStep::{Enter, Release, Run};
+use self::GenerationStep::{EndWork, Enter, Release, Run};
 use super::directory::FRESH;
 use super::leading::{Leadership, REPORTS_WITHIN};
 use super::stopping::LATE_PERCENT;
@@ -21,6 +21,8 @@ use crate::replica::report::Report;
 enum GenerationStep {
     Run(ArchiveTask),
     Enter(Generation),
+    /// Lets the stopping replicas give their jobs back while they still can.
+    EndWork,
     /// Lets all replicas stop.
     Release,
 }
@@ -42,6 +44,7 @@ impl Supervisor {
         let from = view.members.generation();
         let next = self.next_step(view, now);
         if let Some(state) = self.state.running_mut().and_then(|it| it.leadership.as_mut()) {
+            state.ends_work = matches!(next, Some(EndWork));
             let is_released = matches!(next, Some(Release));
             state.archived_since = state.archived_since.or(is_released.then_some(now));
             // A restarted replica has kept the quorum.
@@ -65,7 +68,7 @@ impl Supervisor {
                 self.archive.proposed = Some((to, now));
                 step.host.propose(GenerationRequest { from, to }.into());
             }
-            Some(Release) | None => {}
+            Some(EndWork | Release) | None => {}
         }
     }
 
@@ -112,7 +115,10 @@ impl Supervisor {
             return None;
         }
         if can_freeze && self.is_last(facts, FREEZING_PERCENT) {
-            return Some(Enter(own.in_phase(Phase::Frozen)));
+            let all = || self.of_cluster(FRESH, now);
+            let waits = all().any(|it| it.is_finishing)
+                && all().all(|it| it.grace_used_percent < WORK_PERCENT_MAX);
+            return Some(if waits { EndWork } else { Enter(own.in_phase(Phase::Frozen)) });
         }
         let interval = self.settings.archive_interval?;
         let is_due = self.archive_age(now).is_none_or(|age| age >= interval);
@@ -332,3 +338,6 @@ fn has_ended(catalog: &Catalog, cluster: u64, own: Generation) -> bool {
 
 /// A backup takes about twice as long as a copy to another replica, because it is read again.
 const FREEZING_PERCENT: u32 = 33;
+
+/// The data matter more than the attempts of jobs.
+const WORK_PERCENT_MAX: u32 = 50;

@@ -45,6 +45,8 @@ pub(super) struct Leadership {
     pub(super) remainder: Option<Remainder>,
     /// Since when all replicas may stop, because the archive has their data.
     pub(super) archived_since: Option<Instant>,
+    /// Whether the final backup waits until the replicas have given their work back.
+    pub(super) ends_work: bool,
     has_warned: bool,
 }
 
@@ -77,6 +79,7 @@ impl Leadership {
             plans: Vec::new(),
             remainder: None,
             archived_since: None,
+            ends_work: false,
             has_warned: false,
         }
     }
@@ -205,6 +208,7 @@ impl Supervisor {
                 && (seat.is_voter || !still_votes(seat.id))
                 && seat.absent.is_none()
                 && situation.may_stop(seat)
+                && !self.is_needed_for_work(seat, situation, step.now)
                 && !(are_last && seat.is_voter)
         };
         if let Some(seat) = situation.seats.iter().filter(is_due).min_by_key(|seat| seat.is_leader)
@@ -348,6 +352,7 @@ impl Supervisor {
                 rival: rival.clone(),
                 diverged: diverged.map(|it| it.name.clone()).unwrap_or_default(),
                 diverged_order: diverged.map(|it| it.order.clone()).unwrap_or_default(),
+                ends_work: state.ends_work,
                 is_bypassed: state.impaired_since.contains_key(&id),
                 ..if is_own { self.histories.verdict_on(report) } else { Verdict::default() }
             }

@@ -8,6 +8,7 @@ use tracing::warn;
 use super::Supervisor;
 use super::directory::FRESH;
 use super::serving::Stage;
+use crate::member::roles::{Seat, Situation};
 use crate::replica::report::KnownMember;
 
 #[derive(Clone, Copy)]
@@ -19,6 +20,24 @@ pub(super) struct Departure {
 }
 
 impl Supervisor {
+    /// Notes whether the application has claimed work. Returns whether it must give that back now.
+    pub(crate) fn note_work(&mut self, has_work: bool, is_stopping: bool, now: Instant) -> bool {
+        self.own.has_work = has_work;
+        self.own.is_finishing = has_work && is_stopping;
+        self.own.is_finishing && self.verdict(now).is_some_and(|verdict| verdict.ends_work)
+    }
+
+    /// Returns whether a member has to stay for handlers, at its own replica or at another one.
+    pub(super) fn is_needed_for_work(
+        &self,
+        seat: &Seat,
+        situation: &Situation<'_>,
+        now: Instant,
+    ) -> bool {
+        let is_of_quorum = seat.is_voter && (seat.is_leader || !situation.runs_without(seat));
+        self.of_cluster(FRESH, now).any(|it| it.has_work && (is_of_quorum || it.member == seat.id))
+    }
+
     /// Returns how much of the time for the shutdown is over.
     pub(super) fn grace_used_percent(&self, now: Instant) -> u32 {
         let Stage::Leaving(departure) = self.stage else { return 0 };

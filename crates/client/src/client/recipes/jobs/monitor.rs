@@ -28,16 +28,17 @@ impl QueueMonitor {
         let client = queue.client.clone();
         let mut monitor = Self { queue, seen: Vec::new() };
         loop {
-            let begun = client.now();
-            let took = monitor.look(&entry).await.map_or(Duration::ZERO, |()| client.now() - begun);
-            let pause = (took * PAUSE_FACTOR).clamp(MONITOR_INTERVAL, PAUSE_MAX);
+            let count = monitor.look(&entry).await.unwrap_or(0);
+            let pause =
+                Duration::from_secs(count / JOBS_PER_SECOND).clamp(MONITOR_INTERVAL, PAUSE_MAX);
             if client.after(pause).await.is_err() {
                 return;
             }
         }
     }
 
-    async fn look(&mut self, entry: &WorkEntry) -> Result<(), Error> {
+    /// Returns the number of all jobs.
+    async fn look(&mut self, entry: &WorkEntry) -> Result<u64, Error> {
         let queue = &self.queue;
         let counts = STATES.map(|state| queue.range(state).count_only().local());
         let txn = counts.into_iter().fold(queue.client.txn(), Txn::then);
@@ -71,7 +72,7 @@ impl QueueMonitor {
             (age > WAIT_MAX).then_some(WorkFault::Waiting(age)),
         ];
         entry.set_found(faults.into_iter().flatten().collect());
-        Ok(())
+        Ok(states.iter().map(|it| it.1).sum())
     }
 
     /// Seeks among the oldest labelled jobs, because blocked ones are sorted by their groups. If
@@ -119,8 +120,8 @@ impl QueueMonitor {
     }
 }
 
-/// Counting a long queue takes at most a hundredth of the time.
-const PAUSE_FACTOR: u32 = 100;
+/// Counting a long queue takes about a hundredth of the time.
+const JOBS_PER_SECOND: u64 = 20_000;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The oldest job is sought among so many of the next ones.

@@ -98,8 +98,14 @@ impl KeptClaim {
 
     pub(in crate::client) async fn record(&mut self, end: AttemptEnd) {
         let WorkEntry { kind, name, .. } = &*self.context.entry;
-        if let AttemptEnd::Failed(WorkFailure { reason, .. }) = &end {
-            warn!(kind, name, reason, "an attempt has failed");
+        match &end {
+            AttemptEnd::Failed(WorkFailure { reason, refusal, .. }) => {
+                warn!(kind, name, reason, is_refused = refusal.is_some(), "an attempt has failed");
+            }
+            AttemptEnd::Stopped if self.work.0.claim().is_interrupted() => {
+                warn!(kind, name, "a handler has not finished within the grace period")
+            }
+            _ => {}
         }
         let recording = end_claim(&self.work, self.end.insert(end));
         let outcome = unless(self.context.stop.overdue(RETURN_TIME), recording).await;

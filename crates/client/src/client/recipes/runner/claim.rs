@@ -96,6 +96,10 @@ impl WorkClaim {
         self.is_ending.load(Ordering::SeqCst)
     }
 
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.interruption.get().is_some()
+    }
+
     /// Returns whether the handler must stop, for that handler.
     pub(in crate::client) fn notice_interruption(&self) -> bool {
         self.interruption.get().inspect(|_| self.is_noticed.store(true, Ordering::SeqCst)).is_some()
