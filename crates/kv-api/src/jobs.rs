@@ -12,7 +12,7 @@ pub mod labels;
 use bytes::Bytes;
 
 use crate::expiry::check_ttl;
-use crate::extended::{SEQUENCE_SIZE, parse_number};
+use crate::extended::{SEQUENCE_SIZE, parse_number, sequence};
 use crate::validate::check_key;
 use crate::{CommandRequest, KeyVisitor, KvError, Limits, key_after};
 
@@ -62,31 +62,25 @@ pub struct JobRequest {
     /// The time after which a job is removed that dies in this step.
     #[prost(uint64, optional, tag = "12")]
     pub dead_ttl_ms: Option<u64>,
-    /// For a claim: the id of the newest job that its worker keeps postponing. Later ones go first.
-    #[prost(string, tag = "13")]
-    pub passed_last: String,
-    /// With that: the id after which the claim seeks among the earlier ones.
+    /// For a claim: whether [postponed](postponed_key) jobs go first this time.
+    #[prost(bool, tag = "13")]
+    pub prefers_postponed: bool,
+    /// For a claim: the id after which it seeks among those.
     #[prost(string, tag = "14")]
     pub resumes_after: String,
-    /// With that: whether the earlier ones go first this time.
-    #[prost(bool, tag = "15")]
-    pub prefers_passed: bool,
 }
 
 impl JobRequest {
     /// Returns the ranges of ready jobs in which a claim seeks, in their order.
     pub fn claimed_ranges(&self) -> Vec<(Bytes, Bytes)> {
         let (start, end) = range(&self.folder, READY);
-        let after = |id: &str| {
-            key_after(&key(&self.folder, READY, id.as_bytes())).clamp(start.clone(), end.clone())
-        };
+        let after = |id: &str| key_after(&postponed_key(&self.folder, id.as_bytes()));
         let mut ranges = Vec::new();
-        if !self.passed_last.is_empty() {
-            let later = after(&self.passed_last);
-            ranges.extend((!self.prefers_passed).then(|| (later.clone(), end.clone())));
-            ranges.push((after(&self.resumes_after), later));
-            ranges.retain(|(start, end)| start < end);
+        if !self.resumes_after.is_empty() {
+            ranges.extend((!self.prefers_postponed).then(|| (start.clone(), after(""))));
+            ranges.push((after(&self.resumes_after), end.clone()));
         }
+        ranges.extend(self.prefers_postponed.then(|| (after(""), end.clone())));
         ranges.push((start, end));
         ranges
     }
@@ -139,7 +133,8 @@ impl CommandRequest for JobRequest {
     }
 
     fn since(&self) -> u32 {
-        if self.reason.is_empty() && self.passed_last.is_empty() && self.dead_ttl_ms.is_none() {
+        let is_in_order = !self.prefers_postponed && self.resumes_after.is_empty();
+        if is_in_order && self.reason.is_empty() && self.dead_ttl_ms.is_none() {
             0
         } else {
             CLAIMS_VERSION
@@ -172,6 +167,17 @@ pub fn split<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a [u8])> {
 pub fn ready_key(state: &[u8]) -> Option<Bytes> {
     let (folder, rest) = state.split_at(state.len().checked_sub(READY.len() + SEQUENCE_SIZE)?);
     Some(key(folder, READY, &rest[READY.len()..]))
+}
+
+/// Returns the key of a ready job that sorts behind all that were enqueued up to revision `turn`.
+pub fn turn_key(folder: &[u8], turn: i64, id: &[u8]) -> Bytes {
+    key(folder, READY, &[sequence(turn, 0).as_bytes(), id].concat())
+}
+
+/// Returns the key of a job that is ready after a postponement. It may be postponed without end, so
+/// it sorts behind all others.
+pub fn postponed_key(folder: &[u8], id: &[u8]) -> Bytes {
+    turn_key(folder, i64::MAX, id)
 }
 
 /// Returns the value of a state. Its size does not depend on the attempts.

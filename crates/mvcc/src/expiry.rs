@@ -71,10 +71,16 @@ impl ExpiryTable {
 
     /// Gives a timer to the version of a key that was put at `revision`, and has none.
     pub(crate) fn create(&mut self, key: &[u8], revision: i64, ttl: KeyTtl) {
+        let timer = self.next_timer(revision, ttl);
+        self.insert(key, timer);
+    }
+
+    /// Returns a timer for [`Self::insert`].
+    pub(crate) fn next_timer(&mut self, revision: i64, ttl: KeyTtl) -> KeyTimer {
         self.clock.serial_last += 1;
         let KeyTtl { ttl_ms, is_job } = ttl;
         let serial = self.clock.serial_last;
-        self.insert(key, KeyTimer { revision, ttl_ms, is_job, serial, ..KeyTimer::default() });
+        KeyTimer { revision, ttl_ms, is_job, serial, ..KeyTimer::default() }
     }
 
     /// Gives a timer that is due a further time.

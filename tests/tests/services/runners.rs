@@ -228,11 +228,14 @@ fn more_refused_jobs_than_the_handlers_can_repeat_starve_no_other() {
         }
         let work = jobs.work(async |job| {
             take(job.payload() * 2).await?;
-            db.put(job.payload().to_string(), "").await.map(drop)
+            match db.put(job.payload().to_string(), "").await {
+                Err(_) if job.token() % 3 == 0 => job.postpone(secs(0)).await,
+                other => other.map(drop),
+            }
         });
         beside(work, async {
             sleep(secs(150)).await;
-            for (id, seconds) in [(&jobs.enqueue(&0).await?, 5), (&ids[35], 140)] {
+            for (id, seconds) in [(&jobs.enqueue(&0).await?, 10), (&ids[35], 50)] {
                 sleep(secs(seconds)).await;
                 assert_eq!(state(&jobs, id).await, None);
             }

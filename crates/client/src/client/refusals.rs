@@ -1,4 +1,4 @@
-//! Notices the refusals that a handler's requests get, whatever error the handler makes of them.
+//! Notices the refusals and outages that a handler's requests meet, whatever it makes of them.
 
 use std::cell::Cell;
 
@@ -7,7 +7,7 @@ use quorate_kv_api::KvError;
 use crate::client::error::Error;
 
 thread_local! {
-    static NOTED: Cell<Option<KvError>> = const { Cell::new(None) };
+    static NOTED: Cell<Option<Error>> = const { Cell::new(None) };
 }
 
 /// Returns the cause if the store refuses a request for now, although that may be sound.
@@ -21,13 +21,13 @@ pub(super) fn refusal_in(error: &Error) -> Option<&KvError> {
 
 /// Notes an error that the code on this thread receives.
 pub(super) fn note(error: &Error) {
-    if let Some(refusal) = refusal_in(error) {
-        let _thread_ends = NOTED.try_with(|noted| noted.set(Some(refusal.clone())));
+    if refusal_in(error).is_some() || error.is_retryable() {
+        let _thread_ends = NOTED.try_with(|noted| noted.set(Some(error.clone())));
     }
 }
 
-/// Returns the result of `work`, which must not unwind, and the last refusal that it has received.
-pub(super) fn during<T>(work: impl FnOnce() -> T) -> (T, Option<KvError>) {
+/// Returns the result of `work`, which must not unwind, and the last such error that it has got.
+pub(super) fn during<T>(work: impl FnOnce() -> T) -> (T, Option<Error>) {
     let outer = NOTED.take();
     (work(), NOTED.replace(outer))
 }

@@ -42,7 +42,7 @@ pub struct WorkProblem {
 pub enum WorkFault {
     /// The queue has so many dead jobs.
     DeadJobs(u64),
-    /// So many jobs wait, because this process cannot decode them, or their writes are refused.
+    /// This process keeps postponing so many jobs, for example because it cannot decode them.
     PostponedJobs(u64),
     /// A job that is ready or blocked has waited for so long, which is more than ten minutes.
     Waiting(Duration),
@@ -106,7 +106,7 @@ impl Client {
     /// without data. A restricted handle gets an empty report.
     pub fn work_report(&self) -> WorkReport {
         let board = Some(&**self.work_board()).filter(|_| self.backend.caller().is_application());
-        WorkBoard::report(board)
+        board.into_iter().collect()
     }
 
     /// Returns the source of that report. Applications must not use it.
@@ -131,10 +131,10 @@ impl Client {
     }
 }
 
-impl WorkBoard {
-    /// Returns the entries of some boards.
-    pub fn report<'a>(boards: impl IntoIterator<Item = &'a Self>) -> WorkReport {
-        let mut report = WorkReport::default();
+#[doc(hidden)]
+impl<'a> FromIterator<&'a WorkBoard> for WorkReport {
+    fn from_iter<I: IntoIterator<Item = &'a WorkBoard>>(boards: I) -> Self {
+        let mut report = Self::default();
         for board in boards {
             for (name, entry) in board.0.lock().iter() {
                 let mut state = entry.state.lock().clone();
@@ -232,10 +232,9 @@ impl fmt::Display for WorkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DeadJobs(count) => write!(f, "dead jobs: {count}; revive or cancel them"),
-            Self::PostponedJobs(count) => write!(
-                f,
-                "jobs that cannot be decoded or whose writes are refused: {count}; see the log"
-            ),
+            Self::PostponedJobs(count) => {
+                write!(f, "jobs that are postponed again and again: {count}; see the log")
+            }
             Self::Waiting(time) => write!(
                 f,
                 "a job has waited for {} s; its group is stuck, or the handlers are too few",

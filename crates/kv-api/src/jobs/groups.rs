@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use prost::Message as _;
 
 use super::labels::{
-    AdmittedJob, GroupRecord, JobLabel, LABEL, blocked_key, group_key, unique_key,
+    AdmittedJob, BLOCKED, GROUP, GroupRecord, JobLabel, LABEL, blocked_key, group_key, split_named,
+    unique_key,
 };
-use super::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, split};
+use super::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, postponed_key, split};
 
 /// The keys within the running command. Each method fails only if the state cannot be used.
 pub trait JobKeys {
@@ -62,14 +62,19 @@ struct GroupChanges {
     due: BTreeMap<Bytes, Bytes>,
     /// A job that lets others start during its backoff.
     failed: Option<Bytes>,
-    /// Whether blocked jobs may lie before the front.
-    is_restored: bool,
+    /// After a restore: the jobs that were admitted before it.
+    restored: Option<Vec<AdmittedJob>>,
 }
 
 impl JobChanges {
     /// Returns the folder and the id, if the change of a key may concern a labelled job.
     pub fn job_of(changed: &[u8]) -> Option<(&[u8], &[u8])> {
-        [PAYLOAD, READY, TAKEN, LATER, DEAD].into_iter().find_map(|kind| split(changed, kind))
+        let (start, id) = split(changed, "")?;
+        let folder = [PAYLOAD, READY, TAKEN, LATER, DEAD]
+            .into_iter()
+            .find_map(|kind| start.strip_suffix(kind.as_bytes()));
+        let before_turn = || Some(split(start, READY)?.0);
+        Some((folder.or_else(before_turn)?, id))
     }
 
     /// Returns whether nothing follows from the command.
@@ -82,13 +87,39 @@ impl JobChanges {
         self.jobs.insert((Bytes::copy_from_slice(folder), Bytes::copy_from_slice(id)));
     }
 
-    /// Notes a value that a restore has put or removed.
-    pub fn note_restored(&mut self, changed: &[u8], value: &[u8]) {
-        if let Some((folder, _)) = split(changed, LABEL)
-            && let Some(group) = self.group(folder, JobLabel::from_value(value))
-        {
-            group.is_restored = true;
+    /// Notes that a restore is about to give a key another value, or none.
+    ///
+    /// # Errors
+    ///
+    /// Those of `keys`.
+    pub fn note_restoring<K: JobKeys>(
+        &mut self,
+        keys: &K,
+        changed: &[u8],
+        new: Option<Bytes>,
+    ) -> Result<(), K::Error> {
+        if let Some((folder, name)) = split_named(changed, GROUP) {
+            let read = |value: Option<Bytes>| value.map(|it| GroupRecord::from_value(&it));
+            let present = read(keys.value(changed)?);
+            // A key of the application may only look like a record.
+            if present != Some(None) && read(new) != Some(None) {
+                let group = self.groups.entry((Bytes::copy_from_slice(folder), name.to_owned()));
+                group.or_default().restored = Some(present.flatten().unwrap_or_default().admitted);
+            }
+            return Ok(());
         }
+        let Some((start, id)) = split(changed, "") else { return Ok(()) };
+        let (folder, label) = match (split(changed, LABEL), split_named(start, BLOCKED)) {
+            (Some((folder, _)), _) => {
+                (folder, new.or(keys.value(changed)?).and_then(|it| JobLabel::from_value(&it)))
+            }
+            (_, Some((folder, _))) => (folder, label_of(keys, (folder, id))?),
+            _ => return Ok(()),
+        };
+        if let Some(group) = self.group(folder, label) {
+            group.restored.get_or_insert_default();
+        }
+        Ok(())
     }
 
     /// Takes the state of a job that would become ready. Returns false if it has no group.
@@ -122,11 +153,11 @@ impl JobChanges {
         for ((folder, name), changes) in self.groups {
             let stored = keys.value(&group_key(&folder, &name))?;
             let record =
-                GroupRecord::decode(stored.clone().unwrap_or_default()).unwrap_or_default();
+                GroupRecord::from_value(&stored.clone().unwrap_or_default()).unwrap_or_default();
             let mut group =
                 OpenGroup { keys, folder: &folder, name: &name, record, has_ready: false };
             group.settle(changes, revision)?;
-            let value = Some(Bytes::from(group.record.encode_to_vec())).filter(|it| !it.is_empty());
+            let value = group.record.to_value();
             if value != stored {
                 keys.set(group_key(&folder, &name), value)?;
             }
@@ -150,6 +181,7 @@ impl JobChanges {
         }
         if !exists {
             keys.set(key(folder, LABEL, id), None)?;
+            keys.set(postponed_key(folder, id), None)?;
             label.group.iter().try_for_each(|it| keys.set(blocked_key(folder, it, id), None))?;
         }
         if let Some(group) = self.group(folder, Some(label)).filter(|_| exists) {
@@ -188,7 +220,8 @@ struct OpenGroup<'a, K> {
 impl<K: JobKeys> OpenGroup<'_, K> {
     fn settle(&mut self, mut changes: GroupChanges, revision: i64) -> Result<(), K::Error> {
         let has_lost_record = self.record.admitted.is_empty() && changes.due.is_empty();
-        if changes.is_restored || has_lost_record {
+        self.keep_running(&mut changes)?;
+        if changes.restored.is_some() || has_lost_record {
             self.record.front = Some(Bytes::from_static(b"0"));
         }
         self.advance_front()?;
@@ -216,6 +249,35 @@ impl<K: JobKeys> OpenGroup<'_, K> {
         self.admit_front(revision)
     }
 
+    /// Admits the jobs again that have started since an undone revision, in place of ready ones.
+    fn keep_running(&mut self, changes: &mut GroupChanges) -> Result<(), K::Error> {
+        let mut running = Vec::new();
+        for job in changes.restored.iter().flatten() {
+            let has = |key: Bytes| self.keys.has(&key);
+            if self.record.admitted.iter().all(|it| it.id != job.id)
+                && (has(key(self.folder, TAKEN, &job.id))?
+                    || has(key(self.folder, READY, &job.id))?
+                    || has(job.turn_key(self.folder))?
+                    || has(postponed_key(self.folder, &job.id))?)
+            {
+                self.keys.set(self.blocked(&job.id), None)?;
+                running.push(job.clone());
+            }
+        }
+        if running.is_empty() {
+            return Ok(());
+        }
+        for job in std::mem::replace(&mut self.record.admitted, running) {
+            if let Some(state) = self.keys.value(&job.turn_key(self.folder))? {
+                self.keys.set(job.turn_key(self.folder), None)?;
+                changes.due.insert(job.id, state);
+            } else if !changes.due.contains_key(&job.id) {
+                self.record.admitted.push(job);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether an admitted job still counts.
     fn keeps_turn(&mut self, job: &AdmittedJob) -> Result<bool, K::Error> {
         let has = |kind| self.keys.has(&key(self.folder, kind, &job.id));
@@ -227,7 +289,7 @@ impl<K: JobKeys> OpenGroup<'_, K> {
         }
         let is_ready = has(READY)? || self.keys.has(&job.turn_key(self.folder))?;
         self.has_ready |= is_ready;
-        Ok(is_ready || has(LATER)?)
+        Ok(is_ready || has(LATER)? || self.keys.has(&postponed_key(self.folder, &job.id))?)
     }
 
     fn admit_front(&mut self, turn: i64) -> Result<(), K::Error> {
@@ -237,7 +299,9 @@ impl<K: JobKeys> OpenGroup<'_, K> {
             let state = self.keys.value(&self.blocked(&id))?;
             self.keys.set(self.blocked(&id), None)?;
             self.advance_front()?;
-            if self.keys.has(&key(self.folder, PAYLOAD, &id))? {
+            // An undo may have blocked a job again that has gone on since.
+            let has = |kind| self.keys.has(&key(self.folder, kind, &id));
+            if has(PAYLOAD)? && !has(LATER)? && !has(DEAD)? {
                 let job = AdmittedJob { id, turn };
                 self.keys.set(job.turn_key(self.folder), state)?;
                 self.record.admitted.push(job);

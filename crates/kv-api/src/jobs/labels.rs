@@ -3,13 +3,16 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{READY, key};
-use crate::extended::{SEQUENCE_SIZE, sequence};
+use super::{READY, key, turn_key};
+use crate::extended::SEQUENCE_SIZE;
 
 /// The labels, by the ids of their jobs.
 pub const LABEL: &str = "label/";
 /// The states of jobs that wait for others of their group, by group and id.
 pub const BLOCKED: &str = "blocked/";
+
+/// The records of groups.
+pub(super) const GROUP: &str = "group/";
 
 /// The longest name of a group, and the longest unique key.
 pub const NAME_SIZE_MAX: usize = 1_024;
@@ -80,11 +83,23 @@ impl JobLabel {
     }
 }
 
+impl GroupRecord {
+    /// Returns the stored form; `None` for a group without jobs.
+    pub fn to_value(&self) -> Option<Bytes> {
+        (*self != Self::default()).then(|| [MARK, &self.encode_to_vec()].concat().into())
+    }
+
+    /// Reads the stored form; `None` for any other value.
+    pub fn from_value(value: &Bytes) -> Option<Self> {
+        Self::decode(value.slice_ref(value.strip_prefix(MARK)?)).ok()
+    }
+}
+
 impl AdmittedJob {
     /// Returns the key of its state until its next claim. It sorts behind the jobs that were ready
     /// before its turn, so groups alternate.
     pub fn turn_key(&self, folder: &[u8]) -> Bytes {
-        key(folder, READY, &[sequence(self.turn, 0).as_bytes(), &self.id].concat())
+        turn_key(folder, self.turn, &self.id)
     }
 }
 
@@ -95,7 +110,19 @@ pub fn without_turn(name: &[u8]) -> &[u8] {
 
 /// Returns the key of a [`GroupRecord`].
 pub fn group_key(folder: &[u8], group: &str) -> Bytes {
-    named(folder, "group/", group, b"")
+    named(folder, GROUP, group, b"")
+}
+
+/// Returns the folder and the name, if a key has the form of this kind, up to the end of that name.
+pub(super) fn split_named<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a str)> {
+    let key = key.strip_suffix(b".")?;
+    // The longest name wins, because a name may itself look like such a key.
+    (key.len().saturating_sub(NAME_SIZE_MAX)..=key.len()).find_map(|start| {
+        let (before, name) = key.split_at(start);
+        let folder =
+            before.strip_suffix(b".")?.strip_suffix(format!("{kind}{}", name.len()).as_bytes())?;
+        Some((folder, str::from_utf8(name).ok()?))
+    })
 }
 
 /// Returns the key of the state of a blocked job.

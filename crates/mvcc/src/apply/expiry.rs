@@ -106,6 +106,9 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         self.delete(key, &current, &record)?;
+        if let Some((folder, id)) = jobs::split(key, jobs::LATER).filter(|_| timer.is_postponed) {
+            return self.set(jobs::postponed_key(folder, id), Some(current.value(&record)));
+        }
         if timer.is_job { self.follow_expiry(key, current.value(&record)) } else { Ok(()) }
     }
 

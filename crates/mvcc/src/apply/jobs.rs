@@ -111,7 +111,13 @@ impl Execution<'_, '_> {
             Some(JobStep::Claim(_)) | None => return Err(KvError::MalformedCommand.into()),
         };
         self.delete(&taken, &header, &record)?;
-        self.put_expiring(&PutRequest::new(key_of(kind), state), ttl)?;
+        let revision = self.put(&PutRequest::new(key_of(kind), state))?.header.revision;
+        if let Some(ttl) = ttl {
+            let mut timer = self.cluster.expiry.next_timer(revision, ttl);
+            timer.is_postponed =
+                matches!(request.step, Some(JobStep::Postpone(_))) && self.has_labels();
+            self.cluster.expiry.insert(&key_of(kind), timer);
+        }
         Ok(true)
     }
 

@@ -206,9 +206,13 @@ impl Execution<'_, '_> {
 
     fn put_back(&mut self, wanted: Difference, counts: &mut Restored) -> Result<(), RequestError> {
         if self.has_labels() {
-            for kv in wanted.before.iter().chain(&wanted.after) {
-                self.jobs.note_restored(&wanted.key, &kv.value);
-            }
+            let mut jobs = std::mem::take(&mut self.jobs);
+            jobs.note_restoring(
+                self,
+                &wanted.key,
+                wanted.after.as_ref().map(|it| it.value.clone()),
+            )?;
+            self.jobs = jobs;
         }
         if let Some(old) = wanted.after {
             let ttl = self.former_ttl(&old)?;

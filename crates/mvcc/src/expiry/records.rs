@@ -55,6 +55,9 @@ pub(crate) struct KeyTimer {
     /// Whether it has had the grace of a claim.
     #[prost(bool, tag = "6")]
     pub(crate) is_spared: bool,
+    /// Whether its job was postponed.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_postponed: bool,
 }
 
 impl KeyTimer {

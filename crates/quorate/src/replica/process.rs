@@ -278,6 +278,7 @@ impl Runner {
         let (is_killed, failure) = loop {
             let mut state = shared.state.lock();
             let stop = state.stop;
+            let has_signal = state.deadline.is_some();
             let listing = state.listing.take();
             let moved = state.location.clone().filter(|it| *it != location && stop.is_none());
             supervisor.source_failure.clone_from(&state.source_failure);
@@ -299,7 +300,7 @@ impl Runner {
                 }
                 _ => {}
             }
-            if supervisor.note_work(clock.has_work(), stop.is_some(), clock.now()) {
+            if supervisor.note_work(clock.has_work(), has_signal, clock.now()) {
                 clock.stop_work(clock.now());
             }
             let output = supervisor.step(clock.now(), &mut host);

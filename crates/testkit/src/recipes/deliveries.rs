@@ -26,7 +26,8 @@ pub fn deliveries() -> Sim {
 }
 
 fn delivery(db: &Client) -> Delivery {
-    let delivery = Delivery::new(db, "delivery", SOURCE).session_seconds(2);
+    let delivery =
+        Delivery::new(db, "delivery", SOURCE).session_seconds(2).timeout(crate::sim::secs(60));
     delivery.attempts_max(3).backoff(millis(5), millis(20)).held_revisions_max(100_000)
 }
 

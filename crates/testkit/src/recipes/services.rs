@@ -6,7 +6,10 @@ use std::pin::pin;
 use std::task::Poll;
 
 use bytes::Bytes;
-use quorate::recipes::{Assignment, AsyncTransaction, Job, JobCounts, Jobs, RateLimit, Schedule};
+use quorate::recipes::{
+    Assignment, AsyncTransaction, EnqueuedJob, Job, JobCounts, JobOptions, Jobs, RateLimit,
+    Schedule, ShardRoute,
+};
 use quorate::typed::PageQuery;
 use quorate::{Client, Error, IdempotencyKey, LazyCall, Range, add};
 
@@ -27,7 +30,9 @@ pub fn services() -> Sim {
     sim.check(check::linearizable()).actors(3, |me| {
         while !me.faults_over() {
             let db = me.db().namespaced(format!("{:x}/", me.random(0..u64::MAX)));
-            [count, index, work, tick, own, drop_calls][me.random(0..6) as usize](me, &db)?;
+            [count, index, work, tick, own, drop_calls, give_up, stop][me.random(0..8) as usize](
+                me, &db,
+            )?;
             me.sleep(millis(me.random(0..500)));
         }
         Ok(())
@@ -96,6 +101,42 @@ fn work(me: &Actor, db: &Client) -> Outcome {
     Ok(())
 }
 
+/// Checks that jobs which wait, fail and time out die, and are removed with all their keys.
+fn give_up(me: &Actor, db: &Client) -> Outcome {
+    let jobs = Jobs::<i64>::json(db, "jobs").visibility_timeout(secs(1)).attempts_max(2);
+    let jobs =
+        jobs.backoff(millis(10), millis(100)).decode_timeout(millis(100)).keep_dead(millis(300));
+    let options = JobOptions::default().group("group", 2).unique("key");
+    let added = db.txn().then(jobs.enqueuing_with(&1, &options)?).commit().wait()?;
+    let id = EnqueuedJob::of(&added, 0).map(|it| it.id).unwrap_or_default();
+    let again = db.transact(async |tx| tx.enqueue_with(&jobs, &2, &options).await).wait()?;
+    ensure!(!again.value.is_new() && jobs.status(&id).wait()?.is_some(), "{id} is not unique");
+    Jobs::new(db, "jobs").enqueue(&"undecodable".into()).wait()?;
+    let runner = jobs.runner().concurrency(2).timeout(millis(300));
+    let running = runner.run(async |job: &Job<i64>| match job.attempt() {
+        1 if !job.is_interrupted() => job.retry_after(millis(50), "not yet").await,
+        _ => job.interrupted().await,
+    });
+    let error = async { running.await.err().unwrap_or(Error::TimedOut) };
+    until(me, error, async || Ok(db.get(Range::prefix("jobs/")).await?.is_none()))
+}
+
+/// Checks that a stop ends a task that hangs, and that nothing runs afterwards.
+fn stop(me: &Actor, db: &Client) -> Outcome {
+    let db = Client::over(db.backend().clone(), db.runtime(), db.timeout());
+    let runner = Schedule::every(&db, "task", millis(100)).claim_timeout(secs(1)).runner();
+    let runner = runner.until(db.after(millis(me.random(0..800)))).grace_period(millis(200));
+    runner
+        .run(async |tick| if tick.is_interrupted() { Ok(()) } else { tick.interrupted().await })
+        .wait()?;
+    db.stop_work(db.now());
+    me.block_on(db.work_ended());
+    let report = db.work_report();
+    let is_idle = report.render_prometheus().contains("running{kind=\"schedule\",name=\"task\"} 0");
+    ensure!(is_idle && !db.has_work() && report.problems().is_empty(), "{:?}", db.work_board());
+    until_gone(&db, "task/claim")
+}
+
 fn tick(me: &Actor, db: &Client) -> Outcome {
     let schedule = Schedule::every(db, "task", secs(1));
     #[cfg(feature = "cron")]
@@ -126,6 +167,9 @@ fn own(_: &Actor, db: &Client) -> Outcome {
     let Some(shard) = shards.next().wait()? else { return Ok(()) };
     let is_owned = shards.owned("any").is_some_and(|it| it.number() == shards.shard_of("any"));
     ensure!(is_owned || shard.is_revoked(), "{shard:?} is not owned: {:?}", shards.failure());
+    let route = shards.route("any").wait()?;
+    ensure!(matches!(route, ShardRoute::Here(_)), "the only replica has the route {route:?}");
+    drop(route);
     let left = shards.leave();
     shard.revoked().wait()?;
     let held = shard.held();

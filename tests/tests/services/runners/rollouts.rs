@@ -119,10 +119,17 @@ fn living_workers_keep_their_claims_through_an_outage() {
         let db = env.connect().await?;
         let jobs = Jobs::<u64>::json(&db, "jobs");
         let id = jobs.enqueue(&0).await?;
+        let acknowledged = Jobs::<u64>::json(&db, "acknowledged").attempts_max(1);
+        acknowledged.enqueue(&0).await?;
+        tokio::spawn(acknowledged.work(async |job| {
+            take(22).await?;
+            job.acknowledging().commit().await.map(drop)
+        }));
         let tick = Schedule::every(&db, "ticks", secs(1)).next().await?;
         beside(jobs.work(async |_| take(999).await), async {
             sleep(secs(90)).await;
             assert_eq!(state(&jobs, &id).await, Some((JobState::Claimed, 1)));
+            assert_eq!(acknowledged.counts().await?, JobCounts::default());
             Ok(tick.complete().await?)
         })
         .await

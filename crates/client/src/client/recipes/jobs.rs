@@ -35,6 +35,7 @@ use crate::client::request::{Range, delete};
 /// A queue of jobs with payloads of type `T`. Each job is worked on at least once: it stays until
 /// it is acknowledged, and returns if its worker fails or dies. Ready jobs are claimed oldest
 /// first, and [groups](JobOptions::group) take turns.
+/// [Postponed](Job::postpone) jobs mostly yield.
 ///
 /// The settings belong to the handle that claims. No time of day has any effect.
 ///
@@ -167,7 +168,8 @@ impl<T> Jobs<T> {
     pub fn cancel(&self, id: &str) -> Pending<bool> {
         let keys = [PAYLOAD, READY, TAKEN, LATER, DEAD].map(|kind| self.queue.key(kind, id));
         let txn = keys.into_iter().fold(self.queue.client.txn(), |txn, key| txn.then(delete(key)));
-        txn.commit().then(|txn| Ok(txn.count(0) > 0))
+        let postponed = jobs::postponed_key(&self.queue.folder, id.as_bytes());
+        txn.then(delete(postponed)).commit().then(|txn| Ok(txn.count(0) > 0))
     }
 
     /// Counts the jobs in each state.

@@ -63,6 +63,11 @@ pub(super) trait WorkSource<I>: Send + Sync {
     /// Waits for a claim. Returns `None` once the runner stops, unless a claim is in flight.
     fn claim(&self, context: Arc<RunContext>) -> NextClaim<I>;
 
+    /// Returns the number of claims that would not have to wait.
+    fn demand(&self) -> usize {
+        0
+    }
+
     /// Returns the task that looks for problems, and measures.
     fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture;
 }
@@ -128,7 +133,7 @@ impl<I: Send + Unpin + 'static> Runner<I> {
             let mut claims = ClaimPump::start(self);
             let mut attempts = FuturesUnordered::new();
             let running = poll_fn(move |context| {
-                loop {
+                for _ in 0..STARTS_PER_POLL {
                     while let Poll::Ready(Some(())) = attempts.poll_next_unpin(context) {}
                     match claims.poll_next(attempts.len(), context) {
                         Poll::Ready(Some((item, kept))) => {
@@ -140,6 +145,8 @@ impl<I: Send + Unpin + 'static> Runner<I> {
                         _ => return Poll::Pending,
                     }
                 }
+                context.waker().wake_by_ref();
+                Poll::Pending
             });
             running.await
         })
@@ -173,7 +180,7 @@ impl<I: Send + Unpin + 'static> Runner<I> {
     }
 }
 
-/// Keeps one claim waiting for each handler that could start.
+/// Keeps one claim waiting while a handler could start, and more while there is work for them.
 struct ClaimPump<I> {
     runner: Runner<I>,
     context: Arc<RunContext>,
@@ -219,23 +226,31 @@ impl<I: Send + Unpin + 'static> ClaimPump<I> {
             self.end(Ok(()));
         }
         let busy = running - self.context.orphans.load(Ordering::Relaxed).min(ORPHANS_MAX);
-        let wanted = self.runner.concurrency.saturating_sub(busy).min(CLAIMS_MAX);
-        while self.claims.len() < wanted && self.result.is_none() && !self.context.stop.has_begun()
-        {
-            let next = AnySource(self.runner.source.0.clone()).next(self.context.clone());
-            self.claims.push(Pending::steps(self.runner.client.runtime(), next));
-        }
-        while let Some(claimed) = std::task::ready!(self.claims.poll_next_unpin(context)) {
-            match claimed {
-                Ok(None) => {}
-                Ok(claimed) => return Poll::Ready(claimed),
-                Err(error) => {
+        let free = self.runner.concurrency.saturating_sub(busy).min(CLAIMS_MAX);
+        loop {
+            match self.claims.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(None))) => {}
+                Poll::Ready(Some(Ok(claimed))) => return Poll::Ready(claimed),
+                Poll::Ready(Some(Err(error))) => {
                     self.context.entry.set_ended(&error);
                     self.end(Err(error));
                 }
+                _ if self.add_claim(free) => {}
+                polled => return polled.map(|_| None),
             }
         }
-        Poll::Ready(None)
+    }
+
+    fn add_claim(&mut self, free: usize) -> bool {
+        let Runner { client, source, .. } = &self.runner;
+        let is_wanted = self.claims.len() < free.min(source.0.demand() + 1)
+            && self.result.is_none()
+            && !self.context.stop.has_begun();
+        if is_wanted {
+            let next = AnySource(source.0.clone()).next(self.context.clone());
+            self.claims.push(Pending::steps(client.runtime(), next));
+        }
+        is_wanted
     }
 
     fn end(&mut self, result: Result<(), Error>) {
@@ -290,6 +305,9 @@ pub(super) const MONITOR_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The claims of a runner that wait or are in flight. More would fill no further batch.
 const CLAIMS_MAX: usize = 128;
+
+/// Other tasks of the application run after so many handlers have started.
+const STARTS_PER_POLL: usize = 8;
 
 /// Handlers that never end must not fill the memory.
 const ORPHANS_MAX: usize = 256;

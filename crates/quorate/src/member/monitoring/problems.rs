@@ -14,7 +14,7 @@ use quorate_types::{ByteSize, ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
 use crate::client::status::{Progress, Status};
-use crate::client::work_report::{WorkBoard, WorkProblem, WorkReport};
+use crate::client::work_report::{WorkProblem, WorkReport};
 use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
 use crate::member::Member;
@@ -263,7 +263,7 @@ impl Member {
     }
 
     pub(crate) fn work_report(&self) -> WorkReport {
-        WorkBoard::report(self.inquiries.work.lock().iter().map(|board| &**board))
+        self.inquiries.work.lock().iter().map(|board| &**board).collect()
     }
 
     /// Returns the processes that claim the place of a member, and the clocks that differ.

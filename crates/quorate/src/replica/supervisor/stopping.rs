@@ -35,7 +35,12 @@ impl Supervisor {
         now: Instant,
     ) -> bool {
         let is_of_quorum = seat.is_voter && (seat.is_leader || !situation.runs_without(seat));
-        self.of_cluster(FRESH, now).any(|it| it.has_work && (is_of_quorum || it.member == seat.id))
+        // The signal of another replica may be late, but one that stays would claim without end.
+        let is_early =
+            self.report_of(seat.id, now).is_some_and(|it| it.grace_used_percent < EARLY_PERCENT);
+        let mut working =
+            self.of_cluster(FRESH, now).filter(|it| it.is_finishing || it.has_work && is_early);
+        working.any(|it| is_of_quorum || it.member == seat.id)
     }
 
     /// Returns how much of the time for the shutdown is over.
@@ -118,6 +123,7 @@ impl Supervisor {
 
 /// The rest of the time is enough for some changes of the membership.
 pub(super) const LATE_PERCENT: u32 = 75;
+const EARLY_PERCENT: u32 = 15;
 /// The time in which the member closes and the process ends.
 const CLOSING_TIME: Duration = Duration::from_secs(3);
 const LAST_REPORT_TIME: Duration = Duration::from_millis(300);

@@ -131,3 +131,22 @@ fn options_beyond_their_limits_are_named() {
         assert!(matches!(refused, Err(Error::Recipe(RecipeError::InvalidSetting { .. }))));
     }
 }
+
+#[test]
+fn an_undone_enqueue_or_cancel_keeps_the_rest_of_its_group_in_order() {
+    let node = open();
+    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let now = || node.revision_at(At::Now).wait().unwrap();
+    let undo = |revision: i64| node.undo(Keys::all(), revision).commit().wait().unwrap();
+    let ids = enqueue(&jobs, "a1 a2 a3 a4", 1);
+    undo(now() - 2);
+    jobs.cancel(&ids[0]).wait().unwrap();
+    let running = claim(&jobs, "a3");
+    undo(now() - 1);
+    claim(&jobs, "");
+    running[0].acknowledge().wait().unwrap();
+    for expected in ["a1", "a4"] {
+        claim(&jobs, expected)[0].acknowledge().wait().unwrap();
+    }
+    assert_eq!(node.list(Range::all()).wait().unwrap(), []);
+}

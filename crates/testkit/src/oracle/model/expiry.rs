@@ -29,6 +29,7 @@ pub(crate) struct ModelTimer {
     serial: u64,
     deadline_ms: Option<u64>,
     is_spared: bool,
+    pub(super) is_postponed: bool,
 }
 
 impl Model {
@@ -52,6 +53,7 @@ impl Model {
             serial,
             deadline_ms: None,
             is_spared: false,
+            is_postponed: false,
         };
         self.timers.of_versions.insert((key.clone(), revision), timer);
     }
@@ -88,7 +90,7 @@ impl Model {
             self.timers.expired.push((*timer, self.index));
             self.record(&kv.key, None);
             if timer.is_job {
-                self.follow_expiry(kv);
+                self.follow_expiry(kv, timer.is_postponed);
             }
         }
     }

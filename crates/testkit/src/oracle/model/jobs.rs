@@ -71,6 +71,11 @@ impl Model {
                 let reason = if request.reason.is_empty() { reason } else { &request.reason };
                 move_to("later/", attempts.saturating_sub(1), reason);
                 self.start_timer(&key("later/"), *ttl_ms, true);
+                let is_postponed = self.cluster().version >= CLAIMS_VERSION;
+                self.timers
+                    .of_versions
+                    .get_mut(&(key("later/"), self.revision + 1))?
+                    .is_postponed = is_postponed;
             }
             JobStep::Retry(ttl_ms) => {
                 move_to("later/", attempts, &request.reason);
@@ -89,8 +94,10 @@ impl Model {
         request.dead_ttl_ms.into_iter().for_each(|ttl_ms| self.start_timer(dead, ttl_ms, true));
     }
 
-    pub(super) fn follow_expiry(&mut self, state: &KeyValue) {
-        if let Some((folder, id)) = jobs::split(&state.key, "dead/") {
+    pub(super) fn follow_expiry(&mut self, state: &KeyValue, is_postponed: bool) {
+        if let Some((folder, id)) = jobs::split(&state.key, "later/").filter(|_| is_postponed) {
+            self.put(&PutRequest::new(jobs::postponed_key(folder, id), state.value.clone()));
+        } else if let Some((folder, id)) = jobs::split(&state.key, "dead/") {
             let Ok(()) = self.set(jobs::key(folder, "job/", id), None);
         } else if let Some(ready) = jobs::ready_key(&state.key)
             && let Some(job) = jobs::split(&ready, "ready/")

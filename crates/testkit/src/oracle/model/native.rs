@@ -146,9 +146,9 @@ impl Model {
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
         for (key, _, old) in wanted {
-            for kv in self.current(&key).iter().chain(&old) {
-                self.timers.jobs.note_restored(&key, &kv.value);
-            }
+            let mut jobs = std::mem::take(&mut self.timers.jobs);
+            let Ok(()) = jobs.note_restoring(self, &key, old.as_ref().map(|it| it.value.clone()));
+            self.timers.jobs = jobs;
             if let Some(old) = old {
                 self.put(&PutRequest::new(key.clone(), old.value.clone()).lease(old.lease));
                 if let Some(timer) = self.timer_of(&old) {

@@ -63,6 +63,12 @@ impl Default for PoolState {
 }
 
 impl WorkerPool {
+    /// Returns the number of claims that are in flight, or could be.
+    pub(super) fn demand(&self) -> usize {
+        let state = self.state.lock();
+        state.unclaimed + state.in_flight
+    }
+
     /// Notes the jobs of a look that began in the state `before`. Returns whether any is unclaimed.
     fn note_ready(&self, count: usize, before: PoolState) -> bool {
         let mut state = self.state.lock();
@@ -132,7 +138,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
                 return Ok(None);
             }
             let mut request = queue.claim_request()?;
-            queue.pass_postponed(&mut request, !is_last);
+            queue.share_claim(&mut request, passed.is_empty());
             let claim = client.write(request);
             let (_, response) = CreationWait::new(queue.clone(), claim).await?;
             permit.into_iter().for_each(|permit| permit.end(response.succeeded));

@@ -1,7 +1,7 @@
 //! The ways in which the claim of a job ends.
 
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -28,6 +28,8 @@ pub(super) struct JobClaim {
     pub(super) claim: WorkClaim,
     /// What the handler has asked for. It stands, whatever the handler returns.
     pub(super) ending: Mutex<Option<JobEnding>>,
+    /// What the runner has decided otherwise, and repeats through an outage.
+    pub(super) decided: OnceLock<JobEnding>,
 }
 
 #[derive(Clone)]
@@ -45,7 +47,7 @@ impl JobEnding {
     }
 
     pub(super) fn postpone(delay: Duration, reason: &str) -> Self {
-        Self::Postpone(delay, shortened(reason))
+        Self::Postpone(delay.max(Duration::from_millis(1)), shortened(reason))
     }
 
     pub(super) fn outcome(&self) -> AttemptOutcome {
@@ -69,7 +71,14 @@ impl JobClaim {
             state.create_revision,
             queue.visibility_timeout,
         );
-        Arc::new(Self { queue: queue.clone(), id, attempt, claim, ending: Mutex::default() })
+        Arc::new(Self {
+            queue: queue.clone(),
+            id,
+            attempt,
+            claim,
+            ending: Mutex::default(),
+            decided: OnceLock::new(),
+        })
     }
 
     /// Returns the ending of a failed attempt, with the backoff unless there is a `delay`.

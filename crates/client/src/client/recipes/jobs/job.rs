@@ -105,7 +105,8 @@ impl<T> Job<T> {
         self.end(JobEnding::Release)
     }
 
-    /// Lets the job return after `delay`. The attempt does not count.
+    /// Lets the job return after `delay`. The attempt does not count. While other jobs are ready,
+    /// postponed ones get a quarter of the claims.
     ///
     /// # Errors
     ///

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_kv_api::KeyValue;
 use quorate_kv_api::jobs::labels::{BLOCKED, JobLabel, LABEL, blocked_key};
-use quorate_kv_api::jobs::{self, PAYLOAD, READY};
+
 use quorate_types::Instant;
 
 use super::{JobCounts, JobQueue, STATES, id_in};
@@ -51,7 +51,7 @@ impl QueueMonitor {
         let JobCounts { ready, claimed, delayed, dead, blocked } = JobCounts::of(&found);
         let oldest_blocked = if blocked > 0 { self.oldest_blocked().await? } else { None };
         let waiting = found.kvs(STATES.len()).iter().chain(&oldest_blocked);
-        let oldest = waiting.map(|it| self.due_since(it)).min();
+        let oldest = waiting.map(|it| (it.mod_revision, it.key.clone())).min();
         let age = match oldest {
             Some((revision, key)) => self.age_of(revision, key).await,
             None => Duration::ZERO,
@@ -93,20 +93,6 @@ impl QueueMonitor {
             }
         }
         Ok(client.range(first(BLOCKED, 1)).await?.kvs.pop())
-    }
-
-    /// Returns the change since which a job waits: its enqueue, if it was blocked before its turn.
-    fn due_since(&self, state: &KeyValue) -> (i64, bytes::Bytes) {
-        let id = id_in(&state.key);
-        match id.split('-').next().and_then(|it| it.parse().ok()) {
-            Some(revision)
-                if state.key.starts_with(&self.queue.key(READY, ""))
-                    && jobs::split(&state.key, READY).is_none() =>
-            {
-                (revision, self.queue.key(PAYLOAD, &id))
-            }
-            _ => (state.mod_revision, state.key.clone()),
-        }
     }
 
     async fn age_of(&self, revision: i64, key: bytes::Bytes) -> Duration {

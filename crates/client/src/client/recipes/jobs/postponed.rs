@@ -1,8 +1,7 @@
 //! The jobs that this process has postponed through no fault of theirs. The store cannot keep their
 //! backoff, because it may be full.
 //!
-//! Such jobs return before all younger ones, again and again. So most claims pass them, and the
-//! others go through them in a circle.
+//! Such jobs return behind all others. Some claims prefer them, and go through them in a circle.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,20 +23,18 @@ struct PostponedQueues {
 struct PostponedJobs {
     /// By id: when each was first postponed, and when it returns.
     jobs: BTreeMap<String, (Instant, Instant)>,
-    newest: String,
-    /// The job that was last postponed again.
-    repeated: String,
-    /// Until when claims pass them.
-    passed_until: Option<Instant>,
+    last: String,
+    /// Until when one of them may return here.
+    expected_until: Option<Instant>,
     has_undecodable: bool,
-    claims: u64,
 }
 
 /// Why a job is postponed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PostponeCause {
     Undecodable,
-    Refused,
+    /// A refusal, an outage, or the wish of the handler.
+    Hindered,
 }
 
 impl JobQueue {
@@ -57,7 +54,7 @@ impl JobQueue {
         let since = known.unwrap_or(now);
         let pause = match cause {
             PostponeCause::Undecodable => ((now - since) / 8).max(PAUSE_FIRST / 10),
-            PostponeCause::Refused => (now - since).max(PAUSE_FIRST),
+            PostponeCause::Hindered => (now - since).max(PAUSE_FIRST),
         };
         // Many such jobs must neither keep the cluster busy, nor return together.
         let mut pause = pause.max(PAUSE_FOR_EACH * own.jobs.len() as u32).min(PAUSE_MAX);
@@ -65,8 +62,8 @@ impl JobQueue {
         if known.is_some() || own.jobs.len() < JOBS_MAX {
             own.jobs.insert(id.to_owned(), (since, now + pause));
         }
-        id.clone_into(if id > &*own.newest { &mut own.newest } else { &mut own.repeated });
-        own.passed_until = Some(now + PASSED_FOR);
+        id.clone_into(&mut own.last);
+        own.expected_until = Some(now + EXPECTED_FOR);
         own.has_undecodable |= cause == PostponeCause::Undecodable;
         (now - since, pause)
     }
@@ -80,15 +77,12 @@ impl JobQueue {
         self.while_postponing(|own| own.has_undecodable) == Some(true)
     }
 
-    /// Lets a claim pass the postponed jobs, unless it is their turn and it `may_return` to them.
-    pub(super) fn pass_postponed(&self, claim: &mut JobRequest, may_return: bool) {
+    /// Gives postponed jobs their share of the claims that `may_prefer` them.
+    pub(super) fn share_claim(&self, claim: &mut JobRequest, may_prefer: bool) {
         if self.client.backend.cluster_version() >= CLAIMS_VERSION {
-            self.while_postponing(|own| {
-                own.claims += 1;
-                claim.passed_last.clone_from(&own.newest);
-                claim.resumes_after.clone_from(&own.repeated);
-                claim.prefers_passed = may_return && own.claims.is_multiple_of(CLAIMS_PER_RETURN);
-            });
+            claim.prefers_postponed =
+                may_prefer && self.client.random().is_multiple_of(CLAIMS_PER_RETURN);
+            self.while_postponing(|own| claim.resumes_after.clone_from(&own.last));
         }
     }
 
@@ -96,7 +90,7 @@ impl JobQueue {
     pub(super) fn count_postponed(&self) -> u64 {
         let now = self.client.now();
         let lasts = |(since, returns): &&(Instant, Instant)| {
-            *returns > *since + PAUSE_MAX && now < *returns + PASSED_FOR
+            *returns > *since + PAUSE_MAX && now < *returns + EXPECTED_FOR
         };
         self.while_postponing(|own| own.jobs.values().filter(lasts).count() as u64).unwrap_or(0)
     }
@@ -105,7 +99,7 @@ impl JobQueue {
         let all = self.client.local.part::<Mutex<PostponedQueues>>().lock();
         let mut all = Some(all).filter(|all| !all.queues.is_empty())?;
         let own = all.queues.get_mut(&self.whole_folder())?;
-        (!own.jobs.is_empty() && Some(self.client.now()) < own.passed_until).then(|| work(own))
+        (!own.jobs.is_empty() && Some(self.client.now()) < own.expected_until).then(|| work(own))
     }
 
     fn whole_folder(&self) -> Vec<u8> {
@@ -116,7 +110,7 @@ impl JobQueue {
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_FOR_EACH: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-const PASSED_FOR: Duration = Duration::from_secs(150);
+const EXPECTED_FOR: Duration = Duration::from_secs(150);
 const CLAIMS_PER_RETURN: u64 = 4;
 
 /// They take about a megabyte for a queue. Further jobs have the longest pause anyway.

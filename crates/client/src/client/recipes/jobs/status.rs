@@ -1,9 +1,9 @@
 //! The state of one job.
 
 use bytes::Bytes;
-use prost::Message as _;
+
 use quorate_kv_api::jobs::labels::{GroupRecord, JobLabel, LABEL, blocked_key, group_key};
-use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN, decode_state};
+use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN, decode_state, postponed_key};
 
 use super::{JobQueue, Jobs};
 use crate::client::error::Error;
@@ -54,9 +54,10 @@ impl<T> Jobs<T> {
         LazyRequest::new(queue.client.runtime(), async move {
             let txn = queue.client.txn().then(Range::key(queue.key(PAYLOAD, &id)).count_only());
             let reads = [LABEL, READY, TAKEN, LATER, DEAD].map(|it| Range::key(queue.key(it, &id)));
-            let found = reads.into_iter().fold(txn, Txn::then).commit().await?;
+            let postponed = Range::key(postponed_key(&queue.folder, id.as_bytes()));
+            let found = reads.into_iter().chain([postponed]).fold(txn, Txn::then).commit().await?;
             let group = found.kv(1).and_then(|it| JobLabel::from_value(&it.value)?.group);
-            let mut states = [Ready, Claimed, Delayed, Dead].into_iter().zip(2..);
+            let mut states = [Ready, Claimed, Delayed, Dead, Ready].into_iter().zip(2..);
             let mut state =
                 states.find_map(|(it, index)| Some((it, found.kv(index)?.value.clone())));
             if let (None, Some(group)) = (&state, &group) {
@@ -82,7 +83,7 @@ impl JobQueue {
         let read =
             |key: Bytes| self.client.get(Range::key(key).revision(revision).at_least(revision));
         let record = read(group_key(&self.folder, group)).await?.unwrap_or_default().value;
-        let admitted = GroupRecord::decode(record).unwrap_or_default().admitted;
+        let admitted = GroupRecord::from_value(&record).unwrap_or_default().admitted;
         let (state, key) = match admitted.iter().find(|job| job.id == id) {
             Some(job) => (JobState::Ready, job.turn_key(&self.folder)),
             None => (JobState::Blocked, blocked_key(&self.folder, group, id.as_bytes())),

@@ -71,6 +71,10 @@ impl<T: Send + Unpin + 'static> WorkSource<Job<T>> for Jobs<T> {
         })
     }
 
+    fn demand(&self) -> usize {
+        self.queue.pool.demand()
+    }
+
     fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture {
         Box::pin(QueueMonitor::run(self.queue.clone(), entry))
     }
@@ -93,8 +97,11 @@ impl ClaimedWork for JobClaim {
         let own = self.ending.lock().clone();
         let is_own = own.is_some();
         let is_in_transaction = self.claim.is_ending() && !is_own;
-        let ending = own.unwrap_or_else(|| self.ending_after(end));
-        if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
+        let ending =
+            own.unwrap_or_else(|| self.decided.get_or_init(|| self.ending_after(end)).clone());
+        if is_own && ending.outcome() == AttemptOutcome::Postponed {
+            self.queue.note_postponed(&self.id, PostponeCause::Hindered);
+        } else if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
             self.queue.forget_postponed(&self.id);
         }
         Pending::steps(self.queue.client.runtime(), async move {
@@ -120,7 +127,7 @@ impl JobClaim {
             AttemptEnd::Succeeded if self.claim.is_ending() => self.failure(None, UNCOMMITTED),
             AttemptEnd::Succeeded => JobEnding::Acknowledge,
             AttemptEnd::Failed(failure) if failure.refusal.is_some() => {
-                match self.queue.note_postponed(&self.id, PostponeCause::Refused) {
+                match self.queue.note_postponed(&self.id, PostponeCause::Hindered) {
                     (waited, _) if failure.is_presumed && waited > PRESUMED_FOR => {
                         self.failure(None, &failure.reason)
                     }
@@ -135,5 +142,5 @@ impl JobClaim {
 
 const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
 
-/// An error that does not name its refusal may have another cause, so its job must die in the end.
+/// An error that is only presumed to pass may last, so its job must die in the end.
 const PRESUMED_FOR: Duration = Duration::from_secs(3_600);

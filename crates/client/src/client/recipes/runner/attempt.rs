@@ -14,6 +14,7 @@ use super::claim::{AnyClaim, AttemptEnd};
 use super::failure::{WorkFailure, failure_of};
 use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::background::{RETRY_INTERVAL, in_background, unless};
+use crate::client::refusals::refusal_in;
 
 use crate::client::work_report::{AttemptOutcome, RunningAttempt, WorkEntry};
 use crate::client::work_stop::{RETURN_TIME, WorkGuard, WorkStop};
@@ -188,6 +189,10 @@ pub(in crate::client) async fn end_claim(work: &AnyClaim, end: &AttemptEnd) -> A
         let ending = work.0.clone().end(end);
         match ending.await {
             Ok(outcome) => return outcome,
+            // A tick that is done must not run again only because the store is full.
+            Err(error) if refusal_in(&error).is_some() && matches!(end, AttemptEnd::Succeeded) => {
+                drop(work.0.claim().client.after(PAUSE_FIRST).await)
+            }
             Err(error) if !error.is_retryable() => return AttemptOutcome::Lost,
             // If the member has stopped, the next request fails.
             Err(_) => drop(work.0.claim().client.after(RETRY_INTERVAL).await),

@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::client::background::{RETRY_INTERVAL, unless};
 use crate::client::computed::whole_millis;
 use crate::client::pending::Pending;
+use crate::client::refusals::refusal_in;
 use crate::client::request::{Range, create_revision};
 use crate::client::txn::UnsentMark;
 use crate::client::wait_line::WaitLine;
@@ -154,6 +155,7 @@ impl AnyClaim {
         let WorkClaim { client, key, token, timeout, .. } = self.0.claim();
         let interval = (*timeout / 4).max(INTERVAL_MIN);
         let mut pause = interval;
+        let mut may_hold = client.now();
         while client.after(pause).await.is_ok() {
             let sent = client.now();
             let renewal = match client.backend.cluster_version() >= CLAIMS_VERSION {
@@ -164,7 +166,16 @@ impl AnyClaim {
                 }),
                 false => self.0.renew_as_write(),
             };
-            pause = match renewal.await {
+            let renewal = renewal.await;
+            // In an outage the claim may get a grace, but a denied renewal lets it expire.
+            if renewal.as_ref().err().is_none_or(|it| it.is_retryable() || refusal_in(it).is_some())
+            {
+                may_hold = sent;
+            } else if sent >= may_hold + *timeout {
+                self.0.claim().interrupt(AttemptEnd::Lost);
+                break;
+            }
+            pause = match renewal {
                 Ok(renewed) if renewed.succeeded => {
                     (sent + interval).saturating_since(client.now())
                 }

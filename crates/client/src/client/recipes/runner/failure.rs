@@ -8,15 +8,16 @@ use std::task::Poll;
 
 use quorate_kv_api::KvError;
 
+use crate::client::error::Error;
 use crate::client::refusals::{self, refusal_in};
 
 /// Why the application's work has failed.
 #[derive(Clone)]
 pub(in crate::client) struct WorkFailure {
     pub(in crate::client) reason: String,
-    /// The refusal of a request that has caused it, so that the work itself may be sound.
-    pub(in crate::client) refusal: Option<KvError>,
-    /// Whether the error has only followed that refusal at once, and does not name it.
+    /// The refusal or outage that has caused it, so that the work itself may be sound.
+    pub(in crate::client) refusal: Option<Box<Error>>,
+    /// Whether that is not a refusal which the error names.
     pub(in crate::client) is_presumed: bool,
 }
 
@@ -60,7 +61,7 @@ impl WorkFailure {
 
     /// Returns whether the refusal concerns all work of a queue or schedule.
     pub(super) fn refuses_all(&self, name: &str) -> bool {
-        match &self.refusal {
+        match self.refusal.as_deref().and_then(refusal_in) {
             Some(KvError::LimitExceeded { prefix, .. }) => {
                 format!("{name}/").as_bytes().starts_with(prefix)
             }
@@ -68,19 +69,22 @@ impl WorkFailure {
         }
     }
 
-    fn of(error: &(dyn StdError + 'static), mut refusal: Option<KvError>, is_fresh: bool) -> Self {
+    fn of(error: &(dyn StdError + 'static), mut refusal: Option<Error>, is_fresh: bool) -> Self {
         let mut reason = error.to_string();
         for cause in std::iter::successors(Some(error), |it| (*it).source()).take(CAUSES_MAX) {
             // The request may have been that of another task.
-            refusal = cause.downcast_ref().and_then(refusal_in).cloned().or(refusal);
+            refusal =
+                cause.downcast_ref().filter(|it| refusal_in(it).is_some()).cloned().or(refusal);
             let text = cause.to_string();
             if !reason.contains(&text) {
                 reason = format!("{reason}: {text}");
             }
         }
-        let unnamed = refusal.as_ref().map(KvError::to_string).filter(|it| !reason.contains(it));
+        let unnamed = refusal.as_ref().map(Error::to_string).filter(|it| !reason.contains(it));
+        let is_presumed = refusal.as_ref().and_then(refusal_in).is_none();
+        let refusal = refusal.map(Box::new);
         match unnamed {
-            None => Self { reason, refusal, is_presumed: false },
+            None => Self { reason, refusal, is_presumed },
             Some(text) if is_fresh => {
                 Self { reason: format!("{reason} (after: {text})"), refusal, is_presumed: true }
             }
