@@ -179,7 +179,7 @@ fn the_correct_service_passes() {
 
 #[test]
 fn a_missing_fence_is_found() {
-    finds(Bug::MissingFence, 284, "service-panic", "two invoices");
+    finds(Bug::MissingFence, 177, "service-panic", "two invoices");
 }
 
 #[test]
