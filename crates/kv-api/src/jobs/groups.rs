@@ -12,6 +12,7 @@ use super::labels::{
     unique_key,
 };
 use super::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, postponed_key, split};
+use crate::key_after;
 
 /// The keys within the running command. Each method fails only if the state cannot be used.
 pub trait JobKeys {
@@ -38,14 +39,10 @@ pub trait JobKeys {
     ///
     /// See the trait.
     fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, Self::Error>;
-
-    /// Puts a key, or deletes it if it exists.
-    ///
-    /// # Errors
-    ///
-    /// See the trait.
-    fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Self::Error>;
 }
+
+/// The new value of each key; `None` deletes it.
+pub type JobWrites = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The labelled jobs and the groups that the running command has changed.
 #[derive(Debug, Default)]
@@ -141,12 +138,14 @@ impl JobChanges {
         }
     }
 
-    /// Removes the keys of ended jobs, and admits the next ones, at `revision`.
+    /// Returns the writes that remove the keys of ended jobs, and admit the next ones.
     ///
     /// # Errors
     ///
     /// Those of `keys`.
-    pub fn settle<K: JobKeys>(mut self, keys: &mut K, revision: i64) -> Result<(), K::Error> {
+    pub fn settle<K: JobKeys>(mut self, stored: &K, revision: i64) -> Result<JobWrites, K::Error> {
+        let mut draft = JobDraft { stored, writes: JobWrites::new() };
+        let keys = &mut draft;
         for (folder, id) in std::mem::take(&mut self.jobs) {
             self.settle_job(keys, &folder, &id)?;
         }
@@ -162,12 +161,12 @@ impl JobChanges {
                 keys.set(group_key(&folder, &name), value)?;
             }
         }
-        Ok(())
+        Ok(draft.writes)
     }
 
     fn settle_job<K: JobKeys>(
         &mut self,
-        keys: &mut K,
+        keys: &mut JobDraft<'_, K>,
         folder: &[u8],
         id: &Bytes,
     ) -> Result<(), K::Error> {
@@ -208,8 +207,45 @@ pub fn label_of<K: JobKeys>(
     Ok(keys.value(&key(folder, LABEL, id))?.and_then(|it| JobLabel::from_value(&it)))
 }
 
-struct OpenGroup<'a, K> {
-    keys: &'a mut K,
+/// The stored keys with the writes so far above them.
+struct JobDraft<'a, K> {
+    stored: &'a K,
+    writes: JobWrites,
+}
+
+impl<K: JobKeys> JobDraft<'_, K> {
+    fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), K::Error> {
+        match value.is_some() || self.stored.has(&key)? {
+            true => self.writes.insert(key, value),
+            false => self.writes.remove(&key),
+        };
+        Ok(())
+    }
+}
+
+impl<K: JobKeys> JobKeys for JobDraft<'_, K> {
+    type Error = K::Error;
+
+    fn has(&self, key: &[u8]) -> Result<bool, K::Error> {
+        self.writes.get(key).map_or_else(|| self.stored.has(key), |value| Ok(value.is_some()))
+    }
+
+    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, K::Error> {
+        self.writes.get(key).cloned().map_or_else(|| self.stored.value(key), Ok)
+    }
+
+    fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, K::Error> {
+        let mut stored = self.stored.first(start.clone(), end.clone())?;
+        while let Some(deleted) = stored.take_if(|key| self.writes.get(key) == Some(&None)) {
+            stored = self.stored.first(key_after(&deleted), end.clone())?;
+        }
+        let put = self.writes.range(start..end).find(|(_, value)| value.is_some());
+        Ok(stored.into_iter().chain(put.map(|(key, _)| key.clone())).min())
+    }
+}
+
+struct OpenGroup<'a, 's, K> {
+    keys: &'a mut JobDraft<'s, K>,
     folder: &'a [u8],
     name: &'a str,
     record: GroupRecord,
@@ -217,7 +253,7 @@ struct OpenGroup<'a, K> {
     has_ready: bool,
 }
 
-impl<K: JobKeys> OpenGroup<'_, K> {
+impl<K: JobKeys> OpenGroup<'_, '_, K> {
     fn settle(&mut self, mut changes: GroupChanges, revision: i64) -> Result<(), K::Error> {
         let has_lost_record = self.record.admitted.is_empty() && changes.due.is_empty();
         self.keep_running(&mut changes)?;

@@ -18,7 +18,7 @@ use crate::keys::fronts::RangeFronts;
 use crate::keys::metadata_cache::{MetadataCache, PRELOADED_MAX};
 use crate::keys::record::{
     HISTORY_HEAD_LEN_MAX, HistoryRecord, LiveHeader, LiveRecord, REVISION_LEN, Revision,
-    decode_live, put_version_key,
+    decode_history, decode_live, put_version_key,
 };
 use crate::keys::rows::{KEPT_ROWS_MAX, LeaseKeyRow, RowChanges, RowContent, VersionRow};
 use crate::keys::source::{Source, history_range};
@@ -152,6 +152,27 @@ impl<'a> Changeset<'a> {
     /// Returns the changes in order.
     pub(crate) fn history(&self) -> &[(Revision, HistoryRecord)] {
         self.history
+    }
+
+    /// Returns whether the newest revision, `main`, changes one of some keys.
+    pub(crate) fn changes_any(
+        &self,
+        main: i64,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<bool, StoreError> {
+        if self.parted < Some(main) {
+            let mut changes = self.history.iter().rev().take_while(|(at, _)| at.main == main);
+            return Ok(changes.any(|(_, change)| is_wanted(change.key())));
+        }
+        for row in self.history_scan(Revision::new(main, 0)..Revision::new(main + 1, 0))? {
+            let (key, record) = row?;
+            let at =
+                Revision::from_key(&key).map_err(|it| StoreError::corrupt(HISTORY, &key, it))?;
+            if is_wanted(decode_history(at, record)?.key()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds a version that was superseded or deleted.

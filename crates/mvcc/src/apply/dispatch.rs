@@ -85,6 +85,18 @@ impl Execution<'_, '_> {
         }
         self.head.check_after(&before);
         self.reset_changes();
+        let deferred = std::mem::take(&mut self.deferred);
+        if result.is_ok() && !deferred.is_empty() {
+            if let Err(RequestError::Failed(cause)) = self.write_jobs(deferred) {
+                return Err(cause);
+            }
+            self.end_command(true);
+            self.head.revision = self.revision();
+            self.cluster
+                .timeline
+                .note_user(self.head.revision, self.caller.user().unwrap_or_default());
+            self.reset_changes();
+        }
         Ok(result)
     }
 

@@ -1,6 +1,6 @@
 //! Execution of a single command.
 
-use quorate_kv_api::jobs::groups::JobChanges;
+use quorate_kv_api::jobs::groups::{JobChanges, JobWrites};
 use quorate_kv_api::protocol::CommandRow;
 use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
@@ -44,6 +44,8 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) room: ResponseRoom,
     /// The labelled jobs that it has changed.
     pub(super) jobs: JobChanges,
+    /// What follows from them in a revision of its own.
+    pub(super) deferred: JobWrites,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,
 }
@@ -65,6 +67,7 @@ impl<'a, 'p> Execution<'a, 'p> {
             caller: Caller::default(),
             room,
             jobs: JobChanges::default(),
+            deferred: JobWrites::new(),
             changes: 0,
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::PutRequest;
-use quorate_kv_api::jobs::groups::{JobChanges, JobKeys, label_of};
+use quorate_kv_api::jobs::groups::{JobChanges, JobKeys, JobWrites, label_of};
 use quorate_kv_api::jobs::labels::{JobLabel, LABEL};
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, LATER, encode_state};
 use quorate_storage::KeyRange;
@@ -41,15 +41,37 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Makes the changes that follow from the noted ones.
+    /// Makes the changes that follow from the noted ones. A key changes once in a revision, so they
+    /// wait for the next one if the command itself has changed one of their keys.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M480))]
     pub(super) fn settle_jobs(&mut self) -> Result<(), RequestError> {
         if self.jobs.is_empty() {
             return Ok(());
         }
         let revision = self.revision();
-        std::mem::take(&mut self.jobs).settle(self, revision)?;
+        let writes = std::mem::take(&mut self.jobs).settle(self, revision)?;
+        if !writes.is_empty()
+            && self.changeset.changes_any(self.head.revision + 1, |key| writes.contains_key(key))?
+        {
+            self.deferred = writes;
+            return Ok(());
+        }
+        self.write_jobs(writes)
+    }
+
+    pub(super) fn write_jobs(&mut self, writes: JobWrites) -> Result<(), RequestError> {
+        writes.into_iter().try_for_each(|(key, value)| self.set(key, value))?;
         self.jobs = JobChanges::default();
+        Ok(())
+    }
+
+    /// Puts a key, or deletes it if it exists.
+    pub(super) fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), RequestError> {
+        if let Some(value) = value {
+            self.put(&PutRequest::new(key, value))?;
+        } else if let (Some(header), record) = self.old(&key, false)? {
+            self.delete(&key, &header, &record)?;
+        }
         Ok(())
     }
 }
@@ -69,14 +91,5 @@ impl JobKeys for Execution<'_, '_> {
     fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, RequestError> {
         let first = self.changeset.live_scan(&KeyRange::new(start, end))?.next().transpose()?;
         Ok(first.map(|(key, _)| key))
-    }
-
-    fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), RequestError> {
-        if let Some(value) = value {
-            self.put(&PutRequest::new(key, value))?;
-        } else if let (Some(header), record) = self.old(&key, false)? {
-            self.delete(&key, &header, &record)?;
-        }
-        Ok(())
     }
 }

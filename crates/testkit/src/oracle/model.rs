@@ -241,6 +241,13 @@ impl Model {
         if changed {
             self.note_caller(&proposal.caller);
         }
+        let deferred = std::mem::take(&mut self.timers.deferred);
+        if !deferred.is_empty() {
+            self.changes = 0;
+            self.write_jobs(deferred);
+            self.revision = self.present();
+            self.note_caller(&proposal.caller);
+        }
         self.leases.note(self.next_moment());
         CommandEffect { result, changed }
     }

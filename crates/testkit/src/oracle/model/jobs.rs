@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use quorate_kv_api::jobs::groups::{JobChanges, JobKeys, label_of};
+use quorate_kv_api::jobs::groups::{JobChanges, JobKeys, JobWrites, label_of};
 use quorate_kv_api::jobs::labels::{JobLabel, without_turn};
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, JobRequest, JobStep, decode_state, encode_state};
 use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
@@ -98,7 +98,7 @@ impl Model {
         if let Some((folder, id)) = jobs::split(&state.key, "later/").filter(|_| is_postponed) {
             self.put(&PutRequest::new(jobs::postponed_key(folder, id), state.value.clone()));
         } else if let Some((folder, id)) = jobs::split(&state.key, "dead/") {
-            let Ok(()) = self.set(jobs::key(folder, "job/", id), None);
+            self.set(jobs::key(folder, "job/", id), None);
         } else if let Some(ready) = jobs::ready_key(&state.key)
             && let Some(job) = jobs::split(&ready, "ready/")
             && let label = self.label(job)
@@ -129,9 +129,30 @@ impl Model {
     pub(super) fn settle_jobs(&mut self, is_applied: bool) {
         if is_applied {
             let revision = self.present();
-            let Ok(()) = std::mem::take(&mut self.timers.jobs).settle(self, revision);
+            let Ok(writes) = std::mem::take(&mut self.timers.jobs).settle(self, revision);
+            let changes = &self.history[self.history.len() - self.changes as usize..];
+            if changes.iter().any(|it| writes.contains_key(&it.key)) {
+                self.timers.deferred = writes;
+            } else {
+                self.write_jobs(writes);
+            }
+        } else {
+            self.timers.deferred.clear();
         }
         self.timers.jobs = JobChanges::default();
+    }
+
+    pub(super) fn write_jobs(&mut self, writes: JobWrites) {
+        writes.into_iter().for_each(|(key, value)| self.set(key, value));
+        self.timers.jobs = JobChanges::default();
+    }
+
+    fn set(&mut self, key: Bytes, value: Option<Bytes>) {
+        match value {
+            Some(value) => drop(self.put(&PutRequest::new(key, value))),
+            None if self.current(&key).is_some() => self.record(&key, None),
+            None => {}
+        }
     }
 
     fn label(&self, job: (&[u8], &[u8])) -> Option<JobLabel> {
@@ -152,14 +173,5 @@ impl JobKeys for Model {
 
     fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, Infallible> {
         Ok(self.versions.span(&start, &end, self.present()).next().map(|kv| kv.key.clone()))
-    }
-
-    fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Infallible> {
-        match value {
-            Some(value) => drop(self.put(&PutRequest::new(key, value))),
-            None if self.has(&key)? => self.record(&key, None),
-            None => {}
-        }
-        Ok(())
     }
 }

@@ -233,8 +233,12 @@ impl JobQueue {
                 return Ok(permit);
             }
             let before = *self.pool.state.lock();
-            let ready = self.ready(before.in_flight + LOOK_AHEAD).local();
-            let found = self.client.range(ready).await?;
+            let ready = self.ready(before.in_flight + LOOK_AHEAD);
+            let mut found = self.client.range(ready.clone().local()).await?;
+            // A member that has just started may lag. Its claim would strand a job meanwhile.
+            if before.granted == 0 && !found.kvs.is_empty() {
+                found = self.client.range(ready).await?;
+            }
             let revision = found.header.revision;
             let Some(first) = found.kvs.first().map(|it| it.mod_revision) else {
                 self.next_job(revision).await?;
