@@ -50,6 +50,7 @@ pub mod backend;
 pub mod background;
 mod confirmation;
 mod conversions;
+mod http_status;
 pub(crate) mod lazy_call;
 pub mod lazy_request;
 pub mod liveness;

@@ -67,7 +67,7 @@ seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
 // client/recipes/session.rs
 seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 
-// client/recipes/transact/draft.rs
+// client/recipes/transact/request.rs
 seed! { in request: mutant!(M115, txn.when(is_unchanged), txn) }
 
 // client/backend.rs
@@ -118,7 +118,7 @@ seed! { in send:
 }
 
 // client/recipes/transact/group.rs
-seed! { in add: if mutant!(M453, !draft.computed.is_empty(), false) }
+seed! { in add: if mutant!(M453, draft.has_unknown_writes(), false) }
 
 // client/recipes/transact/lane/state.rs
 seed! { in settle: *it <= mutant!(M452, self.ticket_last_current, u64::MAX) }

@@ -233,8 +233,8 @@ pub enum KvError {
         /// The value of that limit.
         limit: u64,
     },
-    /// The cluster has reached its number of prefixes with limits.
-    #[error("too many prefixes with limits, at most {limit} are allowed")]
+    /// The cluster has reached its number of prefixes with limits, or of indexes.
+    #[error("too many prefixes with limits or indexes, at most {limit} are allowed")]
     TooManyPrefixes {
         /// The largest number of such prefixes.
         limit: usize,

@@ -3,13 +3,16 @@
 //!
 //! For the crates of this workspace; applications must not use this module.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::expiry::check_ttl;
+use crate::indexes::{INDEXES_VERSION, KeptIndex};
 use crate::kept::OWNED_RESULTS_VERSION;
 use crate::{
-    CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
-    TxnRequest, TxnResponse, jobs,
+    CommandRequest, CompareResult, CompareTarget, KeySpan, KeyVisitor, KvError, Limits, OpRequest,
+    PutRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse, jobs,
 };
 
 /// The size of the end of a next key: the revision, a hyphen, and a number within the transaction.
@@ -36,6 +39,26 @@ pub struct ExtendedRequest {
     /// Present if the transaction yields to those that have failed before it.
     #[prost(message, optional, tag = "4")]
     pub turn: Option<Turn>,
+    /// What a transaction with a closure adds. Release 0.1.2 ignores it.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub details: Option<Box<TxnDetails>>,
+}
+
+/// The further parts of a transaction that the client has put together.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TxnDetails {
+    /// The reads of the application. The limits count these instead of the comparisons.
+    #[prost(uint32, tag = "1")]
+    pub reads: u32,
+    /// Its writes, which count instead of the operations.
+    #[prost(uint32, tag = "2")]
+    pub writes: u32,
+    /// The comparisons that also need a number of keys in their ranges, by their positions.
+    #[prost(btree_map = "uint32, uint64", tag = "3")]
+    pub key_counts: BTreeMap<u32, u64>,
+    /// The indexes that the client knows.
+    #[prost(message, repeated, tag = "4")]
+    pub indexes: Vec<KeptIndex>,
 }
 
 /// What the state machine adds to a put.
@@ -60,6 +83,9 @@ pub struct PutOptions {
     /// the value is the id of the job before it.
     #[prost(bool, tag = "6")]
     pub is_label: bool,
+    /// Whether the key gets the lease and the time to live of the first compared key beside it.
+    #[prost(bool, tag = "7")]
+    pub ends_with_compared: bool,
 }
 
 /// A change of a decimal number.
@@ -103,6 +129,9 @@ pub struct ReceiptKey {
     /// Release 0.1.2 sends no number.
     #[prost(uint32, optional, tag = "6")]
     pub handle_constraints: Option<u32>,
+    /// The digest of the request in its canonical form, if that is another one.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub canonical: Option<Bytes>,
 }
 
 /// The part that a transaction has in the queue of those that have failed. The queue serves
@@ -193,7 +222,47 @@ impl ExtendedRequest {
                 put.value = sequence(0, number).into();
             }
         });
-        Self { txn, options, receipt: None, turn: None }
+        Self { txn, options, ..Self::default() }
+    }
+
+    /// Returns the indexes that the client knows.
+    pub fn indexes(&self) -> &[KeptIndex] {
+        self.details.as_ref().map_or(&[], |details| &details.indexes)
+    }
+
+    /// Returns the transaction, in which a comparison fails if its range has another number of keys.
+    /// `count` counts those of a span, up to a maximum.
+    ///
+    /// # Errors
+    ///
+    /// Those of `count`.
+    pub fn counted_txn<E>(
+        &self,
+        count: impl Fn(&KeySpan, u64) -> Result<u64, E>,
+    ) -> Result<TxnRequest, E> {
+        let mut txn = self.txn.clone();
+        for (position, expected) in self.details.iter().flat_map(|details| &details.key_counts) {
+            if let Some(compare) = txn.compare.get_mut(*position as usize)
+                && count(&compare.span(), expected.saturating_add(1))? != *expected
+            {
+                compare.target = CompareTarget::Mod.into();
+                compare.result = CompareResult::Less.into();
+                compare.target_union = None;
+            }
+        }
+        Ok(txn)
+    }
+
+    fn check_size(&self, limits: &Limits) -> Result<(), KvError> {
+        let Some(details) = &self.details else { return self.txn.validate(limits) };
+        let is_default = limits.txn_ops_max == Limits::default().txn_ops_max;
+        for (count, limit) in [(details.writes, WRITES_MAX), (details.reads, READS_MAX)] {
+            let limit = if is_default { limit } else { limits.txn_ops_max };
+            if count > limit {
+                return Err(KvError::TooManyOperations { count: count.into(), limit });
+            }
+        }
+        self.txn.validate(&Limits { txn_ops_max: Limits::COMMAND_PARTS_MAX, ..*limits })
     }
 
     /// Returns the puts that have an entry in [`Self::options`], with that entry.
@@ -228,13 +297,14 @@ impl ExtendedRequest {
                 return Err(KvError::MalformedCommand);
             }
         }
+        self.indexes().iter().try_for_each(KeptIndex::check)?;
         self.receipt.as_ref().map_or(Ok(()), |receipt| check_ttl(receipt.ttl_ms))
     }
 }
 
 impl CommandRequest for ExtendedRequest {
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
-        self.txn.validate(limits)?;
+        self.check_size(limits)?;
         if let Some(receipt) = &self.receipt {
             PutRequest::new(receipt.key.clone(), receipt.value.clone().unwrap_or_default())
                 .check(limits)?;
@@ -263,6 +333,7 @@ impl CommandRequest for ExtendedRequest {
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
         self.txn.visit_keys(visit);
+        self.details.iter_mut().flat_map(|it| &mut it.indexes).for_each(|it| it.visit_keys(visit));
         if let Some(receipt) = &mut self.receipt {
             visit(&mut receipt.key, None);
         }
@@ -271,7 +342,14 @@ impl CommandRequest for ExtendedRequest {
     fn since(&self) -> u32 {
         let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
         let labels = self.options.iter().any(|it| it.is_label).then_some(jobs::CLAIMS_VERSION);
-        has_value.then_some(OWNED_RESULTS_VERSION).max(labels).unwrap_or(0)
+        let is_new = self.options.iter().any(|it| it.ends_with_compared)
+            || self.indexes().iter().any(|it| it.layout.is_some())
+            || self.details.iter().any(|it| !it.key_counts.is_empty());
+        has_value
+            .then_some(OWNED_RESULTS_VERSION)
+            .max(labels)
+            .max(is_new.then_some(INDEXES_VERSION))
+            .unwrap_or(0)
     }
 }
 
@@ -327,6 +405,10 @@ pub fn count_puts(ops: &[RequestOp]) -> usize {
     visit_puts(ops, &mut |_| count += 1);
     count
 }
+
+/// What a closure may read and write while `txn_ops_max` has its default.
+const READS_MAX: u32 = 10_000;
+const WRITES_MAX: u32 = 1_000;
 
 const REVISION_DIGITS: usize = 19;
 const NUMBER_DIGITS: usize = 7;

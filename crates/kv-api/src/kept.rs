@@ -7,6 +7,7 @@ use quorate_types::codec::{Output, Record};
 use quorate_types::positional::Wire;
 
 use crate::bookkeeping;
+use crate::extended::ReceiptKey;
 
 /// The cluster version from which results are kept as protobuf, and belong to their users.
 pub const OWNED_RESULTS_VERSION: u32 = 7;
@@ -21,6 +22,34 @@ pub fn append(result: &(impl Record + Wire), cluster_version: u32, out: &mut Vec
         ..OWNED_RESULTS_VERSION => result.put(out),
         _ => result.write_fields(&mut Output::stored(out)),
     }
+}
+
+impl ReceiptKey {
+    /// Returns the start of a kept result: the digest, and the canonical one in a form that release
+    /// 0.1.2 skips before JSON.
+    pub fn stamp(&self, with_canonical: bool) -> Vec<u8> {
+        let canonical = self.canonical.as_deref().filter(|_| with_canonical).map(as_blanks);
+        [&self.digest[..], &canonical.unwrap_or_default()].concat()
+    }
+
+    /// Returns the result in a kept value, unless that belongs to another request.
+    pub fn result_in<'a>(&self, value: &'a [u8], with_canonical: bool) -> Option<&'a [u8]> {
+        let (digest, rest) = bookkeeping::unmarked(value).split_at_checked(self.digest.len())?;
+        if !with_canonical {
+            return (digest == self.digest).then_some(rest);
+        }
+        let canonical = self.canonical.as_ref().unwrap_or(&self.digest);
+        let own = as_blanks(canonical);
+        let stored = rest.split_at_checked(own.len()).filter(|_| rest.starts_with(&own[..1]));
+        let (blanks, result) = stored.unwrap_or((&[], rest));
+        (digest == self.digest || digest == canonical || blanks == own).then_some(result)
+    }
+}
+
+/// Returns a carriage return, and 64 bits of a digest as white space.
+fn as_blanks(digest: &[u8]) -> Vec<u8> {
+    let digits = digest.iter().take(8).flat_map(|byte| [6, 4, 2, 0].map(|shift| byte >> shift & 3));
+    [0].into_iter().chain(digits).map(|digit| b"\r\n\t "[usize::from(digit)]).collect()
 }
 
 /// Returns the value that stands in an idempotency key for a result below [`OWNED_PREFIX`]. It has

@@ -23,10 +23,14 @@ pub mod expiry;
 #[doc(hidden)]
 pub mod extended;
 #[doc(hidden)]
+pub mod follow_up;
+#[doc(hidden)]
 pub mod generation;
 #[doc(hidden)]
 pub mod group;
 mod history;
+#[doc(hidden)]
+pub mod indexes;
 #[doc(hidden)]
 pub mod jobs;
 #[doc(hidden)]

@@ -118,7 +118,9 @@ fn check_txn(
     }
     let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len()) as u64;
     if count > u64::from(ops_max) {
-        return Err(KvError::TooManyOperations { count, limit: ops_max });
+        // The transactions around it have used the rest.
+        let count = count + u64::from(limits.txn_ops_max - ops_max);
+        return Err(KvError::TooManyOperations { count, limit: limits.txn_ops_max });
     }
     // The check above keeps the count within the limit, which is a u32.
     let nested_max = ops_max - count as u32;

@@ -12,6 +12,7 @@ mod dispatch;
 pub(crate) mod execute;
 mod expiry;
 mod extended;
+mod follow_up;
 mod group;
 mod health;
 mod history;

@@ -5,6 +5,7 @@ pub(crate) mod counts;
 pub(crate) mod fronts;
 pub(crate) mod garbage_index;
 pub(crate) mod hash;
+pub(crate) mod indexes;
 pub(crate) mod metadata_cache;
 pub(crate) mod net_changes;
 pub(crate) mod old_range;

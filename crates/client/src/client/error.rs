@@ -140,7 +140,8 @@ impl Error {
             | Self::NotTransferred { .. }
             | Self::NoLeader
             | Self::UnsafeChange { .. }
-            | Self::NotCaughtUp { .. } => true,
+            | Self::NotCaughtUp { .. }
+            | Self::Recipe(RecipeError::IndexNotReady { .. }) => true,
             Self::Refused(cause) => cause.is_retryable(),
             Self::Stopped(_)
             | Self::Recipe(_)

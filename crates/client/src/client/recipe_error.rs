@@ -115,6 +115,14 @@ pub enum RecipeError {
     /// A transaction was given a collection or jobs from a handle with another namespace.
     #[error("the collection or queue has another namespace than the transaction")]
     OtherNamespace,
+    /// An index cannot give a complete result yet.
+    #[error("the index {index:?} is not ready: {reason}")]
+    IndexNotReady {
+        /// The name of the index.
+        index: String,
+        /// What it waits for.
+        reason: String,
+    },
 }
 
 impl RecipeError {

@@ -406,7 +406,22 @@ macro_rules! keys {
     };
 }
 
-keys!(Bytes, Vec<u8>, String, &'static str, &'static [u8]);
+keys!(Bytes, Vec<u8>, String);
+
+/// Does the same for borrowed keys, which it copies.
+macro_rules! borrowed_keys {
+    ($($key:ty),*) => {
+        $(
+            impl From<&$key> for Range {
+                fn from(key: &$key) -> Self {
+                    Self::key(Bytes::copy_from_slice(key.as_ref()))
+                }
+            }
+        )*
+    };
+}
+
+borrowed_keys!(Bytes, Vec<u8>, String, str, [u8]);
 
 /// An operation of a transaction, created by [`put`], [`delete`], [`range`], [`add`](crate::add),
 /// [`put_with_ttl`](crate::put_with_ttl), [`put_next`](crate::put_next) or

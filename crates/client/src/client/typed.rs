@@ -4,12 +4,19 @@ mod changes;
 mod collection;
 mod decoding;
 mod encoding;
+mod fields;
+mod finite;
+mod index;
 mod indexed;
+mod json;
 mod page;
-mod reindex;
+mod query;
+mod status;
+mod term;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::{Compare, DeleteRangeRequest, KeyValue, PutRequest, PutResponse};
@@ -19,15 +26,20 @@ use serde::de::DeserializeOwned;
 pub use changes::{Change, Changes};
 pub use collection::Collection;
 pub use encoding::{Encoding, Json, Malformed};
+use fields::FieldRules;
+pub(crate) use index::writing::IndexViews;
 pub use indexed::Indexed;
-pub use page::{Page, PageQuery};
+pub(crate) use json::canonical_json;
+pub use page::{MalformedValue, Page, PageQuery};
+pub use status::{DuplicateTerm, IndexStatus};
+pub use term::{IndexTerm, IndexTerms, TermRange};
 
 use crate::client::Client;
 use crate::client::cached::Cached;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
-use crate::client::recipes::LiveConfig;
+use crate::client::recipes::{LiveConfig, RecipeError};
 use crate::client::request::{Range, mod_revision, version};
 use crate::client::watch::Watch;
 
@@ -45,15 +57,15 @@ impl Client {
     pub fn typed<T>(&self, prefix: impl Into<String>) -> Typed<T> {
         let client = self.clone();
         let prefix = prefix.into();
-        Typed { client, prefix, encoding: Json, values: PhantomData }
+        Typed { client, prefix, encoding: Json, fields: FieldRules::default(), values: PhantomData }
     }
 }
 
 /// Values of one type that `serde` can serialize and deserialize. Each value has a name below a
 /// common prefix.
 ///
-/// A stored value that cannot be decoded is never skipped: it causes [`Error::Malformed`] with its
-/// key and revision.
+/// A stored value that cannot be decoded causes [`Error::Malformed`] with its key and revision.
+/// Only [`PageQuery::skip_malformed`] goes on past it.
 ///
 /// ```
 /// use quorate::{Config, MemoryData, Node};
@@ -80,11 +92,12 @@ pub struct Typed<T, E = Json> {
     client: Client,
     prefix: String,
     encoding: E,
+    fields: FieldRules,
     values: PhantomData<fn(T) -> T>,
 }
 
 /// A value with its name and revision.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Entry<T> {
     /// The name: the key without the prefix.
     pub name: String,
@@ -106,8 +119,8 @@ impl<T, E> Typed<T, E> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encoded<F: Encoding>(self, encoding: F) -> Typed<T, F> {
-        let Self { client, prefix, .. } = self;
-        Typed { client, prefix, encoding, values: PhantomData }
+        let Self { client, prefix, fields, .. } = self;
+        Typed { client, prefix, encoding, fields, values: PhantomData }
     }
 
     /// Returns the key of the value called `name`.
@@ -182,9 +195,26 @@ impl<T: Serialize, E: Encoding> Typed<T, E> {
     /// [`Error::Malformed`] with revision 0 if the value cannot be encoded, and the errors of
     /// [`Client::put`].
     pub fn put(&self, name: &str, value: &T) -> Pending<PutResponse> {
-        match self.putting(name, value) {
-            Ok(put) => self.client.put_with(put),
-            Err(error) => Pending::ready(Err(error)),
+        self.store(name, value, None)
+    }
+
+    /// Stores a value that is deleted after `ttl`; see [`put_with_ttl`](crate::put_with_ttl).
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::put`] and [`Client::put_with_ttl`].
+    pub fn put_with_ttl(&self, name: &str, value: &T, ttl: Duration) -> Pending<PutResponse> {
+        self.store(name, value, Some(ttl))
+    }
+
+    fn store(&self, name: &str, value: &T, ttl: Option<Duration>) -> Pending<PutResponse> {
+        match (self.encode(name, value), ttl) {
+            (Err(error), _) => Pending::ready(Err(error)),
+            (Ok(put), _) if self.fields.keeps_unknown() => {
+                self.fields.put_merged(&self.client, put, ttl)
+            }
+            (Ok(put), Some(ttl)) => self.client.put_with_ttl(put.key, put.value, ttl),
+            (Ok(put), None) => self.client.put_with(put),
         }
     }
 
@@ -200,8 +230,19 @@ impl<T: Serialize, E: Encoding> Typed<T, E> {
     ///
     /// # Errors
     ///
-    /// [`Error::Malformed`] with revision 0 if the value cannot be encoded.
+    /// [`Error::Malformed`] with revision 0 if the value cannot be encoded, and
+    /// [`RecipeError::InvalidSetting`] with [`Self::keep_unknown_fields`], which has to read.
     pub fn putting(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
+        if self.fields.keeps_unknown() {
+            return Err(RecipeError::invalid(
+                "put",
+                "`putting` would erase unknown fields; use `transact`",
+            ));
+        }
+        self.encode(name, value)
+    }
+
+    fn encode(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
         let key = self.key(name);
         match self.encoding.encode(value) {
             Ok(value) => Ok(PutRequest::new(key, value)),
@@ -279,7 +320,11 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     }
 
     fn reader(&self) -> ValueDecoder<E> {
-        ValueDecoder { prefix: self.prefix.len(), encoding: self.encoding.clone() }
+        ValueDecoder {
+            prefix: self.prefix.len(),
+            fields: self.fields.clone(),
+            encoding: self.encoding.clone(),
+        }
     }
 }
 
@@ -296,8 +341,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
     ///
     /// As [`LiveConfig::open`].
     pub fn live(&self, name: &str, default: T) -> LazyRequest<LiveConfig<T>> {
-        let encoding = self.encoding.clone();
-        LiveConfig::open(&self.client, self.key(name), default, move |value| encoding.decode(value))
+        let reader = self.reader();
+        LiveConfig::open(&self.client, self.key(name), default, move |value| reader.decode(value))
     }
 
     /// Returns a local copy of all values that is updated in the background; see [`Cached`].
@@ -314,8 +359,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
     ///
     /// As [`Client::cached`].
     pub fn cached(&self) -> LazyRequest<Cached<T>> {
-        let encoding = self.encoding.clone();
-        self.client.cached_with(self.prefix.clone(), move |value| encoding.decode(value))
+        let reader = self.reader();
+        self.client.cached_with(self.prefix.clone(), move |value| reader.decode(value))
     }
 }
 
@@ -324,10 +369,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
 struct ValueDecoder<E> {
     /// The length of the prefix in bytes.
     prefix: usize,
+    fields: FieldRules,
     encoding: E,
 }
 
 impl<E: Encoding> ValueDecoder<E> {
+    fn decode<T: DeserializeOwned>(&self, stored: &[u8]) -> Result<T, Malformed> {
+        self.encoding.decode(&self.fields.converted(stored)?)
+    }
+
     fn name(&self, key: &Bytes, revision: i64) -> Result<String, Error> {
         String::from_utf8(key[self.prefix..].to_vec())
             .map_err(|cause| malformed(key.clone(), revision, cause.into()))
@@ -336,7 +386,7 @@ impl<E: Encoding> ValueDecoder<E> {
     fn read<T: DeserializeOwned>(&self, kv: KeyValue) -> Result<Entry<T>, Error> {
         let revision = kv.mod_revision;
         let name = self.name(&kv.key, revision)?;
-        match self.encoding.decode(&kv.value) {
+        match self.decode(&kv.value) {
             Ok(value) => Ok(Entry { name, value, revision }),
             Err(cause) => Err(malformed(kv.key, revision, cause)),
         }
@@ -351,7 +401,13 @@ impl<T, E: Clone> Clone for Typed<T, E> {
     fn clone(&self) -> Self {
         let client = self.client.clone();
         let prefix = self.prefix.clone();
-        Self { client, prefix, encoding: self.encoding.clone(), values: PhantomData }
+        Self {
+            client,
+            prefix,
+            encoding: self.encoding.clone(),
+            fields: self.fields.clone(),
+            values: PhantomData,
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::client::error::Error;
 #[derive(Clone, Debug, Default)]
 pub struct WorkReport(BTreeMap<WorkName, WorkState>);
 
-/// A queue, schedule, delivery or assignment that needs a person. Its `Display` says why.
+/// A queue, schedule, delivery, assignment or index that needs a person. Its `Display` says why.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WorkProblem {
@@ -50,7 +50,7 @@ pub enum WorkFault {
     FailedChanges(u64),
     /// A runner has ended with this error. That lasts until another one of the name starts.
     Ended(Error),
-    /// Nothing can be claimed, because the store refuses that with this error.
+    /// Nothing can be claimed or indexed, because the store refuses that with this error.
     Refused(Error),
     /// So many attempts of the schedule have failed in a row.
     Failing(u32),
@@ -58,6 +58,10 @@ pub enum WorkFault {
     Hung(Duration),
     /// The last completed tick lies so far in the future, and none runs until then.
     Ahead(Duration),
+    /// So many values have a term that belongs to another one in a unique index.
+    Duplicates(u64),
+    /// So many values are missing from an index, because this process cannot decode them.
+    MalformedValues(u64),
 }
 
 /// The entries of all runners of a process. Applications must not use it.
@@ -243,8 +247,14 @@ impl fmt::Display for WorkFault {
             Self::FailedChanges(count) => {
                 write!(f, "changes that were moved aside: {count}; handle and discard them")
             }
+            Self::Duplicates(count) => {
+                write!(f, "duplicates: {count}; change or delete what `index_status` lists")
+            }
+            Self::MalformedValues(count) => {
+                write!(f, "values that cannot be decoded: {count}; `index_status` lists them")
+            }
             Self::Ended(error) => write!(f, "its runner has ended: {error}"),
-            Self::Refused(error) => write!(f, "nothing can be claimed: {error}"),
+            Self::Refused(error) => write!(f, "nothing can be claimed or indexed: {error}"),
             Self::Failing(count) => write!(f, "failed attempts in a row: {count}; see the log"),
             Self::Hung(time) => write!(
                 f,

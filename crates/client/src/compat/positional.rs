@@ -47,6 +47,7 @@ wire_enum! {
         12 => ClaimLost { name, token },
         13 => InvalidSetting { setting, reason },
         14 => OtherNamespace,
+        15 => IndexNotReady { index, reason },
     }
     Progress {
         0 => CatchingUp { applied, commit },

@@ -124,6 +124,7 @@ proto_enum! {
         13 => ClaimLost { 1: name, 2: token },
         14 => InvalidSetting { 1: setting, 2: reason },
         15 => OtherNamespace,
+        16 => IndexNotReady { 1: index, 2: reason },
     }
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },

@@ -12,37 +12,8 @@ use super::labels::{
     unique_key,
 };
 use super::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, postponed_key, split};
+use crate::follow_up::{FollowUp, LiveKeys};
 use crate::key_after;
-
-/// The keys within the running command. Each method fails only if the state cannot be used.
-pub trait JobKeys {
-    /// That failure.
-    type Error;
-
-    /// Returns whether a key exists.
-    ///
-    /// # Errors
-    ///
-    /// See the trait.
-    fn has(&self, key: &[u8]) -> Result<bool, Self::Error>;
-
-    /// Returns the value of a key.
-    ///
-    /// # Errors
-    ///
-    /// See the trait.
-    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, Self::Error>;
-
-    /// Returns the first key of a range.
-    ///
-    /// # Errors
-    ///
-    /// See the trait.
-    fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, Self::Error>;
-}
-
-/// The new value of each key; `None` deletes it.
-pub type JobWrites = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The labelled jobs and the groups that the running command has changed.
 #[derive(Debug, Default)]
@@ -89,7 +60,7 @@ impl JobChanges {
     /// # Errors
     ///
     /// Those of `keys`.
-    pub fn note_restoring<K: JobKeys>(
+    pub fn note_restoring<K: LiveKeys>(
         &mut self,
         keys: &K,
         changed: &[u8],
@@ -143,8 +114,8 @@ impl JobChanges {
     /// # Errors
     ///
     /// Those of `keys`.
-    pub fn settle<K: JobKeys>(mut self, stored: &K, revision: i64) -> Result<JobWrites, K::Error> {
-        let mut draft = JobDraft { stored, writes: JobWrites::new() };
+    pub fn settle<K: LiveKeys>(mut self, stored: &K, revision: i64) -> Result<FollowUp, K::Error> {
+        let mut draft = JobDraft { stored, writes: FollowUp::new() };
         let keys = &mut draft;
         for (folder, id) in std::mem::take(&mut self.jobs) {
             self.settle_job(keys, &folder, &id)?;
@@ -164,7 +135,7 @@ impl JobChanges {
         Ok(draft.writes)
     }
 
-    fn settle_job<K: JobKeys>(
+    fn settle_job<K: LiveKeys>(
         &mut self,
         keys: &mut JobDraft<'_, K>,
         folder: &[u8],
@@ -200,7 +171,7 @@ impl JobChanges {
 /// # Errors
 ///
 /// Those of `keys`.
-pub fn label_of<K: JobKeys>(
+pub fn label_of<K: LiveKeys>(
     keys: &K,
     (folder, id): (&[u8], &[u8]),
 ) -> Result<Option<JobLabel>, K::Error> {
@@ -210,10 +181,10 @@ pub fn label_of<K: JobKeys>(
 /// The stored keys with the writes so far above them.
 struct JobDraft<'a, K> {
     stored: &'a K,
-    writes: JobWrites,
+    writes: FollowUp,
 }
 
-impl<K: JobKeys> JobDraft<'_, K> {
+impl<K: LiveKeys> JobDraft<'_, K> {
     fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), K::Error> {
         match value.is_some() || self.stored.has(&key)? {
             true => self.writes.insert(key, value),
@@ -223,7 +194,7 @@ impl<K: JobKeys> JobDraft<'_, K> {
     }
 }
 
-impl<K: JobKeys> JobKeys for JobDraft<'_, K> {
+impl<K: LiveKeys> LiveKeys for JobDraft<'_, K> {
     type Error = K::Error;
 
     fn has(&self, key: &[u8]) -> Result<bool, K::Error> {
@@ -253,7 +224,7 @@ struct OpenGroup<'a, 's, K> {
     has_ready: bool,
 }
 
-impl<K: JobKeys> OpenGroup<'_, '_, K> {
+impl<K: LiveKeys> OpenGroup<'_, '_, K> {
     fn settle(&mut self, mut changes: GroupChanges, revision: i64) -> Result<(), K::Error> {
         let has_lost_record = self.record.admitted.is_empty() && changes.due.is_empty();
         self.keep_running(&mut changes)?;

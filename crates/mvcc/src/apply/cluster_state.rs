@@ -12,6 +12,7 @@ use crate::auth::rows::AuthRows;
 use crate::expiry::ExpiryTable;
 use crate::history::holds::HoldSet;
 use crate::history::timeline::Timeline;
+use crate::keys::indexes::IndexTable;
 use crate::keys::turns::{TURNS_KEY, TurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
@@ -34,6 +35,7 @@ pub(crate) struct ClusterState {
     pub(crate) receipts: ReceiptTable,
     pub(crate) expiry: ExpiryTable,
     pub(crate) turns: TurnQueue,
+    pub(crate) indexes: IndexTable,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -53,6 +55,7 @@ impl ClusterState {
             accounts: PrefixAccounts::load(view)?,
             receipts: ReceiptTable::load(view)?,
             expiry: ExpiryTable::load(view)?,
+            indexes: IndexTable::load(view)?,
             turns: TurnQueue::load(view.get(META, TURNS_KEY)?)?,
         })
     }
@@ -122,6 +125,7 @@ impl ClusterState {
         self.receipts.write_changed(batch);
         self.expiry.write_changed(batch);
         self.turns.write_changed(batch);
+        self.indexes.write_changed(batch);
         let limits = self.accounts.write_changed(batch);
         alarms || comparison || members || limits
     }

@@ -58,8 +58,7 @@ impl Execution<'_, '_> {
         let before = *self.head;
         let executed = self.dispatch(command, since).and_then(|response| {
             self.cluster.accounts.check()?;
-            // No limit may keep the next job of a group from starting.
-            self.settle_jobs().map(|()| response)
+            self.settle(command).map(|()| response)
         });
         let result = match executed {
             Ok(response) => Ok(response),
@@ -85,18 +84,8 @@ impl Execution<'_, '_> {
         }
         self.head.check_after(&before);
         self.reset_changes();
-        let deferred = std::mem::take(&mut self.deferred);
-        if result.is_ok() && !deferred.is_empty() {
-            if let Err(RequestError::Failed(cause)) = self.write_jobs(deferred) {
-                return Err(cause);
-            }
-            self.end_command(true);
-            self.head.revision = self.revision();
-            self.cluster
-                .timeline
-                .note_user(self.head.revision, self.caller.user().unwrap_or_default());
-            self.reset_changes();
-        }
+        self.write_deferred(result.is_ok())?;
+        self.cluster.indexes.end_command(result.is_ok());
         Ok(result)
     }
 

@@ -1,6 +1,7 @@
 //! Execution of a single command.
 
-use quorate_kv_api::jobs::groups::{JobChanges, JobWrites};
+use quorate_kv_api::follow_up::FollowUp;
+use quorate_kv_api::jobs::groups::JobChanges;
 use quorate_kv_api::protocol::CommandRow;
 use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
@@ -44,8 +45,8 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) room: ResponseRoom,
     /// The labelled jobs that it has changed.
     pub(super) jobs: JobChanges,
-    /// What follows from them in a revision of its own.
-    pub(super) deferred: JobWrites,
+    /// What follows from it in a revision of its own.
+    pub(super) deferred: FollowUp,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,
 }
@@ -67,7 +68,7 @@ impl<'a, 'p> Execution<'a, 'p> {
             caller: Caller::default(),
             room,
             jobs: JobChanges::default(),
-            deferred: JobWrites::new(),
+            deferred: FollowUp::new(),
             changes: 0,
         }
     }

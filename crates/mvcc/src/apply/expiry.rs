@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::expiry::{RenewRequest, TickRequest, is_claim};
-use quorate_kv_api::jobs::groups::JobKeys as _;
+use quorate_kv_api::follow_up::LiveKeys as _;
 use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, jobs, key_after};
 use quorate_storage::KeyRange;
 
@@ -120,7 +120,7 @@ impl Execution<'_, '_> {
         let Some(ready) = jobs::ready_key(key) else { return Ok(()) };
         let job = jobs::split(&ready, jobs::READY).expect("it is the key of a ready job");
         let label = self.label(job)?;
-        if self.jobs.note_due(job, label, state.clone()) || self.has(&ready)? {
+        if self.jobs.note_due(job, label, state.clone()) || self.changeset.has(&ready)? {
             return Ok(());
         }
         self.set(ready, Some(state))

@@ -4,22 +4,28 @@
 use quorate_kv_api::extended::{
     ExtendedRequest, ExtendedResponse, PutOptions, count_puts, key_at_revision,
 };
+use quorate_kv_api::indexes::KeptIndex;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
     KeyValue, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 
-use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
 use crate::expiry::KeyTimer;
 use crate::keys::record::KeyTtl;
+use crate::keys::response::visit_current;
 use crate::keys::source::Source as _;
 use crate::keys::turns::written_keys;
 use crate::keys::txn::{Path, check};
+use crate::{Operation, RequestError};
 
 impl Execute for ExtendedRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         self.check_options()?;
+        for access in self.indexes().iter().filter_map(KeptIndex::access) {
+            execution.authorize(&execution.caller, Operation::Apply(&access))?;
+        }
+        execution.cluster.indexes.tracker.begin(self)?;
         let mut response = match &self.receipt {
             Some(receipt) => execution.extended_once(self, receipt)?,
             None => execution.extended(self)?,
@@ -37,7 +43,15 @@ impl Execution<'_, '_> {
         &mut self,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, RequestError> {
-        let mut path = Path::evaluate(&*self.changeset, &request.txn)?;
+        let mut txn = request.counted_txn(|span, max| {
+            let mut count = 0;
+            visit_current(&*self.changeset, span, |_, _| {
+                count += 1;
+                Ok(count < max)
+            })
+            .map(|_| count)
+        })?;
+        let mut path = Path::evaluate(&*self.changeset, &txn)?;
         let failed_comparison = path.failed_comparison.map(|index| index as u32);
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };
         if let Some(turn) = &request.turn {
@@ -46,7 +60,6 @@ impl Execution<'_, '_> {
             self.cluster.turns.note(turn, response.yielded.as_ref(), failed);
         }
         if response.yielded.is_none() {
-            let mut txn = request.txn.clone();
             let mut puts = ComputedPuts::new();
             self.compute(&mut txn, &mut path, &mut &request.options[..], &mut puts)?;
             check(&*self.changeset, self.head, &txn, &mut path)?;
@@ -79,7 +92,12 @@ impl Execution<'_, '_> {
             for op in ops {
                 match &mut op.request {
                     Some(OpRequest::Put(put)) => {
-                        let own = options.split_off_first().copied().unwrap_or_default();
+                        let mut own = options.split_off_first().copied().unwrap_or_default();
+                        if let Some(compare) =
+                            txn.compare.first().filter(|_| own.ends_with_compared)
+                        {
+                            own.ttl_ms = self.share_expiry(put, &compare.key)?;
+                        }
                         puts.push((own, self.compute_put(put, &own)?));
                     }
                     Some(OpRequest::Txn(nested)) => self.compute(nested, path, options, puts)?,
@@ -88,6 +106,22 @@ impl Execution<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Gives a put the lease of another key, if the caller may use it. Returns its time to live.
+    fn share_expiry(
+        &self,
+        put: &mut PutRequest,
+        other: &[u8],
+    ) -> Result<Option<u64>, RequestError> {
+        let Some(header) = self.changeset.live_header(other)? else { return Ok(None) };
+        let leased = put.clone().lease(header.attributes.lease);
+        match self.authorize(&self.caller, Operation::Apply(&leased.clone().into())) {
+            Ok(()) => *put = leased,
+            Err(RequestError::Refused(_)) => {}
+            Err(failure) => return Err(failure),
+        }
+        Ok(self.timer(other, &header)?.map(|timer| timer.ttl().ttl_ms))
     }
 
     /// Fills in one put. Returns the timer that it keeps.

@@ -61,17 +61,18 @@ impl Execution<'_, '_> {
     ) -> Result<ExtendedResponse, RequestError> {
         let is_permitted = self.authorize_key(&self.caller, &receipt.key).is_ok();
         let home = ResultHome { owned: self.owned_key(receipt), is_permitted };
+        let with_canonical = self.cluster.members().version() >= OWNED_RESULTS_VERSION;
         if let Some(first) = self.first_result(receipt, &home)? {
             let reused = KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
             return Ok(ExtendedResponse {
                 is_repeated: true,
-                ..repeat(receipt, first).ok_or(reused)?
+                ..repeat(receipt, first, with_canonical).ok_or(reused)?
             });
         }
         if receipt.only_repeats {
             return Err(KvError::KeyNotFound.into());
         }
-        let mut value = receipt.digest.to_vec();
+        let mut value = receipt.stamp(with_canonical);
         if let Some(given) = &receipt.value {
             let response = self.extended(request)?;
             if response.txn.succeeded {
@@ -187,8 +188,8 @@ impl Execution<'_, '_> {
 }
 
 /// Returns the response to a repetition; `None` if the request is refused.
-fn repeat(receipt: &ReceiptKey, first: KeyValue) -> Option<ExtendedResponse> {
-    let result = bookkeeping::unmarked(&first.value).strip_prefix(&receipt.digest[..])?;
+fn repeat(receipt: &ReceiptKey, first: KeyValue, with_canonical: bool) -> Option<ExtendedResponse> {
+    let result = receipt.result_in(&first.value, with_canonical)?;
     if receipt.value.is_none() {
         return codec::decode(first.value.slice_ref(result));
     }

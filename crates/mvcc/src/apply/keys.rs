@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest, OpResponse,
-    PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
-    key_after,
+    ChangeKind, DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest,
+    OpResponse, PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse, key_after,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -59,6 +59,7 @@ impl Execution<'_, '_> {
     pub(super) fn put(&mut self, request: &PutRequest) -> Result<PutResponse, RequestError> {
         let key = &request.key;
         let (old, record) = self.old(key, request.ignore_value || request.prev_kv)?;
+        self.note_indexed(key, old.map_or(ChangeKind::Created, |_| ChangeKind::Updated))?;
         let revision = self.next_revision();
         let mut attributes =
             Attributes { create_revision: revision.main, version: 1, lease: request.lease };
@@ -201,6 +202,7 @@ impl Execution<'_, '_> {
         header: &LiveHeader,
         record: &Bytes,
     ) -> Result<(), StoreError> {
+        self.note_indexed(key, ChangeKind::Deleted)?;
         let revision = self.next_revision();
         assert!(
             header.revision.main <= revision.main,

@@ -206,13 +206,8 @@ impl Execution<'_, '_> {
 
     fn put_back(&mut self, wanted: Difference, counts: &mut Restored) -> Result<(), RequestError> {
         if self.has_labels() {
-            let mut jobs = std::mem::take(&mut self.jobs);
-            jobs.note_restoring(
-                self,
-                &wanted.key,
-                wanted.after.as_ref().map(|it| it.value.clone()),
-            )?;
-            self.jobs = jobs;
+            let value = wanted.after.as_ref().map(|it| it.value.clone());
+            self.jobs.note_restoring(&*self.changeset, &wanted.key, value)?;
         }
         if let Some(old) = wanted.after {
             let ttl = self.former_ttl(&old)?;

@@ -188,7 +188,7 @@ fn of_extended(
     check: &mut impl FnMut(Need<'_>) -> AuthTarget,
 ) -> AuthTarget {
     // The rule for an idempotency key depends on the cluster version: `authorize_once` has it.
-    let ExtendedRequest { txn, receipt: _, options: _, turn: _ } = request;
+    let ExtendedRequest { txn, receipt: _, options: _, turn: _, details: _ } = request;
     of_txn(txn, check)?;
     for (put, options) in request.puts() {
         if options.addition.is_some() {

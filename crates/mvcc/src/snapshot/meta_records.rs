@@ -7,6 +7,7 @@ use crate::expiry::{self, EXPIRY_PREFIX};
 use crate::history::holds::{HOLD_PREFIX, Hold};
 use crate::history::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
 use crate::keys::bump::{self, BUMP_KEY};
+use crate::keys::indexes::{INDEX_PREFIX, decode_layout};
 use crate::keys::turns::{TURNS_KEY, TurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
@@ -39,6 +40,7 @@ pub(crate) fn check_record(
         _ if key.starts_with(EXPIRY_PREFIX) => expiry::check_record(key, &record),
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
         _ if key.starts_with(HOLD_PREFIX) => Hold::decode(key, &record).map(|_| ()),
+        _ if key.starts_with(INDEX_PREFIX) => decode_layout(key, record).map(|_| ()),
         _ if key.starts_with(LIMIT_PREFIX) => without_usage(key, &record).map(|_| ()),
         _ if key.starts_with(RECEIPTS_PREFIX) => ReceiptTable::default().add_row(key, &record),
         _ if key.starts_with(AUTH_PREFIX) => AuthRows::default().add(key, &record),
@@ -46,9 +48,9 @@ pub(crate) fn check_record(
     }
 }
 
-/// Returns whether a record belongs to the timeline, a timer, a hold or the limits of a prefix.
+/// Returns whether a record belongs to the timeline, a timer, a hold, an index or a limit.
 /// These stay with the keys when the keys move to another cluster.
 pub(crate) fn is_native_record(key: &[u8]) -> bool {
-    let prefixes = [STRETCH_PREFIX, HOLD_PREFIX, LIMIT_PREFIX];
+    let prefixes = [STRETCH_PREFIX, HOLD_PREFIX, INDEX_PREFIX, LIMIT_PREFIX];
     key == TIMELINE_KEY || prefixes.iter().any(|prefix| key.starts_with(prefix))
 }

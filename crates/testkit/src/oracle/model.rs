@@ -16,6 +16,7 @@ mod comparison;
 mod deliveries;
 mod expiry;
 mod extended;
+mod follow_up;
 mod group;
 mod hash;
 mod idempotency;
@@ -37,6 +38,8 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::follow_up::FollowUp;
+use quorate_kv_api::indexes::IndexTracker;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
     AlarmMember, Caller, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest, KeyValue,
@@ -80,6 +83,8 @@ pub(crate) struct Model {
     native: native::Native,
     receipts: receipts::ModelReceipts,
     timers: expiry::ModelTimers,
+    indexes: IndexTracker,
+    deferred: FollowUp,
     turns: Vec<extended::ModelWaiter>,
     comparison: HashRound,
     /// Members that differ according to comparisons of hashes.
@@ -125,6 +130,8 @@ impl Model {
             native: native::Native::new(),
             receipts: receipts::ModelReceipts::default(),
             timers: expiry::ModelTimers::default(),
+            indexes: IndexTracker::default(),
+            deferred: FollowUp::new(),
             turns: Vec::new(),
             comparison: HashRound::default(),
             suspects: Vec::new(),
@@ -235,19 +242,13 @@ impl Model {
                 self.check_alarms(command)?;
                 self.carry_out(caller, command, id)
             });
-        self.settle_jobs(result.is_ok());
+        self.settle(proposal.command.as_ref(), result.is_ok());
         let changed = self.changes > 0;
         self.revision = self.present();
         if changed {
             self.note_caller(&proposal.caller);
         }
-        let deferred = std::mem::take(&mut self.timers.deferred);
-        if !deferred.is_empty() {
-            self.changes = 0;
-            self.write_jobs(deferred);
-            self.revision = self.present();
-            self.note_caller(&proposal.caller);
-        }
+        self.write_deferred(caller, result.is_ok());
         self.leases.note(self.next_moment());
         CommandEffect { result, changed }
     }
@@ -334,6 +335,7 @@ impl Model {
     }
 
     fn record(&mut self, key: &Bytes, now: Option<KeyValue>) {
+        self.note_indexed(key, now.is_some());
         let main = self.revision + 1;
         let before = self.versions.get(key, self.revision).cloned();
         self.history.push(ModelChange::new((main, self.changes), key, now.clone(), before));

@@ -112,7 +112,9 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Jobs<T> {
     pub fn json(client: &Client, name: impl Into<String>) -> Self {
         Self {
             queue: Jobs::new(client, name).queue,
-            encode: |payload| Ok(serde_json::to_vec(payload)?.into()),
+            encode: |payload| {
+                Ok(crate::typed::Encoding::encode(&crate::typed::Json, payload)?.into())
+            },
             decode: |bytes| Ok(serde_json::from_slice(&bytes)?),
         }
     }

@@ -15,6 +15,7 @@ mod lane;
 mod nesting;
 #[cfg(feature = "serde")]
 mod once;
+mod request;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
 pub use self::handle::AsyncTransaction;
@@ -59,8 +60,10 @@ impl Client {
     ///   attempts.
     /// - [`Error::Overloaded`] if 32,768 callers queue already. The others wait as long as their
     ///   queue moves, also beyond the request timeout.
-    /// - The errors of [`Txn::commit`](crate::Txn::commit). Each key and range that was read counts
-    ///   as a comparison. If [`Error::is_outcome_unknown`], the writes may have been applied.
+    /// - [`KvError::TooManyOperations`](crate::error::KvError::TooManyOperations) beyond 10,000
+    ///   reads or 1,000 writes; see [`Limits::txn_ops_max`](quorate_kv_api::Limits::txn_ops_max).
+    /// - The errors of [`Txn::commit`](crate::Txn::commit). If [`Error::is_outcome_unknown`], the
+    ///   writes may have been applied.
     // With `AsyncFnMut`, the compiler cannot show that the future of a borrowing closure is `Send`.
     pub fn transact<T, E, F>(
         &self,

@@ -44,14 +44,20 @@ impl IdempotencyKey {
         Self { kept_for, ..self }
     }
 
-    /// Returns where the result of an encoded request is kept.
-    pub(crate) fn receipt(&self, client: &Client, request: &[u8]) -> Result<ReceiptKey, KvError> {
+    /// Returns where the result of an encoded request, with its canonical form, is kept.
+    pub(crate) fn receipt(
+        &self,
+        client: &Client,
+        request: &[u8],
+        canonical: Option<Vec<u8>>,
+    ) -> Result<ReceiptKey, KvError> {
         if self.name.is_empty() {
             return Err(KvError::EmptyKey);
         }
         Ok(ReceiptKey {
             key: [&self.prefix[..], &self.name].concat().into(),
-            digest: Bytes::copy_from_slice(&sha1_smol::Sha1::from(request).digest().bytes()),
+            digest: digest(request),
+            canonical: canonical.as_deref().filter(|it| *it != request).map(digest),
             ttl_ms: whole_millis(self.kept_for),
             only_repeats: false,
             value: None,
@@ -64,6 +70,10 @@ impl<T: AsRef<str>> From<T> for IdempotencyKey {
     fn from(name: T) -> Self {
         Self::new(name.as_ref())
     }
+}
+
+fn digest(request: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&sha1_smol::Sha1::from(request).digest().bytes())
 }
 
 const PREFIX: &str = "/quorate/requests/";

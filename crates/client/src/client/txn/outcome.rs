@@ -61,6 +61,8 @@ impl Txn {
     /// process, returns the first result and changes nothing. So it is safe to repeat after any
     /// error, also after an unknown outcome.
     ///
+    /// With the feature `serde`, JSON values are compared as by `Client::transact_once`.
+    ///
     /// A failed comparison and a refused [`add`](crate::add) are results, too. Other refusals, such
     /// as a missing permission or a full quota, leave the key unused.
     ///
@@ -79,12 +81,31 @@ impl Txn {
     pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
         let at_least = self.at_least;
         let (client, mut request) = self.into_extended();
-        match key.into().receipt(&client, &request.encode_to_vec()) {
+        match key.into().receipt(&client, &request.encode_to_vec(), canonical(&request)) {
             Ok(receipt) => request.receipt = Some(Box::new(receipt)),
             Err(refused) => return Pending::ready(Err(refused.into())),
         }
         once_reached(client, at_least, |client| write_or_repeat(client, request)).then(outcome)
     }
+}
+
+/// Encodes a request with its JSON values in their canonical form, unless it has none.
+#[cfg(feature = "serde")]
+fn canonical(request: &ExtendedRequest) -> Option<Vec<u8>> {
+    let mut request = request.clone();
+    let mut has_json = false;
+    quorate_kv_api::extended::visit_puts_mut(&mut request.txn, &mut |put| {
+        if let Some(json) = crate::client::typed::canonical_json(&put.value) {
+            put.value = json.into();
+            has_json = true;
+        }
+    });
+    has_json.then(|| request.encode_to_vec())
+}
+
+#[cfg(not(feature = "serde"))]
+fn canonical(_: &ExtendedRequest) -> Option<Vec<u8>> {
+    None
 }
 
 /// Sends a request. If a limit refuses it, there may still be a result to repeat.

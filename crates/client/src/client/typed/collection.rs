@@ -1,14 +1,25 @@
 //! Typed values in transactions, which also keep their indexes.
 
-use quorate_kv_api::KeyValue;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::indexes::INDEXES_VERSION;
+use quorate_kv_api::{KeyValue, KvError, PutRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::indexed::Index;
-use super::{Encoding, Typed};
+use super::fields::catch_panic;
+use super::index::writing::TermChange;
+use super::index::{Index, OpenIndex, ValueTerms};
+use super::{Encoding, Malformed, Typed, malformed};
+use crate::client::Client;
+use crate::client::computed::put_with_ttl;
 use crate::client::error::Error;
-use crate::client::recipes::{AsyncTransaction, RecipeError};
-use crate::client::request::{delete, put};
+use crate::client::recipes::AsyncTransaction;
+#[cfg(doc)]
+use crate::client::recipes::RecipeError;
+use crate::client::request::{TxnOp, delete, put};
 
 /// Values that a transaction can read and write: a [`Typed`] or an [`Indexed`](super::Indexed).
 /// Applications cannot implement it.
@@ -45,36 +56,47 @@ impl AsyncTransaction {
     ///
     /// [`Error::Malformed`], [`RecipeError::OtherNamespace`], and the errors of [`Self::read`].
     pub async fn get<C: Collection>(
-        &mut self,
+        &self,
         collection: &C,
         name: &str,
     ) -> Result<Option<C::Value>, Error> {
         let values = collection.values();
         self.client.check_same_namespace(&values.client)?;
         let key = values.key(name);
-        let Some(value) = self.read(&key).await? else { return Ok(None) };
-        let mod_revision = self.revision_of(key.as_bytes());
-        let kv = KeyValue { key: key.into(), value, mod_revision, ..KeyValue::default() };
-        Ok(Some(values.reader().read(kv)?.value))
+        let stored = self.read(&key).await?;
+        stored.map(|it| Ok(values.reader().read(self.as_read(key.into(), it))?.value)).transpose()
     }
 
-    /// Stores a value, and updates the indexes of the collection.
+    /// Stores a value, and updates the indexes of the collection. It counts as one write.
     ///
     /// # Errors
     ///
-    /// [`RecipeError::NotUnique`], and the errors of [`Self::get`]. Nothing is buffered then.
+    /// [`RecipeError::NotUnique`], [`Error::Malformed`] if the value could not be read back, and
+    /// the errors of [`Self::get`]. Nothing is buffered then.
     pub async fn put<C: Collection>(
         &mut self,
         collection: &C,
         name: &str,
         value: &C::Value,
     ) -> Result<(), Error> {
-        let request = collection.values().putting(name, value)?;
-        let terms = terms_of(collection, Some(value));
-        self.check_unique(collection, name, &terms).await?;
-        self.replace_entries(collection, name, &terms).await?;
-        self.write(request);
-        Ok(())
+        let request = collection.values().encode(name, value)?;
+        self.store(collection, request, None).await
+    }
+
+    /// Stores a value that is deleted after `ttl`, with its entries in the indexes.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::put`]. With indexes, [`KvError::NotKnownToAll`] below cluster version 7.
+    pub async fn put_with_ttl<C: Collection>(
+        &mut self,
+        collection: &C,
+        name: &str,
+        value: &C::Value,
+        ttl: Duration,
+    ) -> Result<(), Error> {
+        let request = collection.values().encode(name, value)?;
+        self.store(collection, request, Some(ttl)).await
     }
 
     /// Deletes a value, and its entries in the indexes.
@@ -83,77 +105,105 @@ impl AsyncTransaction {
     ///
     /// As [`Self::get`].
     pub async fn delete<C: Collection>(&mut self, collection: &C, name: &str) -> Result<(), Error> {
-        self.replace_entries(collection, name, &terms_of(collection, None)).await?;
-        self.write(collection.values().deleting(name));
-        Ok(())
+        self.client.check_same_namespace(&collection.values().client)?;
+        self.replace(collection, collection.values().key(name).into(), None, None).await
     }
 
-    /// Returns the term of a stored value in each index. One that cannot be decoded has none, so
-    /// that it can be replaced.
-    async fn stored_terms<C: Collection>(
+    pub(super) async fn store<C: Collection>(
         &mut self,
         collection: &C,
-        name: &str,
-    ) -> Result<Vec<Option<String>>, Error> {
-        match self.get(collection, name).await {
-            Err(Error::Malformed { .. }) => Ok(terms_of(collection, None)),
-            other => Ok(terms_of(collection, other?.as_ref())),
-        }
-    }
-
-    /// Refuses terms that another value has. An entry alone does not count, as it may be outdated.
-    pub(super) async fn check_unique<C: Collection>(
-        &mut self,
-        collection: &C,
-        name: &str,
-        terms: &[Option<String>],
-    ) -> Result<(), Error> {
-        for (index, term) in collection.indexes().iter().zip(terms) {
-            let (true, Some(term)) = (index.is_unique, term) else { continue };
-            let Some(owner) = self.read(index.key(term, name)).await? else { continue };
-            let owner = String::from_utf8_lossy(&owner).into_owned();
-            if owner != name
-                && self.get(collection, &owner).await?.is_some_and(|it| index.matches(&it, term))
-            {
-                let index = index.name.clone();
-                return Err(RecipeError::NotUnique { index, term: term.clone(), owner }.into());
-            }
-        }
-        Ok(())
-    }
-
-    /// Makes the indexes have these terms for a name. It writes only the entries that differ.
-    pub(super) async fn replace_entries<C: Collection>(
-        &mut self,
-        collection: &C,
-        name: &str,
-        terms: &[Option<String>],
+        request: PutRequest,
+        ttl: Option<Duration>,
     ) -> Result<(), Error> {
         self.client.check_same_namespace(&collection.values().client)?;
-        if terms.is_empty() {
-            return Ok(());
-        }
-        let stored = self.stored_terms(collection, name).await?;
-        let mut writes: Vec<crate::api::TxnOp> = Vec::new();
-        for ((index, old), new) in collection.indexes().iter().zip(&stored).zip(terms) {
-            if let Some(term) = old {
-                let key = index.key(term, name);
-                let exists = self.read(&key).await?.as_deref() == Some(name.as_bytes());
-                if exists && old == new {
-                    continue;
-                }
-                writes.extend(exists.then(|| delete(key).into()));
+        // Without marks, a value that a later put makes permanent would lose its entries.
+        if ttl.is_some()
+            && !collection.indexes().is_empty()
+            && self.client.backend.cluster_version() < INDEXES_VERSION
+        {
+            self.client.confirm_revision().await?;
+            if !self.client.reaches_version(INDEXES_VERSION).await? {
+                return Err(KvError::NotKnownToAll.into());
             }
-            writes.extend(new.as_ref().map(|it| put(index.key(it, name), name.to_owned()).into()));
         }
-        writes.into_iter().for_each(|write| self.write(write));
+        let value = collection.values().fields.merged(self, &request).await?;
+        self.replace(collection, request.key, Some(value), ttl).await
+    }
+
+    /// Writes a value with the entries that differ.
+    async fn replace<C: Collection>(
+        &mut self,
+        collection: &C,
+        key: Bytes,
+        value: Option<Bytes>,
+        ttl: Option<Duration>,
+    ) -> Result<(), Error> {
+        let indexes = collection.indexes();
+        let name = key.slice(collection.values().prefix.len()..);
+        let new = terms_of(collection, value.as_ref())
+            .map_err(|cause| malformed(key.clone(), 0, cause))?;
+        let stored =
+            if indexes.is_empty() { None } else { self.read_uncounted(key.clone()).await? };
+        // A value that cannot be decoded can be replaced. The keeper removes its entries.
+        let old = catch_panic(|| terms_of(collection, stored.as_ref()).ok()).unwrap_or(None);
+        let unknown = ValueTerms::new();
+        let mut all = Vec::new();
+        for (position, index) in indexes.iter().enumerate() {
+            let old = old.as_ref().map_or(&unknown, |old| &old[position]);
+            let change =
+                TermChange { name: &name, old, new: &new[position], expires: ttl.is_some() };
+            all.push(
+                index.open(collection.values(), &self.client).entry_writes(self, change).await?,
+            );
+        }
+        let mut kept = Vec::new();
+        let draft = self.writing();
+        for (index, writes) in indexes.iter().zip(all) {
+            let deletions = writes.deleted.iter().map(|key| (key, delete(key.clone()).into()));
+            let puts = writes.put.iter().map(|key| (key, expiring(key.clone(), name.clone(), ttl)));
+            for (key, op) in deletions.chain(puts) {
+                draft.write(op);
+                draft.kept.insert(key.clone(), vec![index.keys.record.clone()]);
+            }
+            kept.extend((old.is_some() && !writes.is_partial).then(|| index.keys.record.clone()));
+        }
+        // An earlier write that lacked an index has left its entries.
+        if draft.writes.contains_key(&key) {
+            kept.retain(|record| draft.kept.get(&key).is_some_and(|it| it.contains(record)));
+        }
+        self.write(value.map_or(delete(key.clone()).into(), |it| expiring(key.clone(), it, ttl)));
+        self.writing().kept.extend((!kept.is_empty()).then_some((key, kept)));
         Ok(())
+    }
+
+    pub(super) fn as_read(&self, key: Bytes, value: Bytes) -> KeyValue {
+        KeyValue { mod_revision: self.revision_of(&key), key, value, ..KeyValue::default() }
     }
 }
 
-pub(super) fn terms_of<C: Collection>(
+impl<T: DeserializeOwned + 'static> Index<T> {
+    pub(super) fn open<E: Encoding>(&self, values: &Typed<T, E>, client: &Client) -> OpenIndex {
+        let reader = values.reader();
+        let terms = self.terms.clone();
+        let terms = move |stored: &[u8]| catch_panic(|| Ok(terms(&reader.decode(stored)?)))?;
+        OpenIndex { client: client.clone(), keys: self.keys.clone(), terms: Arc::new(terms) }
+    }
+}
+
+/// Returns the terms of an encoded value in each index.
+fn terms_of<C: Collection>(
     collection: &C,
-    value: Option<&C::Value>,
-) -> Vec<Option<String>> {
-    collection.indexes().iter().map(|index| value.and_then(&*index.term)).collect()
+    value: Option<&Bytes>,
+) -> Result<Vec<ValueTerms>, Malformed> {
+    let value: Option<C::Value> =
+        value.map(|it| collection.values().reader().decode(it)).transpose()?;
+    let terms = collection.indexes().iter().map(|index| value.as_ref().map(&*index.terms));
+    Ok(terms.map(Option::unwrap_or_default).collect())
+}
+
+pub(super) fn expiring(key: Bytes, value: Bytes, ttl: Option<Duration>) -> TxnOp {
+    match ttl {
+        Some(ttl) => put_with_ttl(key, value, ttl),
+        None => put(key, value).into(),
+    }
 }

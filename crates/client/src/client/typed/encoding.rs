@@ -3,6 +3,9 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::finite::FiniteCheck;
+use super::json::check_depth;
+
 /// The reason why a value cannot be encoded or decoded.
 pub type Malformed = Box<dyn std::error::Error + Send + Sync>;
 
@@ -44,13 +47,20 @@ pub trait Encoding: Clone + Send + Sync + 'static {
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Malformed>;
 }
 
-/// JSON without whitespace.
+/// JSON without whitespace. It refuses what it could not read back: NaN, infinite numbers, and more
+/// than 127 levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Json;
 
 impl Encoding for Json {
     fn encode<T: Serialize>(&self, value: &T) -> Result<Vec<u8>, Malformed> {
-        Ok(serde_json::to_vec(value)?)
+        let json = serde_json::to_vec(value)?;
+        // `serde_json` writes such a number as `null`.
+        if str::from_utf8(&json)?.contains("null") {
+            value.serialize(FiniteCheck)?;
+        }
+        check_depth(&json)?;
+        Ok(json)
     }
 
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Malformed> {

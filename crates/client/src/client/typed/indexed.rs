@@ -1,22 +1,25 @@
 //! Values with secondary indexes and unique constraints.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::index::{Index, IndexKeys, plain_term};
+use super::term::{IndexTerm as _, IndexTerms, bytes_of};
 use super::{Collection, Encoding, Entry, Json, Page, PageQuery, Typed};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::recipes::{AsyncTransaction, RecipeError};
-use crate::client::request::Range;
 
 /// Typed values that can also be found by *terms*, which functions derive from them. Each write
 /// changes the value and its entries in the indexes in one transaction.
 ///
-/// All writers must use the same indexes. Values that were written in another way are missing from
-/// the indexes, and exempt from the constraints, until [`Self::reindex`] has run.
+/// A new index is built in the background from its first use on. Its queries also find the values
+/// of writers that lack it. All handles with an index of one name must derive the same terms, so a
+/// changed function needs a new name.
 ///
 /// ```
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -29,21 +32,9 @@ use crate::client::request::Range;
 /// ```
 pub struct Indexed<T, E = Json> {
     pub(super) values: Typed<T, E>,
-    prefix: String,
+    pub(super) prefix: String,
     pub(super) indexes: Vec<Index<T>>,
 }
-
-/// An index. Its entries are `PREFIX INDEX/TERM/NAME`, without the name if it is unique, and their
-/// value is the name. Applications must not use it.
-#[doc(hidden)]
-pub struct Index<T> {
-    pub(super) name: String,
-    pub(super) prefix: String,
-    pub(super) is_unique: bool,
-    pub(super) term: Arc<TermFunction<T>>,
-}
-
-type TermFunction<T> = dyn Fn(&T) -> Option<String> + Send + Sync;
 
 impl<T, E> Typed<T, E> {
     /// Returns the same values with indexes below `prefix`. Give both prefixes a common parent, so
@@ -67,18 +58,11 @@ impl<T, E> Indexed<T, E> {
     /// `Option` if some values have no entry. It must depend on the value alone.
     #[must_use]
     pub fn index<R: Into<Option<String>>>(
-        mut self,
+        self,
         name: &str,
         term: impl Fn(&T) -> R + Send + Sync + 'static,
     ) -> Self {
-        self.indexes.retain(|index| index.name != name);
-        self.indexes.push(Index {
-            name: name.to_owned(),
-            prefix: format!("{}{}/", self.prefix, escaped(name)),
-            is_unique: false,
-            term: Arc::new(move |value| term(value).into()),
-        });
-        self
+        self.with_plain(name, false, term)
     }
 
     /// Adds an index as [`Self::index`] does, in which no two values may have the same term. Each
@@ -89,14 +73,87 @@ impl<T, E> Indexed<T, E> {
         name: &str,
         term: impl Fn(&T) -> R + Send + Sync + 'static,
     ) -> Self {
-        let mut indexed = self.index(name, term);
-        indexed.indexes.last_mut().expect("it was just added").is_unique = true;
-        indexed
+        self.with_plain(name, true, term)
     }
 
-    fn named(&self, name: &str) -> Result<&Index<T>, Error> {
+    /// Adds an index for [ranges](Self::find_range), or replaces that with the same name. `terms`
+    /// returns a number, a time, a text or a tuple, or several of them; see [`IndexTerms`].
+    ///
+    /// ```
+    /// # use quorate::typed::PageQuery;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let sizes = node.typed::<Vec<u32>>("shoes/")
+    ///     .indexed("shoes-by/")?.sorted_index("size", |sizes| sizes.clone());
+    /// sizes.put("boot", &vec![9, 11]).wait()?;
+    /// assert_eq!(sizes.find_range("size", 10.., PageQuery::first(20)).wait()?.entries.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn sorted_index<R: IndexTerms>(
+        self,
+        name: &str,
+        terms: impl Fn(&T) -> R + Send + Sync + 'static,
+    ) -> Self {
+        self.with_sorted(name, false, terms)
+    }
+
+    /// Adds an index as [`Self::sorted_index`] does, with the constraint of [`Self::unique`].
+    #[must_use]
+    pub fn sorted_unique<R: IndexTerms>(
+        self,
+        name: &str,
+        terms: impl Fn(&T) -> R + Send + Sync + 'static,
+    ) -> Self {
+        self.with_sorted(name, true, terms)
+    }
+
+    fn with_plain<R: Into<Option<String>>>(
+        self,
+        name: &str,
+        is_unique: bool,
+        term: impl Fn(&T) -> R + Send + Sync + 'static,
+    ) -> Self {
+        let keys = Arc::new(IndexKeys::new(self.prefixes(), name, is_unique, ""));
+        let terms = move |value: &T| {
+            term(value).into().into_iter().map(|it| (plain_term(&it), it)).collect()
+        };
+        self.with(Index { keys, terms: Arc::new(terms) })
+    }
+
+    fn with_sorted<R: IndexTerms>(
+        self,
+        name: &str,
+        is_unique: bool,
+        terms: impl Fn(&T) -> R + Send + Sync + 'static,
+    ) -> Self {
+        let keys = Arc::new(IndexKeys::new(self.prefixes(), name, is_unique, &R::Term::shape()));
+        let terms = move |value: &T| {
+            let shown = |it: &R::Term| {
+                if is_unique {
+                    format!("{it:?}").trim_matches('"').to_owned()
+                } else {
+                    String::new()
+                }
+            };
+            terms(value).into_terms().iter().map(|it| (bytes_of(it), shown(it))).collect()
+        };
+        self.with(Index { keys, terms: Arc::new(terms) })
+    }
+
+    fn with(mut self, index: Index<T>) -> Self {
+        self.indexes.retain(|other| other.keys.name != index.keys.name);
+        self.indexes.push(index);
+        self
+    }
+
+    /// Returns the prefixes of the values and of the indexes.
+    pub(super) fn prefixes(&self) -> [&str; 2] {
+        [&self.values.prefix, &self.prefix]
+    }
+
+    pub(super) fn named(&self, name: &str) -> Result<&Index<T>, Error> {
         let unknown = || RecipeError::invalid("index", format!("the collection has no {name:?}"));
-        self.indexes.iter().find(|index| index.name == name).ok_or_else(unknown)
+        self.indexes.iter().find(|index| index.keys.name == name).ok_or_else(unknown)
     }
 }
 
@@ -125,14 +182,23 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     ///
     /// As [`AsyncTransaction::put`] and [`Client::transact`](crate::Client::transact).
     pub fn put(&self, name: &str, value: &T) -> LazyRequest<i64> {
-        let request = self.values.putting(name, value);
-        let terms = super::collection::terms_of(self, Some(value));
+        self.store(name, value, None)
+    }
+
+    /// Stores a value that is deleted after `ttl`, with its entries in the indexes.
+    ///
+    /// # Errors
+    ///
+    /// As [`AsyncTransaction::put_with_ttl`] and [`Client::transact`](crate::Client::transact).
+    pub fn put_with_ttl(&self, name: &str, value: &T, ttl: Duration) -> LazyRequest<i64> {
+        self.store(name, value, Some(ttl))
+    }
+
+    fn store(&self, name: &str, value: &T, ttl: Option<Duration>) -> LazyRequest<i64> {
+        let request = self.values.encode(name, value);
         let indexed = self.clone();
-        let name = name.to_owned();
-        let put = self.values.client.transact(async move |tx| {
-            tx.check_unique(&indexed, &name, &terms).await?;
-            tx.replace_entries(&indexed, &name, &terms).await?;
-            request.map(|request| tx.write(request))
+        let put = self.values.client.transact(async move |tx: &mut AsyncTransaction| {
+            tx.store(&indexed, request?, ttl).await
         });
         LazyRequest::new(self.values.client.runtime(), async { Ok(put.await?.revision) })
     }
@@ -151,81 +217,6 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
         });
         LazyRequest::new(self.values.client.runtime(), async { Ok(delete.await?.value) })
     }
-
-    /// Reads a page of the values that have `term` in an index.
-    ///
-    /// # Errors
-    ///
-    /// [`RecipeError::InvalidSetting`] for an unknown index, and the errors of [`Typed::page`].
-    pub fn find(&self, index: &str, term: &str, query: PageQuery) -> LazyRequest<Page<T>> {
-        let index = self.named(index).cloned();
-        let values = self.values.clone();
-        let term = term.to_owned();
-        LazyRequest::new(values.client.runtime(), async move {
-            let index = index?;
-            let prefix = index.key(&term, "");
-            let range = match index.is_unique {
-                true => Range::key(prefix.clone()).revision(query.revision),
-                false => query.range(&prefix),
-            };
-            let found = values.client.range(range).await?;
-            let mut page = query.clone().page(prefix.len(), &found);
-            for entries in found.kvs.chunks(READS_AT_ONCE) {
-                let mut reads = Vec::new();
-                for entry in entries {
-                    let key = Range::key([values.prefix.as_bytes(), &entry.value].concat());
-                    reads.push(values.read(key.revision(page.revision).at_least(page.revision)));
-                }
-                for read in reads {
-                    page.entries.extend(read.await?.filter(|it| {
-                        index.matches(&it.value, &term) && Some(&it.name) > query.after.as_ref()
-                    }));
-                }
-            }
-            Ok(page)
-        })
-    }
-
-    /// Reads the first value that has `term` in an index.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::find`].
-    pub fn find_one(&self, index: &str, term: &str) -> LazyRequest<Option<Entry<T>>> {
-        let indexed = self.clone();
-        let [index, term] = [index, term].map(str::to_owned);
-        LazyRequest::new(self.values.client.runtime(), async move {
-            let mut page = indexed.find(&index, &term, PageQuery::first(1)).await?;
-            while let Some(next) = page.next.take_if(|_| page.entries.is_empty()) {
-                page = indexed.find(&index, &term, next).await?;
-            }
-            Ok(page.entries.pop())
-        })
-    }
-}
-
-impl AsyncTransaction {
-    /// Reads the names and values that have `term` in an index. Each counts as two reads.
-    ///
-    /// # Errors
-    ///
-    /// [`RecipeError::InvalidSetting`] for an unknown index, and the errors of [`Self::get`].
-    pub async fn find<T: Serialize + DeserializeOwned + 'static, E: Encoding>(
-        &mut self,
-        collection: &Indexed<T, E>,
-        index: &str,
-        term: &str,
-    ) -> Result<Vec<(String, T)>, Error> {
-        self.client.check_same_namespace(&collection.values.client)?;
-        let index = collection.named(index)?;
-        let mut found = Vec::new();
-        for (_, name) in self.read_prefix(index.key(term, "")).await? {
-            let name = String::from_utf8_lossy(&name).into_owned();
-            let value = self.get(collection, &name).await?.filter(|it| index.matches(it, term));
-            found.extend(value.map(|value| (name, value)));
-        }
-        Ok(found)
-    }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Indexed<T, E> {
@@ -241,38 +232,6 @@ impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Inde
     }
 }
 
-impl<T> Index<T> {
-    pub(super) fn key(&self, term: &str, name: &str) -> String {
-        format!("{}{}/{}", self.prefix, escaped(term), if self.is_unique { "" } else { name })
-    }
-
-    pub(super) fn matches(&self, value: &T, term: &str) -> bool {
-        (self.term)(value).is_some_and(|own| own == term)
-    }
-}
-
-/// Returns a text without slashes, so that no term is the start of another one's keys.
-fn escaped(text: &str) -> String {
-    text.replace('%', "%25").replace('/', "%2F")
-}
-
-impl<T> Clone for Index<T> {
-    fn clone(&self) -> Self {
-        Self {
-            name: self.name.clone(),
-            prefix: self.prefix.clone(),
-            term: self.term.clone(),
-            ..*self
-        }
-    }
-}
-
-impl<T> std::fmt::Debug for Index<T> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Index").field(&self.prefix).finish()
-    }
-}
-
 impl<T, E: Clone> Clone for Indexed<T, E> {
     fn clone(&self) -> Self {
         let Self { values, prefix, indexes } = self;
@@ -285,6 +244,3 @@ impl<T, E> std::fmt::Debug for Indexed<T, E> {
         f.debug_tuple("Indexed").field(&self.values).field(&self.indexes).finish()
     }
 }
-
-/// The values of a page that are requested before the first one is awaited.
-const READS_AT_ONCE: usize = 64;

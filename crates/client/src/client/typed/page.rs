@@ -5,6 +5,7 @@ use quorate_kv_api::{RangeResponse, key_after, prefix_end};
 use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Typed};
+use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
 
@@ -25,7 +26,8 @@ use crate::client::request::Range;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct PageQuery {
-    limit: u32,
+    pub(super) limit: u32,
+    pub(super) skips_malformed: bool,
     pub(super) after: Option<String>,
     pub(super) revision: i64,
 }
@@ -34,21 +36,78 @@ pub struct PageQuery {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Page<T> {
-    /// The values, sorted by name.
+    /// The values, sorted by name; those of a range first by their terms.
     pub entries: Vec<Entry<T>>,
     /// The revision that was read.
     pub revision: i64,
     /// The next page at the same revision; `None` after the last one.
     pub next: Option<PageQuery>,
+    /// The values that were left out. A query of an index also names those whose terms are unknown.
+    pub malformed: Vec<MalformedValue>,
+}
+
+/// A stored value that cannot be decoded.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MalformedValue {
+    /// Its name.
+    pub name: String,
+    /// The revision of its put.
+    pub revision: i64,
+    /// The error of the encoding.
+    pub reason: String,
+}
+
+impl MalformedValue {
+    pub(super) fn new(name: &[u8], revision: i64, reason: impl ToString) -> Self {
+        Self {
+            name: String::from_utf8_lossy(name).into_owned(),
+            revision,
+            reason: reason.to_string(),
+        }
+    }
+}
+
+impl<T> Page<T> {
+    /// Returns the text with which [`PageQuery::after`] continues in a later request; `None` after
+    /// the last page.
+    pub fn cursor(&self) -> Option<&str> {
+        self.next.as_ref()?.after.as_deref()
+    }
+
+    pub(super) fn at(revision: i64) -> Self {
+        Self { entries: Vec::new(), revision, next: None, malformed: Vec::new() }
+    }
+
+    /// Adds a value, or names it if that is allowed.
+    pub(super) fn add(
+        &mut self,
+        read: Result<Entry<T>, Error>,
+        prefix_size: usize,
+        skips_malformed: bool,
+    ) -> Result<(), Error> {
+        match read {
+            Err(Error::Malformed { key, revision, cause }) if skips_malformed => {
+                self.malformed.push(MalformedValue::new(&key[prefix_size..], revision, cause))
+            }
+            other => self.entries.push(other?),
+        }
+        Ok(())
+    }
 }
 
 impl PageQuery {
     /// Selects up to `limit` values at the newest revision; all with 0.
     pub fn first(limit: u32) -> Self {
-        Self { limit, after: None, revision: 0 }
+        Self { limit, skips_malformed: false, after: None, revision: 0 }
     }
 
-    /// Begins after the value with this name.
+    /// Goes on past values that cannot be decoded, and names them in [`Page::malformed`].
+    pub fn skip_malformed(self) -> Self {
+        Self { skips_malformed: true, ..self }
+    }
+
+    /// Begins after a [`Page::cursor`]. Except for a range of terms, that is the name of a value.
     pub fn after(self, name: impl Into<String>) -> Self {
         Self { after: Some(name.into()), ..self }
     }
@@ -76,7 +135,7 @@ impl PageQuery {
         let last = found.kvs.last().filter(|_| found.more);
         let name = last.map(|last| String::from_utf8_lossy(&last.key[prefix_size..]));
         let next = name.map(|name| self.after(name).revision(revision));
-        Page { entries: Vec::new(), revision, next }
+        Page { next, ..Page::at(revision) }
     }
 }
 
@@ -88,10 +147,11 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     /// As [`Self::list`].
     pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
         let reader = self.reader();
+        let skips_malformed = query.skips_malformed;
         super::decoding::decoded(
             self.client.range(query.range(&self.prefix)),
             move |found| query.clone().page(reader.prefix, found),
-            move |page, kv| reader.read(kv).map(|entry| page.entries.push(entry)),
+            move |page, kv| page.add(reader.read(kv), reader.prefix, skips_malformed),
         )
     }
 

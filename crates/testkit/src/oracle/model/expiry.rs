@@ -18,7 +18,6 @@ pub(super) struct ModelTimers {
     /// The timers that have ended their keys, with the log index of that.
     expired: Vec<(ModelTimer, u64)>,
     pub(super) jobs: JobChanges,
-    pub(super) deferred: quorate_kv_api::jobs::groups::JobWrites,
 }
 
 #[derive(Clone, Copy, Debug)]

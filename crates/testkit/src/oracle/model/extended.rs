@@ -58,24 +58,35 @@ impl Model {
         caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
+        request
+            .indexes()
+            .iter()
+            .filter_map(|it| it.access())
+            .try_for_each(|it| self.check_caller(caller, &it))?;
+        self.indexes.begin(request)?;
         let response = self.within_limits(|model| model.at_most_once(caller, request))?;
         Ok(ExtendedResponse { header: header(self.present()), ..response })
     }
 
     pub(super) fn in_turn(
         &mut self,
+        caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
         let txn = &request.txn;
-        let fails = |it| !compare::holds(&self.versions, it, self.revision);
-        let failed = txn.compare.iter().position(fails);
+        let counts = request.details.as_ref().map(|it| &it.key_counts);
+        let failed = (0..).zip(&txn.compare).position(|(at, it)| {
+            let count = || self.versions.span(&it.key, &it.range_end, self.revision).count() as u64;
+            !compare::holds(&self.versions, it, self.revision)
+                || counts.and_then(|all| all.get(&at)).is_some_and(|expected| *expected != count())
+        });
         let mut response = ExtendedResponse {
             failed_comparison: failed.map(|index| index as u32),
             yielded: request.turn.and_then(|turn| self.take_turn(turn, txn, failed)),
             ..ExtendedResponse::default()
         };
-        if response.yielded.is_none() {
-            response.txn = self.computed_branch(request, txn)?;
+        if response.yielded.is_none() && (failed.is_none() || !txn.failure.is_empty()) {
+            response.txn = self.computed_branch(caller, request, txn)?;
             self.check_operations(txn, &mut Vec::new())?;
             if request.options.iter().any(|it| it.is_label) {
                 self.start_labelled_jobs();
@@ -121,6 +132,7 @@ impl Model {
 
     fn computed_branch(
         &mut self,
+        caller: &Caller,
         request: &ExtendedRequest,
         txn: &TxnRequest,
     ) -> Result<TxnResponse, KvError> {
@@ -130,10 +142,21 @@ impl Model {
             let response = match &op.request {
                 Some(OpRequest::Put(put)) => {
                     let own = request.puts().find(|(other, _)| std::ptr::eq(*other, put));
-                    Some(self.computed_put(put.clone(), own.map(|it| *it.1).unwrap_or_default())?)
+                    let mut options = own.map(|it| *it.1).unwrap_or_default();
+                    let mut put = put.clone();
+                    let compared = txn.compare.first().filter(|_| options.ends_with_compared);
+                    if let Some(kv) =
+                        compared.and_then(|it| self.versions.get(&it.key, self.revision))
+                    {
+                        options.ttl_ms = self.timer_of(kv).map(|timer| timer.ttl_ms);
+                        let leased = put.clone().lease(kv.lease);
+                        put.lease =
+                            self.check_caller(caller, &leased.into()).map_or(0, |()| kv.lease);
+                    }
+                    Some(self.computed_put(put, options)?)
                 }
                 Some(OpRequest::Txn(it)) => {
-                    Some(OpResponse::Txn(self.computed_branch(request, it)?))
+                    Some(OpResponse::Txn(self.computed_branch(caller, request, it)?))
                 }
                 _ => self.op(op),
             };

@@ -35,7 +35,7 @@ impl Model {
         caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
-        let Some(receipt) = &request.receipt else { return self.in_turn(request) };
+        let Some(receipt) = &request.receipt else { return self.in_turn(caller, request) };
         let is_permitted = self.check_key(caller, &receipt.key).is_ok();
         let home = self.home(caller, receipt);
         let is_owned = home != receipt.key;
@@ -45,25 +45,28 @@ impl Model {
         };
         let former = self.result_in(&receipt.key).filter(|kv| !kept::is_of_application(&kv.value));
         let former = former.filter(|kv| is_permitted && is_own(kv));
+        let with_canonical = self.cluster().version >= OWNED_SINCE;
         if let Some(first) = self.result_in(&home).or(former) {
             let reused = KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
-            return repeated(receipt, first).ok_or(reused);
+            return repeated(receipt, first, with_canonical).ok_or(reused);
         }
         if receipt.only_repeats {
             return Err(KvError::KeyNotFound);
         }
         let response =
-            self.or_undone(|model| model.in_turn(request)).or_else(|cause| match cause {
-                KvError::OutOfBounds { .. }
-                | KvError::Overflow { .. }
-                | KvError::NotANumber { .. }
-                    if receipt.value.is_none() =>
-                {
-                    Ok(ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() })
-                }
-                other => Err(other),
-            })?;
-        let mut value = receipt.digest.to_vec();
+            self.or_undone(|model| model.in_turn(caller, request)).or_else(
+                |cause| match cause {
+                    KvError::OutOfBounds { .. }
+                    | KvError::Overflow { .. }
+                    | KvError::NotANumber { .. }
+                        if receipt.value.is_none() =>
+                    {
+                        Ok(ExtendedResponse { refusal: Some(cause), ..ExtendedResponse::default() })
+                    }
+                    other => Err(other),
+                },
+            )?;
+        let mut value = receipt.stamp(with_canonical);
         match &receipt.value {
             Some(_) if !response.txn.succeeded => return Ok(response),
             Some(given) => value.extend(given),
@@ -125,8 +128,12 @@ fn sides(caller: &Caller, receipt: &ReceiptKey) -> [Caller; 2] {
     sides
 }
 
-fn repeated(receipt: &ReceiptKey, first: KeyValue) -> Option<ExtendedResponse> {
-    let result = bookkeeping::unmarked(&first.value).strip_prefix(&receipt.digest[..])?;
+fn repeated(
+    receipt: &ReceiptKey,
+    first: KeyValue,
+    with_canonical: bool,
+) -> Option<ExtendedResponse> {
+    let result = receipt.result_in(&first.value, with_canonical)?;
     let mut response = ExtendedResponse::default();
     match receipt.value {
         None => response = codec::decode(result.to_vec().into())?,

@@ -1,10 +1,8 @@
 //! The steps of jobs in the model. It shares the rules of groups with the store, so the workloads
 //! check those.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
-use quorate_kv_api::jobs::groups::{JobChanges, JobKeys, JobWrites, label_of};
+use quorate_kv_api::jobs::groups::{JobChanges, label_of};
 use quorate_kv_api::jobs::labels::{JobLabel, without_turn};
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, JobRequest, JobStep, decode_state, encode_state};
 use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
@@ -130,48 +128,12 @@ impl Model {
         if is_applied {
             let revision = self.present();
             let Ok(writes) = std::mem::take(&mut self.timers.jobs).settle(self, revision);
-            let changes = &self.history[self.history.len() - self.changes as usize..];
-            if changes.iter().any(|it| writes.contains_key(&it.key)) {
-                self.timers.deferred = writes;
-            } else {
-                self.write_jobs(writes);
-            }
-        } else {
-            self.timers.deferred.clear();
+            self.follow_up(writes);
         }
         self.timers.jobs = JobChanges::default();
-    }
-
-    pub(super) fn write_jobs(&mut self, writes: JobWrites) {
-        writes.into_iter().for_each(|(key, value)| self.set(key, value));
-        self.timers.jobs = JobChanges::default();
-    }
-
-    fn set(&mut self, key: Bytes, value: Option<Bytes>) {
-        match value {
-            Some(value) => drop(self.put(&PutRequest::new(key, value))),
-            None if self.current(&key).is_some() => self.record(&key, None),
-            None => {}
-        }
     }
 
     fn label(&self, job: (&[u8], &[u8])) -> Option<JobLabel> {
         label_of(self, job).ok()?
-    }
-}
-
-impl JobKeys for Model {
-    type Error = Infallible;
-
-    fn has(&self, key: &[u8]) -> Result<bool, Infallible> {
-        Ok(self.current(key).is_some())
-    }
-
-    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, Infallible> {
-        Ok(self.current(key).map(|kv| kv.value))
-    }
-
-    fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, Infallible> {
-        Ok(self.versions.span(&start, &end, self.present()).next().map(|kv| kv.key.clone()))
     }
 }

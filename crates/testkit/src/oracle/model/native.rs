@@ -55,7 +55,13 @@ impl Model {
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
-            Command::Extended(it) if it.options.iter().any(|it| it.is_label) => OWNED_SINCE,
+            Command::Extended(it)
+                if it.options.iter().any(|it| it.is_label || it.ends_with_compared)
+                    || it.indexes().iter().any(|it| it.layout.is_some())
+                    || it.details.iter().any(|it| !it.key_counts.is_empty()) =>
+            {
+                OWNED_SINCE
+            }
             Command::Extended(it) if it.receipt.iter().any(|it| it.value.is_some()) => OWNED_SINCE,
             Command::Extended(_)
             | Command::Tick(_)

@@ -1,5 +1,6 @@
 //! Validation of requests, before anything is proposed or read.
 
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
     DeleteRangeRequest, KvError, Limits, Member, MemberChange, MemberChangeKind,
@@ -13,8 +14,8 @@ pub(crate) fn check_command(command: &Command, limits: &Limits) -> Result<(), Kv
         Command::Put(put) => check_put(put, limits)?,
         Command::DeleteRange(delete) => check_key(&delete.key)?,
         Command::Txn(txn) => check_txn(txn, limits)?,
-        Command::Extended(request) => check_txn(&request.txn, limits)?,
-        Command::Group(group) => group.requests().try_for_each(|it| check_txn(&it.txn, limits))?,
+        Command::Extended(request) => check_extended(request, limits)?,
+        Command::Group(group) => group.requests().try_for_each(|it| check_extended(it, limits))?,
         Command::LeaseGrant(grant) if grant.ttl > TTL_MAX => {
             return Err(KvError::LeaseTtlTooLarge { ttl: grant.ttl, limit: TTL_MAX });
         }
@@ -99,6 +100,15 @@ pub(crate) fn check_range(range: &RangeRequest) -> Result<(), KvError> {
     if known { Ok(()) } else { Err(KvError::InvalidSortOption) }
 }
 
+fn check_extended(request: &ExtendedRequest, limits: &Limits) -> Result<(), KvError> {
+    let Some(details) = &request.details else { return check_txn(&request.txn, limits) };
+    let most = if limits.txn_ops_max == 128 { [1_000, 10_000] } else { [limits.txn_ops_max; 2] };
+    match [details.writes, details.reads].into_iter().zip(most).find(|(count, max)| count > max) {
+        Some((count, limit)) => Err(KvError::TooManyOperations { count: count.into(), limit }),
+        None => check_txn(&request.txn, &Limits { txn_ops_max: u32::MAX, ..*limits }),
+    }
+}
+
 /// Checks a transaction: first its size, then its keys, then duplicate writes.
 pub(crate) fn check_txn(txn: &TxnRequest, limits: &Limits) -> Result<(), KvError> {
     check_level(txn, limits, limits.txn_ops_max, 1)?;
@@ -114,7 +124,11 @@ fn check_level(txn: &TxnRequest, limits: &Limits, limit: u32, depth: u32) -> Res
     let lengths = [txn.compare.len(), txn.success.len(), txn.failure.len()];
     let count = lengths.into_iter().max().unwrap_or(0) as u64;
     if count > u64::from(limit) {
-        return Err(KvError::TooManyOperations { count, limit });
+        let around = u64::from(limits.txn_ops_max - limit);
+        return Err(KvError::TooManyOperations {
+            count: around + count,
+            limit: limits.txn_ops_max,
+        });
     }
     // Nested transactions share the limit.
     let left = limit - count as u32;

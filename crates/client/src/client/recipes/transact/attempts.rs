@@ -22,7 +22,14 @@ use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
 use crate::client::refusals;
-use crate::client::request::Range;
+
+/// All that changes in a transaction.
+pub(super) struct TxnState {
+    client: Client,
+    pub(super) draft: TxnDraft,
+    pub(super) attempt: AttemptState,
+    pub(super) attempts: TxnAttempts,
+}
 
 /// What a transaction keeps from one attempt to the next.
 #[derive(Default)]
@@ -60,23 +67,133 @@ pub(super) struct AttemptState {
     /// Those of them that the draft writes.
     changed: Vec<Bytes>,
     pub(super) has_written: bool,
-    /// Whether the pinned revision was compacted.
-    pub(super) is_compacted: bool,
+    /// The reads that have begun. Only the first one may wait for a turn.
+    pub(super) read_count: u64,
+    /// Whether the pinned revision cannot serve it, for example because it was compacted.
+    pub(super) is_outdated: bool,
 }
 
 impl AsyncTransaction {
     pub(super) fn new(client: &Client, count_max: u32) -> Self {
-        Self {
+        let state = TxnState {
             client: client.clone(),
-            unsent: Vec::new(),
             draft: TxnDraft::default(),
             attempt: AttemptState::default(),
             attempts: TxnAttempts { count_max, ..TxnAttempts::default() },
+        };
+        Self {
+            client: client.clone(),
+            state: state.into(),
+            unsent: Vec::new(),
+            #[cfg(feature = "serde")]
+            indexes: Default::default(),
         }
     }
 
     /// Waits until the closure may run.
     pub(super) async fn begin(&mut self) -> Result<(), Error> {
+        #[cfg(feature = "serde")]
+        self.indexes.get_mut().clear();
+        let expected = self.state.get_mut().begin()?;
+        let seat = self.state.get_mut().attempts.seat.take();
+        self.await_turn(seat, expected, None).await
+    }
+
+    /// Commits after the closure has returned. Returns the revision if its result stands, and
+    /// `None` if it must run again.
+    pub(super) async fn end(&mut self, is_ok: bool) -> Result<Option<i64>, Error> {
+        let TxnState { client, draft, attempt, attempts } = self.state.get_mut();
+        attempts.took = client.now() - attempt.begun;
+        attempts.is_too_slow = attempts.took > client.timeout / 2;
+        if is_ok && (attempt.has_written || !draft.requirements.is_empty()) && !attempt.is_outdated
+        {
+            self.unsent.clear();
+            return self.state.get_mut().end_with_commit().await;
+        }
+        if let Some(seat) = attempts.seat.take() {
+            seat.leave_without_writing(&attempt.keys);
+        }
+        // An error is as valid as a value if it follows from a revision that a quorum has confirmed.
+        match draft.revision {
+            _ if attempt.is_outdated || draft.has_sources() => Ok(None),
+            None if is_ok => self.revision().await.map(Some),
+            revision => Ok(Some(revision.unwrap_or(0))),
+        }
+    }
+
+    /// Queues in the lane of the first key that the closure reads, which saves a futile attempt.
+    pub(super) async fn queue_for(&self, key: &Bytes) {
+        if self.state.lock().begin_read() {
+            let seat = LaneSeat::if_contended(&self.client, key);
+            let _runs_on_its_own =
+                self.await_turn(seat, vec![key.clone()], Some(FIRST_WAIT_MAX)).await;
+        }
+    }
+
+    async fn await_turn(
+        &self,
+        seat: Option<LaneSeat>,
+        expected: Vec<Bytes>,
+        wait_max: Option<Duration>,
+    ) -> Result<(), Error> {
+        let Some(seat) = seat else { return Ok(()) };
+        let TxnAttempts { is_alone, is_blocking, was_interrupted, took, .. } =
+            self.state.lock().attempts;
+        let allowed = (TURN_MIN + took * 3).min(self.client.timeout / 2);
+        let needs_complete_view = is_blocking || was_interrupted;
+        let request = TurnRequest {
+            is_alone,
+            needs_complete_view,
+            allowed,
+            timeout: wait_max.unwrap_or(self.client.timeout),
+            is_optional: wait_max.is_some(),
+        };
+        let (view, confirmed) = match seat.turn(request, expected).await? {
+            TurnStart::Continued(view) => (Some(view), None),
+            TurnStart::First { keys, confirmed } if keys.len() > 1 && !is_alone => {
+                (self.prefetch(keys).await, confirmed)
+            }
+            TurnStart::First { confirmed, .. } => (None, confirmed),
+        };
+        let mut state = self.state.lock();
+        // A concurrent read has not waited for the view.
+        if state.attempt.read_count <= 1 {
+            state.draft.revision = view.as_ref().and_then(|view| view.revision);
+            state.attempt.view = view;
+            state.attempt.confirmed = confirmed;
+            state.attempt.begun = self.client.now();
+            state.attempts.seat = Some(seat);
+        }
+        Ok(())
+    }
+
+    /// Returns the flag with which a read asks for the closure to be dropped.
+    pub(super) fn interruption(&self) -> Arc<AtomicBool> {
+        self.state.lock().attempts.is_interrupted.clone()
+    }
+
+    /// Ends the attempt if a read would miss what the log computes for an earlier transaction. The
+    /// closure gets an error only if it polls the read by itself.
+    pub(super) async fn check_known(&self, span: &KeySpan) -> Result<(), Error> {
+        if !self.state.lock().attempt.view.as_ref().is_some_and(|view| view.lacks(span)) {
+            return Ok(());
+        }
+        self.state.lock().attempts.was_interrupted = true;
+        poll_fn(|context| {
+            if self.interruption().swap(true, Ordering::Relaxed) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+        Err(RecipeError::TooManyConflicts { attempts: self.state.lock().attempts.count }.into())
+    }
+}
+
+impl TxnState {
+    /// Begins an attempt. Returns the keys that the last one has read.
+    fn begin(&mut self) -> Result<Vec<Bytes>, Error> {
         if self.attempts.count == self.attempts.count_max {
             return Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into());
         }
@@ -88,91 +205,20 @@ impl AsyncTransaction {
         self.draft = TxnDraft::default();
         let expected = std::mem::take(&mut self.attempt.keys);
         self.attempt = AttemptState { begun: self.client.now(), ..AttemptState::default() };
-        let seat = self.attempts.seat.take();
-        self.await_turn(seat, expected, None).await
+        Ok(expected)
     }
 
-    /// Queues in the lane of the first key that the closure reads, which saves a futile attempt.
-    pub(super) async fn queue_for(&mut self, key: &Bytes) {
-        let TxnAttempts { count: 1, is_alone: false, is_nested: false, seat: None, .. } =
-            self.attempts
-        else {
-            return;
-        };
-        if self.draft.revision.is_none() && !self.attempt.has_written {
-            let seat = LaneSeat::if_contended(&self.client, key);
-            let _runs_on_its_own =
-                self.await_turn(seat, vec![key.clone()], Some(FIRST_WAIT_MAX)).await;
-        }
+    /// Returns whether the read may wait for a turn.
+    pub(super) fn begin_read(&mut self) -> bool {
+        self.attempt.read_count += 1;
+        let is_free = matches!(
+            self.attempts,
+            TxnAttempts { count: 1, is_alone: false, is_nested: false, seat: None, .. }
+        );
+        is_free && self.attempt.read_count == 1 && !self.attempt.has_written
     }
 
-    async fn await_turn(
-        &mut self,
-        seat: Option<LaneSeat>,
-        expected: Vec<Bytes>,
-        wait_max: Option<Duration>,
-    ) -> Result<(), Error> {
-        let Some(seat) = seat else { return Ok(()) };
-        let allowed = (TURN_MIN + self.attempts.took * 3).min(self.client.timeout / 2);
-        let TxnAttempts { is_alone, is_blocking, was_interrupted, .. } = self.attempts;
-        let needs_complete_view = is_blocking || was_interrupted;
-        let request = TurnRequest {
-            is_alone,
-            needs_complete_view,
-            allowed,
-            timeout: wait_max.unwrap_or(self.client.timeout),
-            is_optional: wait_max.is_some(),
-        };
-        match seat.turn(request, expected).await? {
-            TurnStart::Continued(view) => {
-                self.draft.revision = view.revision;
-                self.attempt.view = Some(view);
-            }
-            TurnStart::First { keys, confirmed } => {
-                self.attempt.confirmed = confirmed;
-                if keys.len() > 1 && !request.is_alone {
-                    self.prefetch(keys).await;
-                }
-            }
-        }
-        self.attempt.begun = self.client.now();
-        self.attempts.seat = Some(seat);
-        Ok(())
-    }
-
-    /// Returns the flag with which a read asks for the closure to be dropped.
-    pub(super) fn interruption(&self) -> Arc<AtomicBool> {
-        self.attempts.is_interrupted.clone()
-    }
-
-    /// Ends the attempt if a read would miss what the log computes for an earlier transaction. The
-    /// closure gets an error only if it polls the read by itself.
-    pub(super) async fn check_known(&mut self, span: &KeySpan) -> Result<(), Error> {
-        if !self.attempt.view.as_ref().is_some_and(|view| view.lacks(span)) {
-            return Ok(());
-        }
-        self.attempts.was_interrupted = true;
-        poll_fn(|context| {
-            if self.attempts.is_interrupted.swap(true, Ordering::Relaxed) {
-                return Poll::Ready(());
-            }
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await;
-        Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into())
-    }
-
-    /// Commits after the closure has returned. Returns the revision if its result stands, and
-    /// `None` if it must run again.
-    pub(super) async fn end(&mut self, is_ok: bool) -> Result<Option<i64>, Error> {
-        self.attempts.took = self.client.now() - self.attempt.begun;
-        self.attempts.is_too_slow = self.attempts.took > self.client.timeout / 2;
-        let has_effect = self.attempt.has_written || !self.draft.requirements.is_empty();
-        if !is_ok || !has_effect || self.attempt.is_compacted {
-            return self.end_without_commit(is_ok).await;
-        }
-        self.unsent.clear();
+    async fn end_with_commit(&mut self) -> Result<Option<i64>, Error> {
         match self.commit().await {
             CommitVerdict::Committed(revision) => return Ok(Some(revision)),
             CommitVerdict::Failed(error) => {
@@ -204,20 +250,6 @@ impl AsyncTransaction {
             None => {}
         }
         Ok(())
-    }
-
-    /// An error is as valid as a value if it follows from a revision that a quorum has confirmed.
-    async fn end_without_commit(&mut self, is_ok: bool) -> Result<Option<i64>, Error> {
-        if let Some(seat) = self.attempts.seat.take() {
-            seat.leave_without_writing(&self.attempt.keys);
-        }
-        if self.attempt.is_compacted || self.draft.has_sources() {
-            return Ok(None);
-        }
-        if is_ok && self.draft.revision.is_none() {
-            self.fetch(Range::header_only()).await?;
-        }
-        Ok(Some(self.draft.revision.unwrap_or(0)))
     }
 
     async fn commit(&mut self) -> CommitVerdict {

@@ -59,7 +59,7 @@ pub fn transact_up_to<T, E: From<Error>>(
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<Transacted<T>, E> {
     let mut tx = Transaction { inner: AsyncTransaction::new(client, attempts_max.max(1)) };
-    tx.inner.attempts.is_blocking = true;
+    tx.inner.state.get_mut().attempts.is_blocking = true;
     loop {
         LazyCall::new(client, tx.inner.begin()).wait()?;
         let result = super::nesting::call(|| body(&mut tx));

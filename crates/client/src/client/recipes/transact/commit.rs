@@ -12,7 +12,7 @@ use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _};
 use quorate_kv_api::{KvError, TxnRequest};
 use quorate_types::Instant;
 
-use super::draft::PreparedTxn;
+use super::request::PreparedTxn;
 use crate::client::error::Error;
 use crate::client::recipe_error::RecipeError;
 use crate::client::recipes::changes::ChangeFeed;

@@ -8,7 +8,8 @@ use quorate_kv_api::extended::PutOptions;
 use quorate_kv_api::protocol::KeyWrite;
 use quorate_kv_api::{CommandRequest as _, KeySpan, Limits, prefix_end};
 
-use super::draft::{KeyRead, PreparedTxn, TxnDraft};
+use super::draft::{KeyRead, TxnDraft, first_key, within};
+use super::request::PreparedTxn;
 
 /// One revision of the store, with the writes of a group above it.
 #[derive(Clone, Debug, Default)]
@@ -41,8 +42,7 @@ impl GroupView {
 
     /// Returns the keys of a span that the group writes.
     pub(super) fn written(&self, span: &KeySpan) -> impl Iterator<Item = (&Bytes, &KeyRead)> {
-        let from_first = self.keys.range(first_key(span).clone()..);
-        from_first.take_while(|(key, _)| span.contains(key)).filter(|(_, it)| it.source.is_some())
+        within(&self.keys, span).filter(|(_, it)| it.source.is_some())
     }
 
     /// Returns whether a group with this transaction is valid. Half of a request is left for the
@@ -62,7 +62,7 @@ impl GroupView {
             let value = draft.value(key).flatten();
             self.keys.insert(key.clone(), KeyRead { revision: 0, value, source: Some(self.count) });
         }
-        if !draft.computed.is_empty() {
+        if draft.has_unknown_writes() {
             self.add_computed(draft, txn);
         }
         self.count += 1;
@@ -91,9 +91,4 @@ fn span_of_put(key: &Bytes, options: Option<&PutOptions>) -> KeySpan {
         Some(prefix) => KeySpan::new(&key.slice_ref(prefix), &prefix_end(prefix)),
         None => KeySpan::Key(key.clone()),
     }
-}
-
-fn first_key(span: &KeySpan) -> &Bytes {
-    let (KeySpan::Key(first) | KeySpan::From(first) | KeySpan::Range { start: first, .. }) = span;
-    first
 }

@@ -18,8 +18,9 @@ use quorate_types::Instant;
 use self::state::LaneState;
 use self::table::LaneTable;
 use super::commit::{CommitVerdict, leave_turn};
-use super::draft::{PreparedTxn, TxnDraft};
+use super::draft::TxnDraft;
 use super::group::GroupView;
+use super::request::PreparedTxn;
 use crate::client::Client;
 use crate::client::error::Error;
 

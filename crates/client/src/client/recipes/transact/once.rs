@@ -16,7 +16,7 @@ use crate::client::computed::put_with_ttl;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
 use crate::client::txn::IdempotencyKey;
-use crate::client::typed::malformed;
+use crate::client::typed::{canonical_json, malformed};
 use crate::client::{Client, IN_KIND};
 
 impl Client {
@@ -24,15 +24,16 @@ impl Client {
     /// process returns the first value and revision, without running `body`. So it is safe to
     /// repeat after any error, also after an unknown outcome.
     ///
-    /// `request` is the input that `body` depends on. Requests are compared as JSON, so sets in
-    /// them must be sorted. The value passes through JSON, also the first time. An error is not
-    /// kept, so return a refusal that must be final as a value.
+    /// `request` is the input that `body` depends on. Requests are compared as JSON, without the
+    /// order of fields and without those that are `null`. So a later version may add optional
+    /// fields, but sets must be sorted. The value passes through JSON, also the first time. An
+    /// error is not kept, so return a refusal that must be final as a value.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let pay = |amount: i64| {
     ///     node.transact_once("payment-17", amount, async move |tx| {
-    ///         tx.add(quorate::add("balance", amount)).await
+    ///         tx.read_and_add(quorate::add("balance", amount)).await
     ///     })
     /// };
     /// assert_eq!(pay(50).wait()?, pay(50).wait()?);
@@ -160,7 +161,7 @@ impl ResultSlot {
         if self.is_owned {
             return Ok(None);
         }
-        let mut kept = tx.read(&self.receipt.key).await;
+        let mut kept = tx.read_uncounted(self.receipt.key.clone()).await;
         let is_elsewhere = match &kept {
             Ok(kept) => kept.as_deref().is_some_and(is_stand_in),
             Err(error) => error.is_permission_denied(),
@@ -186,17 +187,21 @@ impl ResultSlot {
         tx: &mut AsyncTransaction,
         value: T,
     ) -> Result<T, Error> {
-        let ReceiptKey { key, digest, ttl_ms, .. } = &self.receipt;
+        let ReceiptKey { key, ttl_ms, .. } = &self.receipt;
         // The blank is for `kept::is_of_application`.
-        let mut json = Vec::from_iter(tx.client.backend.caller().user().is_none().then_some(b' '));
+        let has_user = tx.client.backend.caller().user().is_some();
+        let mut json = Vec::from_iter((!has_user).then_some(b' '));
         let written = serde_json::to_writer(&mut json, &value);
         written.map_err(|it| malformed(key.clone(), 0, it.into()))?;
-        let kept = bookkeeping::marked([&digest[..], &json].concat());
+        let kept = bookkeeping::marked([&self.receipt.stamp(!has_user)[..], &json].concat());
         if self.is_owned {
-            tx.attempt.has_written = true;
-            tx.draft.receipt = Some(Box::new(self.with_value(json.into())));
+            tx.writing().receipt = Some(Box::new(self.with_value(json.into())));
         } else {
-            tx.write(put_with_ttl(key.clone(), kept.clone(), Duration::from_millis(*ttl_ms)));
+            tx.writing().write(put_with_ttl(
+                key.clone(),
+                kept.clone(),
+                Duration::from_millis(*ttl_ms),
+            ));
         }
         Ok(self.recall(&kept, 0)?.value)
     }
@@ -210,8 +215,8 @@ impl ResultSlot {
         kept: &[u8],
         revision: i64,
     ) -> Result<Transacted<T>, Error> {
-        let ReceiptKey { key, digest, .. } = &self.receipt;
-        let json = bookkeeping::unmarked(kept).strip_prefix(&digest[..]);
+        let key = &self.receipt.key;
+        let json = self.receipt.result_in(kept, true);
         let json = json.ok_or_else(|| KvError::IdempotencyKeyReused { key: key.to_vec() })?;
         let value = serde_json::from_slice(json);
         let value = value.map_err(|cause| malformed(key.clone(), revision, cause.into()))?;
@@ -224,12 +229,16 @@ fn receipt_of(
     key: &IdempotencyKey,
     request: &impl Serialize,
 ) -> Result<ReceiptKey, Error> {
-    match serde_json::to_value(request) {
+    let text = match serde_json::to_value(request) {
+        // The first digest is that of release 0.1.2.
         Ok(mut request) => {
-            // Hash maps have another order in each process.
             request.sort_all_objects();
-            Ok(key.receipt(client, request.to_string().as_bytes())?)
+            serde_json::to_vec(&request)
         }
-        Err(cause) => Err(malformed(key.receipt(client, b"")?.key, 0, cause.into())),
+        Err(_) => serde_json::to_vec(request),
+    };
+    match text {
+        Ok(text) => Ok(key.receipt(client, &text, canonical_json(&text))?),
+        Err(cause) => Err(malformed(key.receipt(client, b"", None)?.key, 0, cause.into())),
     }
 }

@@ -16,8 +16,8 @@ use super::{TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::recipes::transact::commit::{CommitVerdict, send_in_turn};
-use crate::client::recipes::transact::draft::PreparedTxn;
 use crate::client::recipes::transact::group::GroupView;
+use crate::client::recipes::transact::request::PreparedTxn;
 
 /// Returns the verdicts, and the time of the last request.
 type CommitWork = Pin<Box<dyn Future<Output = (Vec<CommitVerdict>, Duration)> + Send>>;
@@ -378,7 +378,7 @@ impl SeatState {
     }
 }
 
-/// As many keys as a transaction may read by default.
+/// As many keys as one request may read by default.
 const EXPECTED_MAX: usize = 128;
 
 /// Seconds of work for a fast lane. Further callers would only wait longer.

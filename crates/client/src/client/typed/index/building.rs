@@ -1,0 +1,263 @@
+//! The steps that complete an index. Any process may take them, because the store has all progress.
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_kv_api::indexes::{INDEXES_VERSION, LOST, MARKED, UNTIDY, joined};
+use quorate_kv_api::{KeyValue, bookkeeping, prefix_end};
+
+use super::OpenIndex;
+use super::coverage::{BATCH_COUNT, TermedValue};
+use super::filling::{IndexBatch, flagging};
+use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, SHARED};
+use super::view::{PinnedView, rest_of};
+use crate::client::error::Error;
+use crate::client::request::{TxnOp, delete, mod_revision, put};
+use crate::client::txn::Txn;
+use crate::client::typed::DuplicateTerm;
+
+/// What a visit of all marks or shared entries has found.
+#[derive(Clone, Copy, Default)]
+pub(super) struct VisitCounts {
+    pub(super) settled: u64,
+    /// Those that need a person.
+    pub(super) left: u64,
+}
+
+impl OpenIndex {
+    /// Records the index if that is still needed, and takes the first step of its build.
+    pub(super) async fn begin(&self) -> Result<IndexState, Error> {
+        let (view, state) = self.state(0).await?;
+        if !state.needs_begin(&self.client) {
+            return Ok(state);
+        }
+        let is_tracked = self.client.backend.cluster_version() >= INDEXES_VERSION;
+        let record =
+            IndexRecord { is_tracked, is_served: self.is_served(&view, &state).await?, built: 0 };
+        let mut txn =
+            self.client.txn().when(mod_revision(self.keys.record.clone()).equals(state.changed));
+        txn = txn.when(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
+        txn = txn
+            .then(self.put_record(record))
+            .then(self.put_cursor(&BuildCursor::default()))
+            .then(delete(self.keys.flag(LOST)));
+        if self.has_entries(&view).await? {
+            txn = txn.then(flagging(self.keys.flag(UNTIDY)));
+        }
+        if self.commit(txn, is_tracked).await?.succeeded {
+            let (view, state) = self.state(0).await?;
+            self.advance(&view, &state).await?;
+        }
+        Ok(self.state(0).await?.1)
+    }
+
+    /// Visits all values and entries again, without pauses.
+    pub(in crate::client::typed) async fn rebuild(&self) -> Result<(), Error> {
+        loop {
+            let state = self.begin().await?;
+            let progress =
+                vec![self.put_cursor(&BuildCursor::default()), flagging(self.keys.flag(UNTIDY))];
+            let txn = progress.into_iter().fold(self.client.txn(), Txn::then);
+            if txn
+                .when(mod_revision(self.keys.record.clone()).equals(state.changed))
+                .commit()
+                .await?
+                .succeeded
+            {
+                break;
+            }
+        }
+        let mut has_tidied = false;
+        loop {
+            let (view, state) = self.state(0).await?;
+            if state.needs_begin(&self.client) {
+                self.begin().await?;
+            } else if state.cursor.is_some() {
+                self.advance(&view, &state).await?;
+            } else if state.is_untidy && !has_tidied {
+                has_tidied = self.advance(&view, &state).await?.is_some();
+            } else {
+                self.settle_marks().await?;
+                return self.settle_shared().await.map(drop);
+            }
+        }
+    }
+
+    /// Takes one step with the cursor, or without one the first step through the entries. Returns
+    /// its revision; `None` if another process was faster.
+    pub(super) async fn advance(
+        &self,
+        view: &PinnedView,
+        state: &IndexState,
+    ) -> Result<Option<i64>, Error> {
+        let Some(mut cursor) = state.cursor.clone() else {
+            let mut batch = IndexBatch::default();
+            let cursor = BuildCursor { is_tidying: true, ..BuildCursor::default() };
+            batch.progress = vec![self.put_cursor(&cursor), delete(self.keys.flag(UNTIDY)).into()];
+            return self.send(state, batch).await;
+        };
+        let mut batch = if cursor.is_tidying {
+            let prefix = &self.keys.layout.entries;
+            let last = cursor.last.map(|it| joined(prefix, it));
+            let entries = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
+            cursor.last = entries.get(BATCH_COUNT - 1).map(|it| it.key.slice(prefix.len()..));
+            self.tidy(view, &entries).await?
+        } else {
+            let values = self.next_values(view, cursor.last.as_ref()).await?;
+            cursor.last = values.get(BATCH_COUNT - 1).map(|it| it.name.clone());
+            self.fill(view, state, &values, false).await?
+        };
+        cursor.count += BATCH_COUNT as u64;
+        if cursor.last.is_some() {
+            batch.progress.push(self.put_cursor(&cursor));
+        } else {
+            batch.progress.push(delete(self.keys.flag(CURSOR)).into());
+            if !cursor.is_tidying && state.record.built == 0 {
+                batch.progress.push(self.put_record(IndexRecord {
+                    is_served: true,
+                    built: state.created,
+                    ..state.record
+                }));
+            }
+        }
+        self.send(state, batch).await
+    }
+
+    /// Returns the deletions of outdated entries. Another version may differ in being unique.
+    async fn tidy(&self, view: &PinnedView, entries: &[KeyValue]) -> Result<IndexBatch, Error> {
+        let mut batch = IndexBatch::default();
+        for (entry, value) in entries.iter().zip(self.owners(view, entries).await?) {
+            let rest = &entry.key[self.keys.layout.entries.len()..];
+            let forms = [rest, rest.strip_suffix(&value.name[..]).unwrap_or(rest)];
+            if value
+                .terms
+                .as_ref()
+                .is_ok_and(|terms| !forms.iter().any(|it| terms.contains_key(*it)))
+            {
+                batch.ops.push((value.name.clone(), self.removal(entry, &value).into()));
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Gives the marked values their entries.
+    pub(super) async fn settle_marks(&self) -> Result<VisitCounts, Error> {
+        let prefix = &self.keys.layout.marks;
+        let mut counts = VisitCounts::default();
+        let mut last = None;
+        loop {
+            let (view, state) = self.state(0).await?;
+            if !state.is_marked || state.needs_begin(&self.client) {
+                return Ok(counts);
+            }
+            let marks = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
+            let values = self.marked_values(&view, &marks).await?;
+            let batch = self.fill(&view, &state, &values, true).await?;
+            counts.settled += batch.ops.len() as u64;
+            counts.left += (marks.len() - batch.ops.len()) as u64;
+            if !batch.ops.is_empty() {
+                self.send(&state, batch).await?;
+            }
+            last = marks.get(BATCH_COUNT - 1).map(|it| it.key.clone());
+            if last.is_none() {
+                return self.lower_flag(MARKED, prefix, counts).await;
+            }
+        }
+    }
+
+    /// Removes the shared entries that are no duplicates any more.
+    pub(super) async fn settle_shared(&self) -> Result<VisitCounts, Error> {
+        let mut counts = VisitCounts::default();
+        let mut last = None;
+        loop {
+            let (view, state) = self.state(0).await?;
+            if !state.is_shared || state.needs_begin(&self.client) {
+                return Ok(counts);
+            }
+            let entries = view.list(rest_of(&self.keys.shared, last.as_ref()), BATCH_COUNT).await?;
+            let mut batch = IndexBatch::default();
+            for (entry, value) in entries.iter().zip(self.owners(&view, &entries).await?) {
+                if value.terms.is_err() || self.duplicate(&view, entry, &value).await?.is_some() {
+                    counts.left += 1;
+                } else if batch.ops.iter().all(|(name, _)| *name != value.name) {
+                    // The mark gets it the term, if it still has that.
+                    let mark = flagging(joined(&self.keys.layout.marks, &value.name));
+                    batch
+                        .ops
+                        .push((value.name.clone(), self.removal(entry, &value).then(mark).into()));
+                }
+            }
+            if !batch.ops.is_empty() {
+                counts.settled += batch.ops.len() as u64;
+                batch.flags.insert(MARKED);
+                self.send(&state, batch).await?;
+            }
+            last = entries.get(BATCH_COUNT - 1).map(|it| it.key.clone());
+            if last.is_none() {
+                return self.lower_flag(SHARED, &self.keys.shared, counts).await;
+            }
+        }
+    }
+
+    /// Returns the duplicate for which a shared entry stands, unless it is outdated.
+    pub(in crate::client::typed) async fn duplicate(
+        &self,
+        view: &PinnedView,
+        shared: &KeyValue,
+        value: &TermedValue,
+    ) -> Result<Option<DuplicateTerm>, Error> {
+        let term =
+            shared.key[self.keys.shared.len()..].strip_suffix(&value.name[..]).unwrap_or_default();
+        let Some(shown) = value.terms.as_ref().ok().and_then(|terms| terms.get(term)) else {
+            return Ok(None);
+        };
+        let entry = view.get(self.keys.entry(term, &value.name)).await?;
+        let is_taken = self.claim(view, (term, &value.name), entry.clone()).await?.is_none();
+        let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
+        Ok(entry.filter(|_| is_taken).map(|entry| DuplicateTerm {
+            term: shown.clone(),
+            name: text(&value.name),
+            owner: text(&entry.value),
+        }))
+    }
+
+    /// Reads the values that entries name.
+    pub(in crate::client::typed) async fn owners(
+        &self,
+        view: &PinnedView,
+        entries: &[KeyValue],
+    ) -> Result<Vec<TermedValue>, Error> {
+        self.named_values(view, entries.iter().map(name_in).collect()).await
+    }
+
+    fn removal(&self, entry: &KeyValue, value: &TermedValue) -> Txn {
+        let txn = self.client.txn().when(self.unchanged(value));
+        txn.when(mod_revision(entry.key.clone()).equals(entry.mod_revision))
+            .then(delete(entry.key.clone()))
+    }
+
+    async fn lower_flag(
+        &self,
+        flag: &str,
+        prefix: &Bytes,
+        counts: VisitCounts,
+    ) -> Result<VisitCounts, Error> {
+        if counts.left == 0 {
+            let is_empty = mod_revision(prefix.clone()).up_to(prefix_end(prefix)).equals(0);
+            self.client.txn().when(is_empty).then(delete(self.keys.flag(flag))).commit().await?;
+        }
+        Ok(counts)
+    }
+
+    fn put_record(&self, record: IndexRecord) -> TxnOp {
+        put(self.keys.record.clone(), bookkeeping::marked(record.encode_to_vec())).into()
+    }
+
+    fn put_cursor(&self, cursor: &BuildCursor) -> TxnOp {
+        put(self.keys.flag(CURSOR), bookkeeping::marked(cursor.encode_to_vec())).into()
+    }
+}
+
+/// Returns the name in an entry, which may be a shared one.
+pub(in crate::client::typed) fn name_in(entry: &KeyValue) -> Bytes {
+    entry.value.slice_ref(bookkeeping::unmarked(&entry.value))
+}

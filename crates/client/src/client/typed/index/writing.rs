@@ -1,0 +1,256 @@
+//! An index within a transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kv_api::indexes::{LOST, MARKED, joined};
+use quorate_kv_api::{KeyValue, prefix_end};
+
+use super::building::name_in;
+use super::coverage::IndexCoverage;
+use super::state::{IndexState, SHARED, unless_denied};
+use super::view::PinnedView;
+use super::{OpenIndex, ValueTerms};
+use crate::client::error::Error;
+use crate::client::recipes::{AsyncTransaction, RecipeError};
+use crate::client::request::{Range, create_revision, mod_revision};
+use crate::client::typed::query::TermSpan;
+
+/// What one attempt has read of indexes. The commit compares only what [`OpenIndex::guard`] adds.
+#[derive(Default)]
+pub(crate) struct IndexViews {
+    /// By collection.
+    states: BTreeMap<Bytes, Option<Vec<KeyValue>>>,
+    /// By record.
+    coverage: BTreeMap<Bytes, Option<Arc<IndexCoverage>>>,
+    written: BTreeSet<Bytes>,
+}
+
+impl IndexViews {
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+/// The change of one value's terms.
+pub(in crate::client::typed) struct TermChange<'a> {
+    pub(in crate::client::typed) name: &'a [u8],
+    pub(in crate::client::typed) old: &'a ValueTerms,
+    pub(in crate::client::typed) new: &'a ValueTerms,
+    /// Whether the entries get a time to live, and so are all put again.
+    pub(in crate::client::typed) expires: bool,
+}
+
+/// The entries that such a change writes.
+#[derive(Default)]
+pub(in crate::client::typed) struct EntryWrites {
+    pub(in crate::client::typed) deleted: Vec<Bytes>,
+    pub(in crate::client::typed) put: Vec<Bytes>,
+    /// Whether the value stays a duplicate, and so needs a mark.
+    pub(in crate::client::typed) is_partial: bool,
+}
+
+impl OpenIndex {
+    /// Returns the entries that differ, and refuses a unique term that another value has.
+    pub(in crate::client::typed) async fn entry_writes(
+        &self,
+        tx: &AsyncTransaction,
+        change: TermChange<'_>,
+    ) -> Result<EntryWrites, Error> {
+        let TermChange { name, old, new, expires } = change;
+        let is_unique = self.keys.is_unique;
+        let mut writes = EntryWrites::default();
+        for term in old.keys() {
+            let key = self.keys.entry(term, name);
+            if !new.contains_key(term)
+                && (!is_unique || tx.read_uncounted(key.clone()).await?.as_deref() == Some(name))
+            {
+                writes.deleted.push(key);
+            }
+        }
+        for (term, shown) in new {
+            let key = self.keys.entry(term, name);
+            let is_old = old.contains_key(term);
+            let owner =
+                if is_old || is_unique { tx.read_uncounted(key.clone()).await? } else { None };
+            let mut others = BTreeSet::from_iter(owner.clone().filter(|_| is_unique));
+            if is_unique && !is_old {
+                others.extend(self.without_entries(tx, &TermSpan::of(term)).await?);
+            }
+            others.remove(name);
+            match self.first_with(tx, others, term).await? {
+                Some(_) if is_old => writes.is_partial = true,
+                Some(owner) => {
+                    let index = self.keys.name.clone();
+                    return Err(RecipeError::NotUnique { index, term: shown.clone(), owner }.into());
+                }
+                None if is_old && !expires && owner.as_deref() == Some(name) => {}
+                None => writes.put.push(key),
+            }
+        }
+        if !writes.put.is_empty() || writes.is_partial {
+            self.ensure_record(tx).await?;
+        }
+        Ok(writes)
+    }
+
+    async fn first_with(
+        &self,
+        tx: &AsyncTransaction,
+        names: BTreeSet<Bytes>,
+        term: &[u8],
+    ) -> Result<Option<String>, Error> {
+        for name in names {
+            if self.may_have(tx.read_uncounted(self.keys.value(&name)).await?.as_ref(), term) {
+                return Ok(Some(String::from_utf8_lossy(&name).into_owned()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Entries without a record would pass for a complete index of release 0.1.2.
+    async fn ensure_record(&self, tx: &AsyncTransaction) -> Result<(), Error> {
+        let record = &self.keys.record;
+        if tx.indexes.lock().written.contains(record) {
+            return Ok(());
+        }
+        let (_, mut state) = self.state_in(tx).await?;
+        if state.created == 0 && !state.is_hidden {
+            match self.begin().await {
+                Ok(begun) => state = begun,
+                // The keeper reports that, and the put may still pass.
+                Err(Error::Refused(cause)) if !cause.is_retryable() => {}
+                Err(Error::OutcomeUnknown | Error::AnswerLost) => return Err(Error::TimedOut),
+                Err(error) => return Err(error),
+            }
+        }
+        self.tend(&state);
+        tx.indexes.lock().written.insert(record.clone());
+        if state.created > 0 {
+            let exists = create_revision(record.clone()).greater(0);
+            tx.with_draft(|draft| {
+                _ = draft.guards.entry((record.clone(), Bytes::new())).or_insert(exists)
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the names of all values that may have some terms. Any further one is a conflict.
+    pub(in crate::client::typed) async fn candidates(
+        &self,
+        tx: &AsyncTransaction,
+        span: &TermSpan,
+    ) -> Result<BTreeSet<Bytes>, Error> {
+        let layout = &self.keys.layout;
+        let entries = tx
+            .read_between(joined(&layout.entries, &span.start), joined(&layout.entries, &span.end))
+            .await?;
+        let (view, state) = self.state_in(tx).await?;
+        self.tend(&state);
+        let Some(coverage) = self.coverage_in(tx).await? else {
+            self.covered(0).await?;
+            tx.outdate();
+            return Err(self.not_ready("the transaction runs again".to_owned()));
+        };
+        self.guard(tx, (&view, &state), coverage.is_all);
+        let mut names = self.without_entries(tx, span).await?;
+        names.extend(entries.into_iter().map(|(_, name)| name));
+        tx.with_draft(|draft| {
+            let written = draft.writes.range(layout.values.clone()..prefix_end(&layout.values));
+            let is_kept =
+                |key| draft.kept.get(key).is_some_and(|it| it.contains(&self.keys.record));
+            names.extend(
+                written
+                    .filter(|(key, _)| !is_kept(*key))
+                    .map(|(key, _)| key.slice(layout.values.len()..)),
+            );
+        });
+        Ok(names)
+    }
+
+    /// Makes it a conflict if a value gets a mark or a shared entry. One that gets an entry instead
+    /// is a conflict if that is among those that were read.
+    fn guard(
+        &self,
+        tx: &AsyncTransaction,
+        (view, state): (&PinnedView, &IndexState),
+        is_all: bool,
+    ) {
+        let keys = &self.keys;
+        let no_put = |key: Bytes| mod_revision(key).less(view.revision + 1);
+        let no_put_below = |prefix: &Bytes| {
+            mod_revision(prefix.clone()).up_to(prefix_end(prefix)).less(view.revision + 1)
+        };
+        let guards = match state.is_hidden {
+            true => Vec::new(),
+            false if is_all => vec![no_put_below(&keys.layout.values)],
+            false => vec![
+                mod_revision(keys.record.clone()).equals(state.changed),
+                no_put(keys.flag(LOST)),
+                if state.is_marked {
+                    no_put_below(&keys.layout.marks)
+                } else {
+                    no_put(keys.flag(MARKED))
+                },
+                no_put(keys.flag(SHARED)),
+            ],
+        };
+        let guards = guards.into_iter().map(|it| ((it.key.clone(), it.range_end.clone()), it));
+        tx.with_draft(|draft| draft.guards.extend(guards));
+    }
+
+    /// Returns the known values that have some terms without their entries.
+    async fn without_entries(
+        &self,
+        tx: &AsyncTransaction,
+        span: &TermSpan,
+    ) -> Result<BTreeSet<Bytes>, Error> {
+        let mut names = BTreeSet::new();
+        if let Some(coverage) = self.coverage_in(tx).await? {
+            let found = coverage
+                .values
+                .iter()
+                .filter(|it| it.terms.as_ref().is_ok_and(|terms| span.first_of(terms).is_some()));
+            names.extend(found.map(|it| it.name.clone()));
+        }
+        let (view, state) = self.state_in(tx).await?;
+        if state.is_shared {
+            let range = Range::between(
+                joined(&self.keys.shared, &span.start),
+                joined(&self.keys.shared, &span.end),
+            );
+            let shared = view.list(range, 0).await.inspect_err(|it| tx.note_failed_read(it))?;
+            names.extend(shared.iter().map(name_in));
+        }
+        Ok(names)
+    }
+
+    async fn state_in(&self, tx: &AsyncTransaction) -> Result<(PinnedView, IndexState), Error> {
+        let view = PinnedView { client: self.client.clone(), revision: tx.revision().await? };
+        let prefix = &self.keys.states;
+        if !tx.indexes.lock().states.contains_key(prefix) {
+            let stored = view.list(Range::prefix(prefix.clone()), 0).await;
+            let stored = unless_denied(stored.inspect_err(|it| tx.note_failed_read(it)))?;
+            tx.indexes.lock().states.insert(prefix.clone(), stored);
+        }
+        Ok((view, IndexState::of(&self.keys, tx.indexes.lock().states[prefix].as_deref())))
+    }
+
+    async fn coverage_in(
+        &self,
+        tx: &AsyncTransaction,
+    ) -> Result<Option<Arc<IndexCoverage>>, Error> {
+        if let Some(known) = tx.indexes.lock().coverage.get(&self.keys.record) {
+            return Ok(known.clone());
+        }
+        let (view, state) = self.state_in(tx).await?;
+        let coverage = self
+            .coverage(&view, &state)
+            .await
+            .inspect_err(|it| tx.note_failed_read(it))?
+            .map(Arc::new);
+        tx.indexes.lock().coverage.insert(self.keys.record.clone(), coverage.clone());
+        Ok(coverage)
+    }
+}

@@ -1,0 +1,233 @@
+//! The indexes of a collection as a whole: their states, their repair and their removal.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_kv_api::indexes::LOST;
+use quorate_kv_api::{DeleteRangeRequest, key_after};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::index::coverage::MARKS_MAX;
+use super::index::filling::flagging;
+use super::index::view::rest_of;
+use super::index::{IndexKeys, OpenIndex};
+use super::{Encoding, Indexed, MalformedValue, malformed};
+use crate::client::error::Error;
+use crate::client::lazy_request::LazyRequest;
+use crate::client::recipes::RecipeError;
+use crate::client::request::{Range, version};
+use crate::client::txn::Txn;
+
+/// The state of an index; see [`Indexed::index_status`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct IndexStatus {
+    /// Its name.
+    pub name: String,
+    /// Whether this handle has it. If not, the other fields are empty.
+    pub is_declared: bool,
+    /// Whether queries need not wait.
+    pub is_ready: bool,
+    /// The number of values that a running build has visited.
+    pub visited: Option<u64>,
+    /// The first 1,000 duplicates that were found in a unique index.
+    pub duplicates: Vec<DuplicateTerm>,
+    /// The first 1,000 values that it lacks because they cannot be decoded.
+    pub malformed: Vec<MalformedValue>,
+}
+
+/// Two values with the same term in a unique index. Queries return both.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DuplicateTerm {
+    /// The term.
+    pub term: String,
+    /// The name of the value that was indexed later.
+    pub name: String,
+    /// The name of the other one.
+    pub owner: String,
+}
+
+impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E> {
+    /// Starts the builds of new indexes, and waits until all can serve queries, however long that
+    /// takes. The builds go on if the call is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::IndexNotReady`] if the store refuses a build or more than 1,000 values cannot
+    /// be decoded, and the [errors of every request](crate::Client#errors) that are not retryable.
+    pub fn ready(&self) -> LazyRequest<()> {
+        let indexes = self.open_all();
+        LazyRequest::new(self.values.client.runtime(), async move {
+            for index in &indexes {
+                while let Err(error) = index.covered(0).await {
+                    if !error.is_retryable() || index.obstacle().is_some() {
+                        return Err(error);
+                    }
+                    index.client.after(crate::client::background::RETRY_INTERVAL).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Reads the states of the indexes of this handle, and names the further ones in the store.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn index_status(&self) -> LazyRequest<Vec<IndexStatus>> {
+        let indexed = self.clone();
+        LazyRequest::new(self.values.client.runtime(), async move {
+            let mut stored = indexed.stored_indexes().await?;
+            let mut all = Vec::new();
+            for index in indexed.open_all() {
+                stored.remove(&index.keys.record);
+                all.push(index.status().await?);
+            }
+            all.extend(
+                stored
+                    .into_values()
+                    .map(|it| IndexStatus { name: it.name, ..IndexStatus::default() }),
+            );
+            Ok(all)
+        })
+    }
+
+    /// Compares all indexes with the values now, at full speed, and corrects them. That is needed
+    /// only for what writers without an index have written below cluster version 7.
+    ///
+    /// # Errors
+    ///
+    /// After all else is indexed, [`RecipeError::NotUnique`] for the first duplicate, or
+    /// [`Error::Malformed`] for the first value that cannot be decoded. The errors of
+    /// [`Txn::commit`].
+    pub fn reindex(&self) -> LazyRequest<()> {
+        let indexes = self.open_all();
+        LazyRequest::new(self.values.client.runtime(), async move {
+            let mut result = Ok(());
+            for index in &indexes {
+                index.rebuild().await?;
+                let status = index.status().await?;
+                if let Some(DuplicateTerm { term, owner, .. }) =
+                    status.duplicates.into_iter().next()
+                {
+                    result =
+                        result.and(Err(
+                            RecipeError::NotUnique { index: status.name, term, owner }.into()
+                        ));
+                } else if let Some(it) = status.malformed.into_iter().next() {
+                    result = result.and(Err(malformed(
+                        index.keys.value(it.name.as_bytes()),
+                        it.revision,
+                        it.reason.into(),
+                    )));
+                }
+            }
+            result
+        })
+    }
+
+    /// Deletes the index with this name from the store, in steps. It can be repeated. A handle that
+    /// still has the index builds it again at its next use.
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::InvalidSetting`] if that happens meanwhile, and the errors of
+    /// [`Txn::commit`].
+    pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
+        let indexed = self.clone();
+        let name = name.to_owned();
+        LazyRequest::new(self.values.client.runtime(), async move {
+            let mut all = indexed.stored_indexes().await?;
+            all.retain(|_, keys| keys.name == name);
+            // An index of release 0.1.2 has no record.
+            for is_unique in [false, true] {
+                let keys = IndexKeys::new(indexed.prefixes(), &name, is_unique, "");
+                all.insert(keys.record.clone(), keys);
+            }
+            indexed.remove(&name, &Vec::from_iter(all.into_values())).await
+        })
+    }
+
+    /// Deletes the forms of an index while a flag keeps queries from them.
+    async fn remove(&self, name: &str, forms: &[IndexKeys]) -> Result<(), Error> {
+        let client = &self.values.client;
+        let flags: Vec<Bytes> = forms.iter().map(|keys| keys.flag(LOST)).collect();
+        let flagged = flags.iter().cloned().map(flagging).fold(client.txn(), Txn::then);
+        flagged.commit().await?;
+        let guarded = || {
+            flags.iter().fold(client.txn(), |txn, flag| txn.when(version(flag.clone()).greater(0)))
+        };
+        let mut rest = guarded();
+        for keys in forms {
+            for prefix in [&keys.layout.entries, &keys.layout.marks, &keys.shared, &keys.record] {
+                let mut last = None;
+                loop {
+                    let found = client
+                        .list(
+                            rest_of(prefix, last.as_ref())
+                                .keys_only()
+                                .limit(DELETED_AT_ONCE as i64),
+                        )
+                        .await?;
+                    last = found.get(DELETED_AT_ONCE - 1).map(|it| it.key.clone());
+                    let Some(last) = &last else { break };
+                    let part = DeleteRangeRequest {
+                        key: found[0].key.clone(),
+                        range_end: key_after(last),
+                        prev_kv: false,
+                    };
+                    if !guarded().then(part).commit().await?.succeeded {
+                        break;
+                    }
+                }
+                rest = rest.then(DeleteRangeRequest::prefix(prefix.clone()));
+            }
+        }
+        // Another process may have completed the same removal.
+        if rest.commit().await?.succeeded
+            || self.stored_indexes().await?.values().all(|it| it.name != name)
+        {
+            return Ok(());
+        }
+        Err(RecipeError::invalid("index to drop", format!("{name:?} is still in use")))
+    }
+
+    /// Reads the indexes that have a state, by their records.
+    async fn stored_indexes(&self) -> Result<BTreeMap<Bytes, IndexKeys>, Error> {
+        let stored =
+            self.values.client.list(Range::prefix(IndexKeys::states(&self.prefix))).await?;
+        let all = stored.iter().filter_map(|kv| IndexKeys::of_state(self.prefixes(), &kv.key));
+        Ok(all.map(|keys| (keys.record.clone(), keys)).collect())
+    }
+
+    fn open_all(&self) -> Vec<OpenIndex> {
+        self.indexes.iter().map(|index| index.open(&self.values, &self.values.client)).collect()
+    }
+}
+
+impl OpenIndex {
+    async fn status(&self) -> Result<IndexStatus, Error> {
+        let (view, state) = self.state(0).await?;
+        self.tend(&state);
+        let marks = view.list(Range::prefix(self.keys.layout.marks.clone()), MARKS_MAX).await?;
+        let marked = self.marked_values(&view, &marks).await?;
+        let shared = view.list(Range::prefix(self.keys.shared.clone()), MARKS_MAX).await?;
+        let mut duplicates = Vec::new();
+        for (entry, value) in shared.iter().zip(self.owners(&view, &shared).await?) {
+            duplicates.extend(self.duplicate(&view, entry, &value).await?);
+        }
+        Ok(IndexStatus {
+            name: self.keys.name.clone(),
+            is_declared: true,
+            is_ready: self.coverage(&view, &state).await?.is_some(),
+            visited: state.cursor.filter(|it| !it.is_tidying).map(|it| it.count),
+            duplicates,
+            malformed: marked.into_iter().filter_map(|it| it.terms.err()).collect(),
+        })
+    }
+}
+
+const DELETED_AT_ONCE: usize = 1_000;

@@ -1,0 +1,80 @@
+//! What the state machine knows of secondary indexes; see "Indexes" in `docs/state_machine.md`.
+//!
+//! For the crates of this workspace; applications must not use this module.
+
+mod tracker;
+
+use bytes::Bytes;
+
+pub use self::tracker::IndexTracker;
+use crate::protocol::Command;
+use crate::validate::{check_key, check_name};
+use crate::{DeleteRangeRequest, KeyVisitor, KvError, TxnRequest};
+
+/// The cluster version from which indexes are tracked.
+pub const INDEXES_VERSION: u32 = 7;
+
+/// The most tracked indexes. Every member keeps their layouts in memory.
+pub const TRACKED_MAX: usize = 50_000;
+
+/// A flag, whose key follows that of a record: some values may have marks.
+pub const MARKED: &str = "marked";
+/// Some entries may be outdated.
+pub const UNTIDY: &str = "untidy";
+/// Changes were not marked, so the index must be built again.
+pub const LOST: &str = "lost";
+
+/// Says that some operations of a transaction keep an index complete.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct KeptIndex {
+    /// The key of its record.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub record: Bytes,
+    /// The positions of the operations in the branch for success; all if there are none.
+    #[prost(uint32, repeated, tag = "2")]
+    pub ops: Vec<u32>,
+    /// What is tracked after a put of the record. Any other change of that ends the tracking.
+    #[prost(message, optional, tag = "3")]
+    pub layout: Option<IndexLayout>,
+}
+
+/// The prefixes of an index.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct IndexLayout {
+    /// That of the values, before their names.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub values: Bytes,
+    /// That of the entries, whose values are such names.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub entries: Bytes,
+    /// That of the marks, before the names of values whose entries may be missing.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub marks: Bytes,
+}
+
+impl KeptIndex {
+    /// Returns a command that needs the same permissions as the tracking, if that begins.
+    pub fn access(&self) -> Option<Command> {
+        let IndexLayout { values, entries, marks } = self.layout.clone()?;
+        let taking =
+            |prefix| DeleteRangeRequest { prev_kv: true, ..DeleteRangeRequest::prefix(prefix) };
+        let success = [values, entries, marks, self.record.clone()].map(|it| taking(it).into());
+        Some(TxnRequest { success: success.into(), ..TxnRequest::default() }.into())
+    }
+
+    pub(crate) fn check(&self) -> Result<(), KvError> {
+        let keys = self.layout.iter().map(|it| [&self.record, &it.values, &it.entries, &it.marks]);
+        keys.flatten().try_for_each(|key| check_key(key).and(check_name(key)))
+    }
+
+    pub(crate) fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
+        let prefixes =
+            self.layout.iter_mut().map(|it| [&mut it.values, &mut it.entries, &mut it.marks]);
+        prefixes.flatten().chain([&mut self.record]).for_each(|key| visit(key, None));
+    }
+}
+
+/// Returns a prefix with the rest of a key.
+pub fn joined(prefix: &[u8], rest: impl AsRef<[u8]>) -> Bytes {
+    [prefix, rest.as_ref()].concat().into()
+}

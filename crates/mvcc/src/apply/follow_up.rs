@@ -1,0 +1,91 @@
+//! Makes the changes that follow from those of a command.
+
+use bytes::Bytes;
+use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
+use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{ChangeKind, PutRequest};
+use quorate_storage::KeyRange;
+
+use crate::apply::changeset::Changeset;
+use crate::apply::execute::Execution;
+use crate::keys::record::decode_live;
+use crate::keys::source::Source as _;
+use crate::{RequestError, StoreError};
+
+impl Execution<'_, '_> {
+    /// Notes the change of any key for indexes, before it is made.
+    pub(super) fn note_indexed(&mut self, key: &Bytes, kind: ChangeKind) -> Result<(), StoreError> {
+        let tracker = &mut self.cluster.indexes.tracker;
+        if tracker.is_idle() { Ok(()) } else { tracker.note(&*self.changeset, key, kind) }
+    }
+
+    /// Applies the rules of jobs and of indexes. No limit holds for their keys.
+    pub(super) fn settle(&mut self, command: Option<&Command>) -> Result<(), RequestError> {
+        self.settle_jobs()?;
+        let marks = self.cluster.indexes.tracker.settle(&*self.changeset, command)?;
+        self.follow_up(marks)
+    }
+
+    /// Makes the writes. A key changes once in a revision, so they wait for the next one if the
+    /// command itself has changed one of their keys.
+    pub(super) fn follow_up(&mut self, mut writes: FollowUp) -> Result<(), RequestError> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        if self.changeset.changes_any(self.head.revision + 1, |key| writes.contains_key(key))? {
+            self.deferred.append(&mut writes);
+        }
+        self.write_follow_up(writes)
+    }
+
+    /// Makes the writes that have waited, in a revision of their own.
+    pub(super) fn write_deferred(&mut self, is_applied: bool) -> Result<(), StoreError> {
+        let deferred = std::mem::take(&mut self.deferred);
+        if !is_applied || deferred.is_empty() {
+            return Ok(());
+        }
+        // Such a put has no lease and no response, so nothing refuses it.
+        if let Err(RequestError::Failed(cause)) = self.write_follow_up(deferred) {
+            return Err(cause);
+        }
+        self.end_command(true);
+        self.head.revision = self.revision();
+        self.cluster.timeline.note_user(self.head.revision, self.caller.user().unwrap_or_default());
+        self.reset_changes();
+        Ok(())
+    }
+
+    fn write_follow_up(&mut self, writes: FollowUp) -> Result<(), RequestError> {
+        writes.into_iter().try_for_each(|(key, value)| self.set(key, value))?;
+        self.jobs = Default::default();
+        Ok(())
+    }
+
+    /// Puts a key, or deletes it if it exists.
+    pub(super) fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), RequestError> {
+        if let Some(value) = value {
+            self.put(&PutRequest::new(key, value))?;
+        } else if let (Some(header), record) = self.old(&key, false)? {
+            self.delete(&key, &header, &record)?;
+        }
+        Ok(())
+    }
+}
+
+impl LiveKeys for Changeset<'_> {
+    type Error = StoreError;
+
+    fn has(&self, key: &[u8]) -> Result<bool, StoreError> {
+        Ok(self.live_header(key)?.is_some())
+    }
+
+    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let record = if self.has(key)? { self.live(key)? } else { None };
+        record.map(|record| Ok(decode_live(key, &record)?.value(&record))).transpose()
+    }
+
+    fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, StoreError> {
+        let first = self.live_scan(&KeyRange::new(start, end))?.next().transpose()?;
+        Ok(first.map(|(key, _)| key))
+    }
+}
