@@ -47,8 +47,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use axum::serve::Listener;
 use axum::{Json, Router};
-use quorate::error::KvError;
-use quorate::recipes::{Job, Jobs, RecipeError, Schedule, Tick};
+use quorate::recipes::{Job, Jobs, Schedule, Tick};
 use quorate::typed::{Entry, Indexed, PageQuery};
 use quorate::{
     Archive, ByteSize, Client, Config, IdempotencyKey, Range, Replica, Replicas, Security, add,
@@ -94,7 +93,7 @@ async fn run(
 ) -> Result<(), Box<dyn Error>> {
     let replica = Replica::start(config, replicas)?;
     let db = replica.client().namespaced("shop/");
-    let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
+    let orders = db.typed::<Order>("orders/").keep_unknown_fields().indexed("orders-by/")?;
     let orders = orders.index("customer", |order| order.customer.clone());
     let orders = orders.unique("reference", |order| order.reference.clone());
     let shipping = Jobs::json(&db, "shipping");
@@ -169,8 +168,9 @@ async fn store_order(
             return Err(Failure(StatusCode::CONFLICT, "the order exists".to_owned()));
         }
         let quantity = i64::from(order.quantity.get());
-        let left = tx.add(add(format!("stock/{}", order.item), -quantity).at_least(0)).await?;
-        tx.add(add(format!("sold/{}", order.item), quantity)).await?;
+        let left =
+            tx.read_and_add(add(format!("stock/{}", order.item), -quantity).at_least(0)).await?;
+        tx.write(add(format!("sold/{}", order.item), quantity));
         tx.put(&shop.orders, &id, &order).await?;
         tx.enqueue(&shop.shipping, &id)?;
         Ok(left)
@@ -275,20 +275,8 @@ struct Failure(StatusCode, String);
 
 impl From<quorate::Error> for Failure {
     fn from(error: quorate::Error) -> Self {
-        use quorate::Error::{Recipe, Refused};
-        let status = match &error {
-            Refused(KvError::OutOfBounds { .. }) => StatusCode::CONFLICT,
-            Recipe(RecipeError::NotUnique { .. }) => StatusCode::CONFLICT,
-            Refused(KvError::IdempotencyKeyReused { .. }) => StatusCode::UNPROCESSABLE_ENTITY,
-            Refused(KvError::ValueTooLarge { .. } | KvError::RequestTooLarge { .. }) => {
-                StatusCode::PAYLOAD_TOO_LARGE
-            }
-            _ if error.is_retryable() || error.is_outcome_unknown() => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self(status, error.to_string())
+        let status = StatusCode::from_u16(error.http_status());
+        Self(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error.to_string())
     }
 }
 
