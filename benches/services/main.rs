@@ -4,8 +4,10 @@
 //! cargo bench -p quorate-benches --bench services -- [PART...] [N]
 //! ```
 //!
-//! The parts are `rates`, `jobs`, `idle`, `caches`, `groups`, `backlog` and `expiry`.
-//! `N` is the number of jobs or keys of the last three parts; default a million.
+//! The parts are `rates`, `jobs`, `idle`, `caches`, `indexes`, `groups`, `backlog` and `expiry`.
+//! `N` is the number of jobs or keys of the last four parts; default a million.
+
+mod indexes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +27,7 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        parts = ["rates", "jobs", "idle", "caches", "groups", "backlog", "expiry"]
+        parts = ["rates", "jobs", "idle", "caches", "indexes", "groups", "backlog", "expiry"]
             .map(str::to_owned)
             .into();
     }
@@ -38,6 +40,7 @@ fn main() -> Outcome {
             "jobs" => runtime.block_on(rates(&callers(&members, 256), JOBS))?,
             "idle" => runtime.block_on(idle(&members))?,
             "caches" => runtime.block_on(caches(&callers(&members, 1)[0]))?,
+            "indexes" => runtime.block_on(indexes::build(&callers(&members, 16), count))?,
             "groups" => runtime.block_on(groups(&callers(&members, 64), count))?,
             "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,
             "expiry" => runtime.block_on(expiry(&members, count))?,

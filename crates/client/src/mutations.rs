@@ -145,3 +145,9 @@ seed! { in time_of: it.0 <= mutant!(M460, revision, i64::MAX) }
 
 // client/watch/follower.rs
 seed! { in advance: from_revision(mutant!(M461, next, next + 1)) }
+
+// client/typed/index/writing.rs
+seed! { in guard: match mutant!(M485, state.is_hidden, true) }
+
+// client/typed/fields.rs
+seed! { in merged: mutant!(M486, self.round_trip, None) }

@@ -277,3 +277,6 @@ seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.toke
 
 // apply/labelled_jobs.rs
 seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }
+
+// apply/follow_up.rs
+seed! { in settle: mutant!(M484, self.follow_up(marks), Ok(())) }

@@ -75,8 +75,18 @@ impl Shop for Client {
         let job = Jobs::new(self, "jobs").enqueuing(&name.to_owned().into(), Duration::ZERO)?;
         let order = self.txn().then(add("orders", 1)).then(job).run_once(name).wait()?;
         let key = format!("invoice of {name}");
-        let invoice = self.transact_once(key, name, async |tx| tx.add(add("invoices", 1)).await);
-        Ok([order.number(0).ok_or("the order has no number")?, invoice.wait()?.value])
+        let invoices = self.typed::<String>("invoice/").indexed("invoice-by/")?;
+        let invoices = invoices.unique("order", String::clone);
+        // Its canonical form lacks the note.
+        let request = std::collections::BTreeMap::from([("name", Some(name)), ("note", None)]);
+        let invoice = self.transact_once(key, request, async |tx| {
+            let number = tx.add(add("invoices", 1)).await?;
+            tx.put(&invoices, &number.to_string(), &name.to_owned()).await.map(|()| number)
+        });
+        let invoice = invoice.wait()?.value;
+        let found = invoices.find_one("order", name).wait()?.map(|it| it.name);
+        found.filter(|it| *it == invoice.to_string()).ok_or("the index lacks an invoice")?;
+        Ok([order.number(0).ok_or("the order has no number")?, invoice])
     }
 
     fn ship(&self) -> Outcome<String> {

@@ -60,7 +60,8 @@ pub enum WorkFault {
     Ahead(Duration),
     /// So many values have a term that belongs to another one in a unique index.
     Duplicates(u64),
-    /// So many values are missing from an index, because this process cannot decode them.
+    /// So many values are missing from an index, because they cannot be decoded, or their
+    /// terms fit into no request.
     MalformedValues(u64),
 }
 
@@ -251,7 +252,7 @@ impl fmt::Display for WorkFault {
                 write!(f, "duplicates: {count}; change or delete what `index_status` lists")
             }
             Self::MalformedValues(count) => {
-                write!(f, "values that cannot be decoded: {count}; `index_status` lists them")
+                write!(f, "values that cannot be decoded or indexed: {count}; see `index_status`")
             }
             Self::Ended(error) => write!(f, "its runner has ended: {error}"),
             Self::Refused(error) => write!(f, "nothing can be claimed or indexed: {error}"),

@@ -9,7 +9,7 @@ use super::{IndexLayout, LOST, MARKED, TRACKED_MAX, UNTIDY, joined};
 use crate::extended::ExtendedRequest;
 use crate::follow_up::{FollowUp, LiveKeys};
 use crate::protocol::Command;
-use crate::{ChangeKind, KvError, OpRequest, bookkeeping};
+use crate::{KvError, OpRequest, bookkeeping};
 
 /// The tracked indexes, and what the running command means for them.
 #[derive(Debug, Default)]
@@ -93,7 +93,7 @@ impl IndexTracker {
         Ok(())
     }
 
-    /// Notes the change of any key, before `keys` has it.
+    /// Notes the new value of any key, or its deletion, before `keys` has it.
     ///
     /// # Errors
     ///
@@ -102,11 +102,11 @@ impl IndexTracker {
         &mut self,
         keys: &K,
         key: &Bytes,
-        event: ChangeKind,
+        new: Option<&Bytes>,
     ) -> Result<(), K::Error> {
         let offered = self.running.as_ref().and_then(|it| it.offered.get(key)).cloned();
         if offered.is_some() || self.layouts.contains_key(key) {
-            let layout = offered.filter(|_| event != ChangeKind::Deleted);
+            let layout = offered.filter(|_| new.is_some());
             self.running.get_or_insert_default().layouts.insert(key.clone(), layout);
         }
         for record in covering(&self.records, key) {
@@ -118,7 +118,7 @@ impl IndexTracker {
             if notes.is_lost {
                 continue;
             }
-            let Some(name) = notes.note(keys, layout, (key, event), is_kept)? else { continue };
+            let Some(name) = notes.note(keys, layout, (key, new), is_kept)? else { continue };
             running.size += layout.marks.len() + name.len() + MARK_OVERHEAD;
             notes.is_lost = running.size > MARKS_SIZE_MAX;
             notes.names.insert(name);
@@ -187,13 +187,13 @@ impl IndexNotes {
         &mut self,
         keys: &K,
         layout: &IndexLayout,
-        (key, event): (&[u8], ChangeKind),
+        (key, new): (&[u8], Option<&Bytes>),
         is_kept: bool,
     ) -> Result<Option<Bytes>, K::Error> {
         if let Some(name) = key.strip_prefix(&layout.values[..]) {
-            self.is_untidy |= !is_kept && event != ChangeKind::Created;
-            let changes_mark = match event {
-                ChangeKind::Deleted => keys.has(&joined(&layout.marks, name))?,
+            self.is_untidy |= !is_kept && keys.has(key)?;
+            let changes_mark = match new {
+                None => keys.has(&joined(&layout.marks, name))?,
                 _ => !is_kept,
             };
             return Ok(changes_mark.then(|| Bytes::copy_from_slice(name)));
@@ -201,8 +201,9 @@ impl IndexNotes {
         if is_kept {
             return Ok(None);
         }
-        self.is_untidy |= event != ChangeKind::Deleted;
-        let Some(name) = keys.value(key)? else { return Ok(None) };
+        let old = keys.value(key)?;
+        self.is_untidy |= new.is_some() && new != old.as_ref();
+        let Some(name) = old.filter(|old| Some(old) != new) else { return Ok(None) };
         Ok(keys.has(&joined(&layout.values, &name))?.then(|| Bytes::copy_from_slice(&name)))
     }
 }

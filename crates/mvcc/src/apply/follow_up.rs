@@ -1,9 +1,9 @@
 //! Makes the changes that follow from those of a command.
 
 use bytes::Bytes;
+use quorate_kv_api::PutRequest;
 use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{ChangeKind, PutRequest};
 use quorate_storage::KeyRange;
 
 use crate::apply::changeset::Changeset;
@@ -14,12 +14,17 @@ use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
     /// Notes the change of any key for indexes, before it is made.
-    pub(super) fn note_indexed(&mut self, key: &Bytes, kind: ChangeKind) -> Result<(), StoreError> {
+    pub(super) fn note_indexed(
+        &mut self,
+        key: &Bytes,
+        new: Option<&Bytes>,
+    ) -> Result<(), StoreError> {
         let tracker = &mut self.cluster.indexes.tracker;
-        if tracker.is_idle() { Ok(()) } else { tracker.note(&*self.changeset, key, kind) }
+        if tracker.is_idle() { Ok(()) } else { tracker.note(&*self.changeset, key, new) }
     }
 
     /// Applies the rules of jobs and of indexes. No limit holds for their keys.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M484))]
     pub(super) fn settle(&mut self, command: Option<&Command>) -> Result<(), RequestError> {
         self.settle_jobs()?;
         let marks = self.cluster.indexes.tracker.settle(&*self.changeset, command)?;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    ChangeKind, DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest,
-    OpResponse, PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
-    TxnResponse, key_after,
+    DeleteRangeRequest, DeleteRangeResponse, KeySpan, KeyValue, KvError, OpRequest, OpResponse,
+    PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    key_after,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -59,7 +59,7 @@ impl Execution<'_, '_> {
     pub(super) fn put(&mut self, request: &PutRequest) -> Result<PutResponse, RequestError> {
         let key = &request.key;
         let (old, record) = self.old(key, request.ignore_value || request.prev_kv)?;
-        self.note_indexed(key, old.map_or(ChangeKind::Created, |_| ChangeKind::Updated))?;
+
         let revision = self.next_revision();
         let mut attributes =
             Attributes { create_revision: revision.main, version: 1, lease: request.lease };
@@ -84,6 +84,7 @@ impl Execution<'_, '_> {
         if old.is_none() {
             self.changeset.shared.key_counts.change(key, true, revision.main);
         }
+        self.note_indexed(key, Some(&value))?;
         let named = request.lease;
         assert!(
             named == 0 || self.changeset.leases.contains(named),
@@ -202,7 +203,7 @@ impl Execution<'_, '_> {
         header: &LiveHeader,
         record: &Bytes,
     ) -> Result<(), StoreError> {
-        self.note_indexed(key, ChangeKind::Deleted)?;
+        self.note_indexed(key, None)?;
         let revision = self.next_revision();
         assert!(
             header.revision.main <= revision.main,

@@ -153,7 +153,13 @@ impl ObservedBackend {
 impl Backend for ObservedBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         self.begin(CallKind::Command(command.clone()), timeout);
-        self.backend.submit(command, timeout)
+        let pending = self.backend.submit(command, timeout);
+        // A write that the client refuses by itself gets no promise, and no sequence number.
+        let mut records = self.stage.remote.lock();
+        if let Some(unsent) = records.beginning.take() {
+            records.calls.truncate(unsent);
+        }
+        pending
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {

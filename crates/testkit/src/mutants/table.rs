@@ -304,6 +304,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M480, M, "", "mvcc/src/apply/labelled_jobs.rs", Platform),
     recipe(Mutant::M482, M, "", "client/src/client/recipes/runner/claim.rs", Platform),
     recipe(Mutant::M483, M, "", "client/src/client/recipes/runner/attempt.rs", Platform),
+    recipe(Mutant::M484, M, "", "mvcc/src/apply/follow_up.rs", Platform),
+    recipe(Mutant::M485, M, "", "client/src/client/typed/index/writing.rs", Platform),
+    recipe(Mutant::M486, M, "", "client/src/client/typed/fields.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -335,7 +335,7 @@ impl Model {
     }
 
     fn record(&mut self, key: &Bytes, now: Option<KeyValue>) {
-        self.note_indexed(key, now.is_some());
+        self.note_indexed(key, now.as_ref().map(|it| &it.value));
         let main = self.revision + 1;
         let before = self.versions.get(key, self.revision).cloned();
         self.history.push(ModelChange::new((main, self.changes), key, now.clone(), before));

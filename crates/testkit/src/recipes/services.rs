@@ -82,6 +82,28 @@ fn index(_: &Actor, db: &Client) -> Outcome {
     ensure!(odd.is_some() && odd.as_slice() == page.entries, "{odd:?} is not in {page:?}");
     ensure!(values.get("a").wait()?.is_none(), "the former name remains");
     ensure!(plain.get_at("a", before).wait()?.is_some(), "the former revision has changed");
+    change_indexes(db)
+}
+
+/// Replaces the index of those values.
+fn change_indexes(db: &Client) -> Outcome {
+    let plain =
+        db.typed::<u64>("values/").keep_unknown_fields().convert(|it| *it = it.as_u64().into());
+    let values = plain
+        .clone()
+        .indexed("by/")?
+        .sorted_unique("it", |it| *it)
+        .sorted_index("half", |it| it / 2);
+    values.put_with_ttl("c", &4, secs(600)).wait()?;
+    plain.put_with_ttl("d", &4, secs(600)).wait()?;
+    values.drop_index("rest").wait()?;
+    values.ready().wait()?;
+    let page = values.find_range("it", 4.., PageQuery::first(2).skip_malformed()).wait()?;
+    ensure!(page.entries.len() == 2 && page.cursor().is_none(), "the range has {page:?}");
+    let status = values.index_status().wait()?;
+    ensure!(status.len() == 2, "the indexes are {status:?}");
+    let status = values.put("e", &4).wait().map_err(|error| error.http_status());
+    ensure!(matches!(status, Err(409 | 503)), "a duplicate gets {status:?}");
     Ok(())
 }
 

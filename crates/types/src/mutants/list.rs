@@ -589,4 +589,10 @@ mutants! {
     M482,
     /// A runner that is dropped keeps its claims.
     M483,
+/// A value that is put without its index gets no mark.
+M484,
+/// A find in a transaction does not conflict with a put that lacks its index.
+M485,
+/// A put erases the fields that its type lacks.
+M486,
 }

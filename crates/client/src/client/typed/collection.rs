@@ -168,7 +168,7 @@ impl AsyncTransaction {
             kept.extend((old.is_some() && !writes.is_partial).then(|| index.keys.record.clone()));
         }
         // An earlier write that lacked an index has left its entries.
-        if draft.writes.contains_key(&key) {
+        if draft.writes.contains_key(&key) || draft.is_cleared(&key) {
             kept.retain(|record| draft.kept.get(&key).is_some_and(|it| it.contains(record)));
         }
         self.write(value.map_or(delete(key.clone()).into(), |it| expiring(key.clone(), it, ttl)));

@@ -1,5 +1,6 @@
 //! Values that other versions of the application have written.
 
+mod likeness;
 mod merge;
 
 use std::borrow::Cow;
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use self::merge::RoundTrip;
 use super::collection::expiring;
+use super::json::JsonNode;
 use super::{Json, Malformed, Typed, malformed};
 use crate::client::backend::TaskKind;
 use crate::client::error::Error;
@@ -37,7 +39,7 @@ impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
     ///
     /// A put is then a transaction, so await it before the next one. It fails with
     /// [`Error::Malformed`] if the stored value cannot be decoded, or if it changes an item of a
-    /// list that has such fields. To replace a value whatever it has, delete it first.
+    /// list that has such fields and no `id`. To replace a value whatever it has, delete it first.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -80,10 +82,21 @@ impl FieldRules {
         let before: Value = serde_json::from_slice(stored)?;
         let mut after = before.clone();
         catch_panic(|| self.conversions.iter().for_each(|step| step(&mut after)))?;
-        Ok(if after == before { stored.into() } else { serde_json::to_vec(&after)?.into() })
+        if after == before {
+            return Ok(stored.into());
+        }
+        let [before, after] = [serde_json::to_vec(&before)?, serde_json::to_vec(&after)?];
+        let mut converted = JsonNode::parse(&after)?;
+        likeness::restore_digits(
+            &JsonNode::parse(stored)?,
+            &JsonNode::parse(&before)?,
+            &mut converted,
+        );
+        Ok(converted.to_json().into())
     }
 
     /// Returns the value of a put, with the unknown fields that are to be kept.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M486))]
     pub(super) async fn merged(
         &self,
         tx: &AsyncTransaction,

@@ -47,7 +47,7 @@ pub struct Page<T> {
 }
 
 /// A stored value that cannot be decoded.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
 #[non_exhaustive]
 pub struct MalformedValue {
     /// Its name.
@@ -65,6 +65,14 @@ impl MalformedValue {
             revision,
             reason: reason.to_string(),
         }
+    }
+
+    pub(super) fn into_error(self, prefix: &[u8]) -> Error {
+        super::malformed(
+            [prefix, self.name.as_bytes()].concat().into(),
+            self.revision,
+            self.reason.into(),
+        )
     }
 }
 

@@ -38,9 +38,16 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     ///
     /// # Errors
     ///
-    /// As [`Self::find`].
+    /// As [`Self::find`]. If there is none, [`Error::Malformed`] for a value whose terms
+    /// are unknown.
     pub fn find_one(&self, index: &str, term: &str) -> LazyRequest<Option<Entry<T>>> {
-        self.find(index, term, PageQuery::first(1)).then(|mut page| Ok(page.entries.pop()))
+        let prefix = self.values.prefix.clone();
+        self.find(index, term, PageQuery::first(1)).then(move |mut page| {
+            match (page.entries.pop(), page.malformed.pop()) {
+                (None, Some(unknown)) => Err(unknown.into_error(prefix.as_bytes())),
+                (found, _) => Ok(found),
+            }
+        })
     }
 
     /// Reads a page of the values that have some terms in a [sorted index](Self::sorted_index), in
@@ -78,7 +85,7 @@ impl AsyncTransaction {
     ///
     /// # Errors
     ///
-    /// As [`Indexed::find`] and [`Self::get`].
+    /// As [`Indexed::find`] and [`Self::get`], also for a value whose terms are unknown.
     pub async fn find<T: Serialize + DeserializeOwned + 'static, E: Encoding>(
         &self,
         collection: &Indexed<T, E>,
@@ -131,8 +138,17 @@ impl<T: DeserializeOwned + 'static> TermSelection<T> {
             query.after.as_deref().map(|it| order.position(&self.span, it)).transpose()?;
         let limit = if query.limit == 0 { usize::MAX } else { query.limit as usize };
         let keys = &self.index.keys;
-        let (view, state, coverage) =
-            self.index.open(values, &values.client).covered(query.revision).await?;
+        let index = self.index.open(values, &values.client);
+        let (view, state, coverage) = if query.revision > 0 {
+            let (view, state) = index.state(query.revision).await?;
+            let coverage = match index.coverage(&view, &state).await? {
+                Some(coverage) => coverage,
+                None => index.scanned(&view, &self.span).await?,
+            };
+            (view, state, coverage)
+        } else {
+            index.covered(values.client.timeout).await?
+        };
         let mut candidates =
             CandidateMerge::new(keys, (&state, &coverage), &self.span, last.clone(), limit);
         let mut page = Page::at(view.revision);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_kv_api::indexes::LOST;
-use quorate_kv_api::{DeleteRangeRequest, key_after};
+use quorate_kv_api::{DeleteRangeRequest, KvError, key_after};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,7 +12,8 @@ use super::index::coverage::MARKS_MAX;
 use super::index::filling::flagging;
 use super::index::view::rest_of;
 use super::index::{IndexKeys, OpenIndex};
-use super::{Encoding, Indexed, MalformedValue, malformed};
+use super::{Encoding, Indexed, MalformedValue};
+use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::recipes::RecipeError;
@@ -20,7 +21,7 @@ use crate::client::request::{Range, version};
 use crate::client::txn::Txn;
 
 /// The state of an index; see [`Indexed::index_status`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct IndexStatus {
     /// Its name.
@@ -38,7 +39,7 @@ pub struct IndexStatus {
 }
 
 /// Two values with the same term in a unique index. Queries return both.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct DuplicateTerm {
     /// The term.
@@ -50,7 +51,7 @@ pub struct DuplicateTerm {
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E> {
-    /// Starts the builds of new indexes, and waits until all can serve queries, however long that
+    /// Starts the builds of new indexes, and waits until all are complete, however long that
     /// takes. The builds go on if the call is dropped.
     ///
     /// # Errors
@@ -61,11 +62,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
         let indexes = self.open_all();
         LazyRequest::new(self.values.client.runtime(), async move {
             for index in &indexes {
-                while let Err(error) = index.covered(0).await {
-                    if !error.is_retryable() || index.obstacle().is_some() {
-                        return Err(error);
-                    }
-                    index.client.after(crate::client::background::RETRY_INTERVAL).await?;
+                while !index.is_ready().await? {
+                    index.client.after(RETRY_INTERVAL).await?;
                 }
             }
             Ok(())
@@ -118,11 +116,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
                             RecipeError::NotUnique { index: status.name, term, owner }.into()
                         ));
                 } else if let Some(it) = status.malformed.into_iter().next() {
-                    result = result.and(Err(malformed(
-                        index.keys.value(it.name.as_bytes()),
-                        it.revision,
-                        it.reason.into(),
-                    )));
+                    result = result.and(Err(it.into_error(&index.keys.layout.values)));
                 }
             }
             result
@@ -156,7 +150,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
         let client = &self.values.client;
         let flags: Vec<Bytes> = forms.iter().map(|keys| keys.flag(LOST)).collect();
         let flagged = flags.iter().cloned().map(flagging).fold(client.txn(), Txn::then);
-        flagged.commit().await?;
+        // Without room for the flags, one request deletes everything.
+        let flags = match flagged.commit().await {
+            Err(Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. })) => Vec::new(),
+            result => result.map(|_| flags)?,
+        };
         let guarded = || {
             flags.iter().fold(client.txn(), |txn, flag| txn.when(version(flag.clone()).greater(0)))
         };
@@ -165,6 +163,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
             for prefix in [&keys.layout.entries, &keys.layout.marks, &keys.shared, &keys.record] {
                 let mut last = None;
                 loop {
+                    if flags.is_empty() {
+                        break;
+                    }
                     let found = client
                         .list(
                             rest_of(prefix, last.as_ref())
@@ -209,6 +210,18 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
 }
 
 impl OpenIndex {
+    async fn is_ready(&self) -> Result<bool, Error> {
+        match self.covered(RETRY_INTERVAL).await {
+            Ok((_, state, all))
+                if all.is_all || state.is_hidden || state.is_built(&self.client) =>
+            {
+                Ok(true)
+            }
+            Err(error) if !error.is_retryable() => Err(error),
+            _ => self.obstacle().map_or(Ok(false), |reason| Err(self.not_ready(reason))),
+        }
+    }
+
     async fn status(&self) -> Result<IndexStatus, Error> {
         let (view, state) = self.state(0).await?;
         self.tend(&state);

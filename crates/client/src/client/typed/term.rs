@@ -73,7 +73,8 @@ terms! {
         |it, out| write_integer(*it < 0, it.unsigned_abs() as u128, out);
     u128 => "i", |it, out| write_integer(false, *it, out);
     i128 => "i", |it, out| write_integer(*it < 0, it.unsigned_abs(), out);
-    f32 => "f", |it, out| write_float(f64::from(*it), out);
+    // By its digits, so that it equals the same literal as an `f64`.
+    f32 => "f", |it, out| write_float(it.to_string().parse().unwrap_or(f64::NAN), out);
     f64 => "f", |it, out| write_float(*it, out);
     bool => "b", |it, out| out.push(b'0' + u8::from(*it));
     str, String => "s", |it, out| write_text(it, out);

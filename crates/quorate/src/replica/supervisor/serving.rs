@@ -148,9 +148,14 @@ impl Supervisor {
                 Some(Relation::Forked) => true,
                 _ => self.own.tip.is_some() && matches!(self.stage, Stage::Starting),
             };
+        // A write to a member that has yet to catch up would hold up all later ones on any route.
+        let awaits_others = self.settings.has_remote_access
+            && matches!(self.stage, Stage::Starting)
+            && !self.can_serve()
+            && now < self.started + self.settings.election_timeout;
         match cluster.filter(|_| self.settings.has_remote_access && !is_local && !may_have_forked) {
             Some(cluster) => RouteChoice::Remote(cluster, self.other_members()),
-            None if has_data => RouteChoice::Local,
+            None if has_data && !awaits_others => RouteChoice::Local,
             None => RouteChoice::Nowhere,
         }
     }

@@ -36,7 +36,8 @@ fn indexes_follow_changes_and_keep_similar_terms_apart() {
         assert_eq!(names_of(&node, name), [name]);
         assert!(orders.delete(name).wait().unwrap());
     }
-    assert_eq!(node.range(Range::all()).wait().unwrap().count, 0);
+    let left = Vec::from_iter(node.scan(Range::all()).map(|kv| kv.unwrap().key));
+    assert_eq!(left, ["by/%index/state/customer/index-/", "by/%index/state/customer/index-/known"]);
 }
 
 #[test]
@@ -86,7 +87,7 @@ fn reindexing_covers_values_that_were_written_without_the_indexes() {
     assert!(names_of(&node, "old").is_empty());
     orders(&node).reindex().wait().unwrap();
     assert_eq!(names_of(&node, "new").len(), 100);
-    assert_eq!(node.range(Range::prefix("by/")).wait().unwrap().count, 200);
+    assert_eq!(node.range(Range::between("by/a", "by/z")).wait().unwrap().count, 200);
     plain.put("twin", &("new".to_owned(), Some(5))).wait().unwrap();
     assert!(orders(&node).reindex().wait().unwrap_err().to_string().contains("belongs to \"5\""));
 }

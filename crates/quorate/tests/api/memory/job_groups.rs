@@ -64,6 +64,10 @@ fn only_an_ordered_group_waits_for_a_retry_and_none_for_a_dead_job() {
     for expected in ["a3", "a2", "a4"] {
         claim(&jobs, expected)[0].acknowledge().wait().unwrap();
     }
+    let changes = Vec::from_iter(
+        node.history(Keys::all()).map(Result::unwrap).map(|it| (it.revision, it.key)),
+    );
+    assert_eq!(std::collections::BTreeSet::from_iter(&changes).len(), changes.len());
 }
 
 #[test]

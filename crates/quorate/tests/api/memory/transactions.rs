@@ -229,7 +229,7 @@ fn errors_are_returned() {
     assert!(node.get("k").wait().unwrap().is_none());
     for (key, reads, expected) in [
         ("", 0, KvError::EmptyKey),
-        ("k", 200, KvError::TooManyOperations { count: 200, limit: 128 }),
+        ("k", 10_001, KvError::TooManyOperations { count: 10_001, limit: 10_000 }),
     ] {
         let result = transact(&node, |tx| -> Result<(), Mine> {
             for i in 0..reads {

@@ -7,18 +7,18 @@ use std::mem::take;
 use bytes::Bytes;
 use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Caller, ChangeKind, PutRequest};
+use quorate_kv_api::{Caller, PutRequest};
 
 use super::Model;
 
 impl Model {
-    pub(super) fn note_indexed(&mut self, key: &Bytes, is_put: bool) {
+    pub(super) fn note_indexed(&mut self, key: &Bytes, new: Option<&Bytes>) {
         if self.indexes.is_idle() {
             return;
         }
-        let put = self.current(key).map_or(ChangeKind::Created, |_| ChangeKind::Updated);
+
         let mut indexes = take(&mut self.indexes);
-        let Ok(()) = indexes.note(self, key, if is_put { put } else { ChangeKind::Deleted });
+        let Ok(()) = indexes.note(self, key, new);
         self.indexes = indexes;
     }
 

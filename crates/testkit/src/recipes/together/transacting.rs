@@ -10,6 +10,7 @@ use quorate::recipes::{AsyncTransaction, Mutex, RecipeError, Session};
 use quorate::typed::{Indexed, PageQuery};
 use quorate::{Client, Error, KeyValue, add, put_with_ttl, version};
 use quorate_kv_api::extended::parse_number;
+use quorate_kv_api::indexes::INDEXES_VERSION;
 
 use super::tenant::{self, HOME};
 use super::{Feature, Outcome, repeat};
@@ -80,6 +81,9 @@ async fn rename(me: &Actor, db: &Client) -> Outcome {
     let value = me.random(0..3);
     match me.random(0..4) {
         0 => drop(names.delete(&name).await?),
+        1 if db.backend().cluster_version() >= INDEXES_VERSION => {
+            drop(db.typed("s/names/").put_with_ttl(&name, &value, millis(500)).await?)
+        }
         _ => match names.put(&name, &value).await {
             Err(Error::Recipe(RecipeError::NotUnique { .. })) => {}
             other => drop(other?),
@@ -104,7 +108,7 @@ fn slow_process_gets_its_turn(me: &Actor) -> Outcome {
         while !is_done.get() {
             let count = db.transact(async |tx| {
                 attempts.set(attempts.get() + u32::from(is_slow));
-                tx.add(add("s/busy", 1)).await?;
+                tx.read_and_add(add("s/busy", 1)).await?;
                 db.after(millis(if is_slow { 60 } else { 20 })).await
             });
             count.await.inspect_err(|_| is_done.set(true))?;

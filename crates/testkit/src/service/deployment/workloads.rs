@@ -66,7 +66,7 @@ workloads! {
     shards: hand_over, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, interrupt, contend => audit;
-    indexes: contend, query_beside_writes, reindex, read_late;
+    indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat => audit;
     queues: take, meet, meet_again, close_again, look_at_once;
     tenants: restrict, limit, work_at_the_limit, go_back;
 }

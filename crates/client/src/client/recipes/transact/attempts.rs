@@ -50,6 +50,8 @@ pub(super) struct TxnAttempts {
     seat: Option<LaneSeat>,
     /// The conflicts that it had although it was its turn.
     conflicts: u32,
+    /// The key of the last of those.
+    lost_at: Bytes,
     /// How long the closure took the last time.
     took: Duration,
 }
@@ -167,6 +169,13 @@ impl AsyncTransaction {
         Ok(())
     }
 
+    /// Returns whether it has had several conflicts, the last one at one of these keys.
+    #[cfg(feature = "serde")]
+    pub(crate) fn keeps_losing(&self, keys: &[&Bytes]) -> bool {
+        let attempts = &self.state.lock().attempts;
+        attempts.conflicts >= 2 && keys.contains(&&attempts.lost_at)
+    }
+
     /// Returns the flag with which a read asks for the closure to be dropped.
     pub(super) fn interruption(&self) -> Arc<AtomicBool> {
         self.state.lock().attempts.is_interrupted.clone()
@@ -238,6 +247,7 @@ impl TxnState {
     async fn after_conflict(&mut self, key: Bytes, has_yielded: bool) -> Result<(), Error> {
         let Self { client, attempt, attempts, .. } = self;
         attempts.conflicts += u32::from(!has_yielded);
+        attempts.lost_at = key.clone();
         // Its conflicts must not starve the others of its lane.
         attempts.is_alone |= attempts.conflicts >= SHARED_CONFLICTS_MAX;
         if attempts.conflicts >= 2 * SHARED_CONFLICTS_MAX || !attempts.queues(attempt) {
@@ -255,6 +265,14 @@ impl TxnState {
     async fn commit(&mut self) -> CommitVerdict {
         let Self { client, attempt, attempts, .. } = self;
         let draft = &self.draft;
+        if let Some(cause) = draft.refusal.clone() {
+            attempts.seat = None;
+            return if draft.has_sources() {
+                CommitVerdict::Repeat
+            } else {
+                CommitVerdict::Failed(cause.into())
+            };
+        }
         attempt.changed = attempt.keys.clone();
         attempt.changed.retain(|key| draft.writes.contains_key(key));
         // The last attempt yields to no other.

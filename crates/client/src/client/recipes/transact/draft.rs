@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{PutOptions, ReceiptKey, visit_puts};
-use quorate_kv_api::{Compare, KeySpan, OpRequest};
+use quorate_kv_api::{Compare, KeySpan, KvError, OpRequest};
 
 use crate::client::request::{TxnOp, put};
 
@@ -31,6 +31,8 @@ pub(crate) struct TxnDraft {
     pub(super) computed: Vec<TxnOp>,
     /// The comparisons of the application. They follow those of the reads.
     pub(super) requirements: Vec<Compare>,
+    /// The error of an addition that was computed here.
+    pub(super) refusal: Option<KvError>,
     /// The result that the commit keeps.
     pub(super) receipt: Option<Box<ReceiptKey>>,
 }
@@ -69,6 +71,7 @@ impl TxnDraft {
                 let span = delete.span();
                 for key in Vec::from_iter(within(&self.writes, &span).map(|(key, _)| key.clone())) {
                     self.writes.remove(&key);
+                    self.kept.remove(&key);
                 }
                 self.cleared.push((delete.key.clone(), delete.range_end.clone()));
                 return true;
@@ -101,14 +104,15 @@ impl TxnDraft {
     }
 
     /// Computes an addition to a key in a deleted range.
-    fn known_sum(&self, op: &TxnOp) -> Option<TxnOp> {
+    fn known_sum(&mut self, op: &TxnOp) -> Option<TxnOp> {
         let Some(OpRequest::Put(put)) = &op.request.request else { return None };
         let options = op.options.first().filter(|_| self.is_cleared(&put.key))?;
-        let sum = options.addition?.apply(&put.key, self.value(&put.key)?.as_deref()).ok()?;
+        let sum = options.addition?.apply(&put.key, self.value(&put.key)?.as_deref());
+        let sum = sum.map_err(|cause| self.refusal.get_or_insert(cause)).ok()?;
         Some(self.put_of_sum(put.key.clone(), sum, options.ttl_ms))
     }
 
-    fn is_cleared(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_cleared(&self, key: &[u8]) -> bool {
         self.cleared.iter().any(|(start, end)| KeySpan::new(start, end).contains(key))
     }
 

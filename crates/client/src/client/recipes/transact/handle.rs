@@ -110,7 +110,7 @@ impl AsyncTransaction {
     /// Later reads see puts of given values and deletions, also of ranges, and the last of those
     /// counts for each key. Other operations, such as [`add`](crate::add) or
     /// [`put_next`](crate::put_next), are computed in the log after them, and so never conflict.
-    /// Reads do not see these, and they must not write a key again.
+    /// Reads do not see these, and no later operation may write or delete their keys.
     pub fn write(&mut self, op: impl Into<TxnOp>) {
         let draft = self.writing();
         draft.write_count += u32::from(draft.write(op.into()));

@@ -8,7 +8,7 @@ use quorate_kv_api::{KeyValue, bookkeeping, prefix_end};
 use super::OpenIndex;
 use super::coverage::{BATCH_COUNT, TermedValue};
 use super::filling::{IndexBatch, flagging};
-use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, SHARED};
+use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, KNOWN, SHARED};
 use super::view::{PinnedView, rest_of};
 use crate::client::error::Error;
 use crate::client::request::{TxnOp, delete, mod_revision, put};
@@ -31,8 +31,9 @@ impl OpenIndex {
             return Ok(state);
         }
         let is_tracked = self.client.backend.cluster_version() >= INDEXES_VERSION;
-        let record =
-            IndexRecord { is_tracked, is_served: self.is_served(&view, &state).await?, built: 0 };
+        let is_served = self.is_served(&view, &state).await?;
+        let values = self.keys.layout.values.clone();
+        let record = IndexRecord { is_tracked, is_served, built: 0, values, ..state.record };
         let mut txn =
             self.client.txn().when(mod_revision(self.keys.record.clone()).equals(state.changed));
         txn = txn.when(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
@@ -40,6 +41,9 @@ impl OpenIndex {
             .then(self.put_record(record))
             .then(self.put_cursor(&BuildCursor::default()))
             .then(delete(self.keys.flag(LOST)));
+        if self.keys.shape.is_empty() {
+            txn = txn.then(self.put_known());
+        }
         if self.has_entries(&view).await? {
             txn = txn.then(flagging(self.keys.flag(UNTIDY)));
         }
@@ -93,7 +97,7 @@ impl OpenIndex {
             let mut batch = IndexBatch::default();
             let cursor = BuildCursor { is_tidying: true, ..BuildCursor::default() };
             batch.progress = vec![self.put_cursor(&cursor), delete(self.keys.flag(UNTIDY)).into()];
-            return self.send(state, batch).await;
+            return self.send(state, &mut batch).await;
         };
         let mut batch = if cursor.is_tidying {
             let prefix = &self.keys.layout.entries;
@@ -114,12 +118,19 @@ impl OpenIndex {
             if !cursor.is_tidying && state.record.built == 0 {
                 batch.progress.push(self.put_record(IndexRecord {
                     is_served: true,
+                    is_established: true,
                     built: state.created,
-                    ..state.record
+                    ..state.record.clone()
                 }));
             }
         }
-        self.send(state, batch).await
+        let sent = self.send(state, &mut batch).await?;
+        let is_first = cursor.count == BATCH_COUNT as u64;
+        if sent.is_some() && !cursor.is_tidying && is_first == cursor.last.is_some() {
+            let values = String::from_utf8_lossy(&self.keys.layout.values);
+            tracing::info!(index = self.keys.name, %values, "the build of an index has {}", if is_first { "begun" } else { "ended" });
+        }
+        Ok(sent)
     }
 
     /// Returns the deletions of outdated entries. Another version may differ in being unique.
@@ -151,12 +162,11 @@ impl OpenIndex {
             }
             let marks = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
             let values = self.marked_values(&view, &marks).await?;
-            let batch = self.fill(&view, &state, &values, true).await?;
-            counts.settled += batch.ops.len() as u64;
-            counts.left += (marks.len() - batch.ops.len()) as u64;
-            if !batch.ops.is_empty() {
-                self.send(&state, batch).await?;
-            }
+            let mut batch = self.fill(&view, &state, &values, true).await?;
+            let count = batch.ops.len() as u64;
+            self.send(&state, &mut batch).await?;
+            counts.settled += count - batch.unsent;
+            counts.left += marks.len() as u64 - count + batch.unsent;
             last = marks.get(BATCH_COUNT - 1).map(|it| it.key.clone());
             if last.is_none() {
                 return self.lower_flag(MARKED, prefix, counts).await;
@@ -189,7 +199,7 @@ impl OpenIndex {
             if !batch.ops.is_empty() {
                 counts.settled += batch.ops.len() as u64;
                 batch.flags.insert(MARKED);
-                self.send(&state, batch).await?;
+                self.send(&state, &mut batch).await?;
             }
             last = entries.get(BATCH_COUNT - 1).map(|it| it.key.clone());
             if last.is_none() {
@@ -246,6 +256,10 @@ impl OpenIndex {
             self.client.txn().when(is_empty).then(delete(self.keys.flag(flag))).commit().await?;
         }
         Ok(counts)
+    }
+
+    pub(super) fn put_known(&self) -> TxnOp {
+        put(self.keys.flag(KNOWN), "").into()
     }
 
     fn put_record(&self, record: IndexRecord) -> TxnOp {

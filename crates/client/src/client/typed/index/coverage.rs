@@ -13,6 +13,7 @@ use crate::client::error::Error;
 use crate::client::recipes::RecipeError;
 use crate::client::request::Range;
 use crate::client::typed::MalformedValue;
+use crate::client::typed::query::TermSpan;
 
 /// The values of one step of a build. A query reads a smaller collection instead of waiting.
 pub(in crate::client::typed) const BATCH_COUNT: usize = 256;
@@ -40,7 +41,10 @@ impl OpenIndex {
         state: &IndexState,
     ) -> Result<Option<IndexCoverage>, Error> {
         let layout = &self.keys.layout;
-        if !state.is_built(&self.client) {
+        // A caller that may read only the entries has to trust them.
+        let is_trusted =
+            state.is_hidden && unless_denied(self.is_served(view, state).await)?.unwrap_or(true);
+        if !is_trusted && !state.is_built(&self.client) {
             if state.cursor.as_ref().is_none_or(|cursor| cursor.last.is_none()) {
                 let Some(values) = unless_denied(self.next_values(view, None).await)? else {
                     return Ok(Some(IndexCoverage::default()));
@@ -76,6 +80,7 @@ impl OpenIndex {
         match state.created {
             _ if state.is_lost => Ok(false),
             0 => Ok(self.keys.shape.is_empty()
+                && !state.is_known
                 && self.has_entries(view).await?
                 && !self.has_twin(view).await?),
             _ => Ok(state.record.is_served),
@@ -96,24 +101,44 @@ impl OpenIndex {
         Ok(first.iter().any(|kv| !kv.value.is_empty() && has_name(kv) == self.keys.is_unique))
     }
 
-    /// Waits until the index can serve a query. An earlier revision cannot become ready.
+    /// Reads all values with some terms, for a revision at which the index was incomplete.
+    pub(in crate::client::typed) async fn scanned(
+        &self,
+        view: &PinnedView,
+        span: &TermSpan,
+    ) -> Result<IndexCoverage, Error> {
+        let mut coverage = IndexCoverage { values: Vec::new(), is_all: true };
+        let mut last = None;
+        loop {
+            let values = self.next_values(view, last.as_ref()).await?;
+            last = values.get(BATCH_COUNT - 1).map(|it| it.name.clone());
+            let may_match = |it: &TermedValue| {
+                it.terms.as_ref().map_or(true, |terms| span.first_of(terms).is_some())
+            };
+            coverage.values.extend(values.into_iter().filter(may_match));
+            if last.is_none() {
+                return Ok(coverage);
+            }
+        }
+    }
+
+    /// Waits until the index can serve a query.
     pub(in crate::client::typed) async fn covered(
         &self,
-        revision: i64,
+        timeout: Duration,
     ) -> Result<(PinnedView, IndexState, IndexCoverage), Error> {
-        let until = self.client.now() + self.client.timeout;
+        let until = self.client.now() + timeout;
         let mut pause = PAUSE_FIRST;
         loop {
-            let (view, state) = self.state(revision).await?;
+            let (view, state) = self.state(0).await?;
             let coverage = self.coverage(&view, &state).await?;
-            if revision <= 0 {
-                self.tend(&state);
-            }
+            self.tend(&state);
             if let Some(coverage) = coverage {
                 return Ok((view, state, coverage));
             }
-            if revision > 0 {
-                return Err(self.not_ready(format!("it was incomplete at revision {revision}")));
+            if state.is_hidden {
+                // This fails, and names the missing permission.
+                view.list(Range::prefix(self.keys.states.clone()), 1).await?;
             }
             if self.client.now() + pause >= until {
                 let reason = match state.cursor.filter(|it| !it.is_tidying) {
@@ -127,7 +152,7 @@ impl OpenIndex {
         }
     }
 
-    pub(super) fn not_ready(&self, reason: String) -> Error {
+    pub(in crate::client::typed) fn not_ready(&self, reason: String) -> Error {
         RecipeError::IndexNotReady { index: self.keys.name.clone(), reason }.into()
     }
 

@@ -27,6 +27,10 @@ pub(super) struct IndexBatch {
     pub(super) flags: BTreeSet<&'static str>,
     /// The writes of the record and the cursor, which follow all others.
     pub(super) progress: Vec<TxnOp>,
+    /// The operations that fit into no request.
+    pub(super) unsent: u64,
+    /// Whether their values need marks.
+    lacks_marks: bool,
     /// The unique terms that it gives to values.
     taken: BTreeSet<Vec<u8>>,
 }
@@ -48,11 +52,13 @@ impl OpenIndex {
         let mut entries = view.map(keys, |kv| kv).await?.into_iter();
         let options =
             PutOptions { ends_with_compared: state.record.is_tracked, ..PutOptions::default() };
-        let mut batch = IndexBatch::default();
+        let mut batch = IndexBatch { lacks_marks: !are_marked, ..IndexBatch::default() };
+        // The writer of such a value has put its entries.
+        let is_adopted = state.record.is_served && state.record.built == 0;
         for value in values {
             let name = &value.name;
             let Ok(terms) = &value.terms else {
-                if !are_marked {
+                if !are_marked && !is_adopted {
                     self.mark(&mut batch, name);
                 }
                 continue;
@@ -130,15 +136,18 @@ impl OpenIndex {
         batch.ops.push((name.clone(), flagging(joined(&self.keys.layout.marks, name))));
     }
 
-    /// Sends a batch. Returns its last revision; `None` if `state` is outdated.
+    /// Sends a batch. Returns its last revision; `None` if it is empty, or `state` is outdated.
     pub(super) async fn send(
         &self,
         state: &IndexState,
-        mut batch: IndexBatch,
+        batch: &mut IndexBatch,
     ) -> Result<Option<i64>, Error> {
         let mut count = batch.ops.len();
         loop {
             count = count.min(batch.ops.len());
+            if count == 0 && batch.progress.is_empty() {
+                return Ok(None);
+            }
             let mut txn = self
                 .client
                 .txn()
@@ -160,7 +169,10 @@ impl OpenIndex {
                 // Queries find a value whose entries fit into no request by its mark.
                 Err(error) => {
                     let (name, op) = batch.ops.remove(0);
-                    self.mark(&mut batch, &name);
+                    batch.unsent += 1;
+                    if batch.lacks_marks {
+                        self.mark(batch, &name);
+                    }
                     if batch.ops.last() == Some(&(name, op)) {
                         return Err(error);
                     }

@@ -9,10 +9,13 @@ use super::view::PinnedView;
 use super::{IndexKeys, OpenIndex};
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::recipes::RecipeError;
 use crate::client::request::Range;
 
 /// The key of the cursor, after that of the record.
 pub(super) const CURSOR: &str = "cursor";
+/// A flag: the entries are not those of release 0.1.2. A restore brings it back with them.
+pub(super) const KNOWN: &str = "known";
 /// A flag: the index may have shared entries.
 pub(in crate::client::typed) const SHARED: &str = "shared";
 
@@ -28,11 +31,12 @@ pub(in crate::client::typed) struct IndexState {
     pub(in crate::client::typed) is_shared: bool,
     pub(super) is_untidy: bool,
     pub(super) is_lost: bool,
-    /// Whether the caller may not read all this. It then trusts the entries.
+    pub(super) is_known: bool,
+    /// Whether the caller may not read all this.
     pub(in crate::client::typed) is_hidden: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct IndexRecord {
     /// Whether the state machine puts marks.
     #[prost(bool, tag = "1")]
@@ -43,6 +47,12 @@ pub(super) struct IndexRecord {
     /// The create revision of the record once all values were visited. A copy has another one.
     #[prost(int64, tag = "3")]
     pub(super) built: i64,
+    /// Whether it has been built before, so that writers rely on its constraint.
+    #[prost(bool, tag = "4")]
+    pub(super) is_established: bool,
+    /// The prefix of the values, in the namespace of its builder.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(super) values: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -59,7 +69,10 @@ pub(in crate::client::typed) struct BuildCursor {
 
 impl IndexState {
     /// Picks the state of an index from some keys, which are `None` without the permission.
-    pub(in crate::client::typed) fn of(keys: &IndexKeys, stored: Option<&[KeyValue]>) -> Self {
+    pub(in crate::client::typed) fn of(
+        keys: &IndexKeys,
+        stored: Option<&[KeyValue]>,
+    ) -> Result<Self, Error> {
         let mut state = Self { is_hidden: stored.is_none(), ..Self::default() };
         for kv in stored.unwrap_or_default() {
             let value = bookkeeping::unmarked(&kv.value);
@@ -76,11 +89,21 @@ impl IndexState {
                 Some(MARKED) => state.is_marked = true,
                 Some(SHARED) => state.is_shared = true,
                 Some(UNTIDY) => state.is_untidy = true,
+                Some(KNOWN) => state.is_known = true,
                 Some(LOST) => state.is_lost = true,
                 _ => {}
             }
         }
-        state
+        let [own, other] = [&keys.layout.values, &state.record.values];
+        if !own.ends_with(other) && !other.ends_with(own) {
+            let reason = format!(
+                "its index {:?} belongs to the values below \"{}\"",
+                keys.name,
+                other.escape_ascii()
+            );
+            return Err(RecipeError::invalid("prefix of indexes", reason));
+        }
+        Ok(state)
     }
 
     /// Returns whether the index must be built from the start.
@@ -96,7 +119,7 @@ impl IndexState {
 
     /// Returns whether each value has its entries or a mark.
     pub(in crate::client::typed) fn is_built(&self, client: &Client) -> bool {
-        self.is_hidden || self.record.built > 0 && !self.needs_begin(client)
+        self.record.built > 0 && !self.needs_begin(client)
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -118,7 +141,7 @@ impl OpenIndex {
         let revision = if revision > 0 { revision } else { newest };
         Ok((
             PinnedView { client: self.client.clone(), revision },
-            IndexState::of(&self.keys, stored.as_deref()),
+            IndexState::of(&self.keys, stored.as_deref())?,
         ))
     }
 }

@@ -47,7 +47,7 @@ pub(in crate::client::typed) struct TermChange<'a> {
 pub(in crate::client::typed) struct EntryWrites {
     pub(in crate::client::typed) deleted: Vec<Bytes>,
     pub(in crate::client::typed) put: Vec<Bytes>,
-    /// Whether the value stays a duplicate, and so needs a mark.
+    /// Whether the keeper has to do the rest, for example because the value stays a duplicate.
     pub(in crate::client::typed) is_partial: bool,
 }
 
@@ -68,6 +68,12 @@ impl OpenIndex {
             {
                 writes.deleted.push(key);
             }
+        }
+        // A writer without the index may have stored terms that fit into no request.
+        if writes.deleted.iter().map(Bytes::len).sum::<usize>()
+            > self.client.backend.limits().request_bytes_max as usize / 2
+        {
+            writes = EntryWrites { is_partial: true, ..EntryWrites::default() };
         }
         for (term, shown) in new {
             let key = self.keys.entry(term, name);
@@ -112,15 +118,16 @@ impl OpenIndex {
     /// Entries without a record would pass for a complete index of release 0.1.2.
     async fn ensure_record(&self, tx: &AsyncTransaction) -> Result<(), Error> {
         let record = &self.keys.record;
+        if tx.with_draft(|draft| draft.is_cleared(record)) {
+            tx.with_draft(|draft| draft.write(self.put_known()));
+        }
         if tx.indexes.lock().written.contains(record) {
             return Ok(());
         }
-        let (_, mut state) = self.state_in(tx).await?;
+        let (view, mut state) = self.state_in(tx).await?;
         if state.created == 0 && !state.is_hidden {
-            match self.begin().await {
+            match self.begin_or_disown(&view, state.clone()).await {
                 Ok(begun) => state = begun,
-                // The keeper reports that, and the put may still pass.
-                Err(Error::Refused(cause)) if !cause.is_retryable() => {}
                 Err(Error::OutcomeUnknown | Error::AnswerLost) => return Err(Error::TimedOut),
                 Err(error) => return Err(error),
             }
@@ -136,6 +143,22 @@ impl OpenIndex {
         Ok(())
     }
 
+    /// If the record is refused, the put may still pass. The keeper reports the refusal.
+    async fn begin_or_disown(
+        &self,
+        view: &PinnedView,
+        state: IndexState,
+    ) -> Result<IndexState, Error> {
+        match self.begin().await {
+            Err(Error::Refused(cause)) if !cause.is_retryable() => {}
+            result => return result,
+        }
+        if !state.is_known && unless_denied(self.is_served(view, &state).await)? == Some(false) {
+            unless_denied(self.client.txn().then(self.put_known()).commit().await)?;
+        }
+        Ok(state)
+    }
+
     /// Returns the names of all values that may have some terms. Any further one is a conflict.
     pub(in crate::client::typed) async fn candidates(
         &self,
@@ -148,13 +171,12 @@ impl OpenIndex {
             .await?;
         let (view, state) = self.state_in(tx).await?;
         self.tend(&state);
-        let Some(coverage) = self.coverage_in(tx).await? else {
-            self.covered(0).await?;
-            tx.outdate();
-            return Err(self.not_ready("the transaction runs again".to_owned()));
-        };
+        let Some(coverage) = self.coverage_in(tx).await? else { return self.run_again(tx).await };
         self.guard(tx, (&view, &state), coverage.is_all);
         let mut names = self.without_entries(tx, span).await?;
+        names.extend(
+            coverage.values.iter().filter(|it| it.terms.is_err()).map(|it| it.name.clone()),
+        );
         names.extend(entries.into_iter().map(|(_, name)| name));
         tx.with_draft(|draft| {
             let written = draft.writes.range(layout.values.clone()..prefix_end(&layout.values));
@@ -169,8 +191,16 @@ impl OpenIndex {
         Ok(names)
     }
 
+    /// Waits for the index, and ends the attempt.
+    async fn run_again<T>(&self, tx: &AsyncTransaction) -> Result<T, Error> {
+        self.covered(self.client.timeout).await?;
+        tx.outdate();
+        Err(self.not_ready("the transaction runs again".to_owned()))
+    }
+
     /// Makes it a conflict if a value gets a mark or a shared entry. One that gets an entry instead
     /// is a conflict if that is among those that were read.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M485))]
     fn guard(
         &self,
         tx: &AsyncTransaction,
@@ -179,11 +209,14 @@ impl OpenIndex {
     ) {
         let keys = &self.keys;
         let no_put = |key: Bytes| mod_revision(key).less(view.revision + 1);
-        let no_put_below = |prefix: &Bytes| {
-            mod_revision(prefix.clone()).up_to(prefix_end(prefix)).less(view.revision + 1)
-        };
+        let below = |prefix: &Bytes| mod_revision(prefix.clone()).up_to(prefix_end(prefix));
+        let no_put_below = |prefix| below(prefix).less(view.revision + 1);
         let guards = match state.is_hidden {
             true => Vec::new(),
+            // This fails at once, and so queues for a turn among the writers of all values.
+            false if tx.keeps_losing(&[&keys.layout.marks, &keys.flag(MARKED)]) => {
+                vec![below(&keys.layout.values).less(0)]
+            }
             false if is_all => vec![no_put_below(&keys.layout.values)],
             false => vec![
                 mod_revision(keys.record.clone()).equals(state.changed),
@@ -207,14 +240,16 @@ impl OpenIndex {
         span: &TermSpan,
     ) -> Result<BTreeSet<Bytes>, Error> {
         let mut names = BTreeSet::new();
+        let (view, state) = self.state_in(tx).await?;
         if let Some(coverage) = self.coverage_in(tx).await? {
             let found = coverage
                 .values
                 .iter()
                 .filter(|it| it.terms.as_ref().is_ok_and(|terms| span.first_of(terms).is_some()));
             names.extend(found.map(|it| it.name.clone()));
+        } else if state.record.is_established {
+            return self.run_again(tx).await;
         }
-        let (view, state) = self.state_in(tx).await?;
         if state.is_shared {
             let range = Range::between(
                 joined(&self.keys.shared, &span.start),
@@ -234,7 +269,7 @@ impl OpenIndex {
             let stored = unless_denied(stored.inspect_err(|it| tx.note_failed_read(it)))?;
             tx.indexes.lock().states.insert(prefix.clone(), stored);
         }
-        Ok((view, IndexState::of(&self.keys, tx.indexes.lock().states[prefix].as_deref())))
+        Ok((view, IndexState::of(&self.keys, tx.indexes.lock().states[prefix].as_deref())?))
     }
 
     async fn coverage_in(

@@ -1,5 +1,7 @@
 //! Typed values, their indexes and their pages.
 
+mod versions;
+
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 
@@ -9,6 +11,7 @@ use quorate::{Client, Error, Range};
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::versions::{audit, fill_last_seat, roll};
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::journal::ensure;
@@ -181,7 +184,7 @@ async fn compare(db: &Client) -> Tried {
         "a unique index has no duplicates",
         &all,
     );
-    let entries = db.list(Range::prefix("by/").revision(pages[0].revision)).await?;
+    let entries = db.list(Range::between("by/a", "by/z").revision(pages[0].revision)).await?;
     ensure(
         entries.len() == all.len() + codes.len(),
         "an index has one entry for each term",
