@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate::history::At;
 use quorate::typed::Indexed;
 use quorate::{Client, Error, put};
 use quorate_benches::process::{cpu_time, reset_resident_peak, resident_peak, resident_size};
@@ -15,13 +16,16 @@ pub(crate) async fn build(clients: &[Client], count: u64) -> Outcome {
     let db = &clients[0];
     for count in [count / 10, count] {
         fill(db, count).await?;
+        crate::await_rest(db).await?;
+        let first = db.revision_at(At::Now).await?;
         let used = || cpu_time(None).ok_or("the processor time is unknown");
         let before = (Instant::now(), used()?, resident_size(None).unwrap_or(0) >> 20);
         reset_resident_peak();
         rows(db, count, "a")?.ready().await?;
+        let steps = db.revision_at(At::Now).await? - first;
         let peak = resident_peak().unwrap_or(0) >> 20;
         println!(
-            "{count} values: {:.1?}, {:.1?} of the processor, {} to {peak} MiB",
+            "{count} values: {steps} writes, {:.1?}, {:.1?} of the processor, {} to {peak} MiB",
             before.0.elapsed(),
             used()? - before.1,
             before.2

@@ -201,6 +201,12 @@ async fn percent_of_core(db: &Client, writes: bool) -> Outcome<f64> {
     Ok(100.0 * (used()? - before).div_duration_f64(begun.elapsed()))
 }
 
+/// Waits until the engines have compacted what was written.
+async fn await_rest(db: &Client) -> Outcome {
+    while percent_of_core(db, false).await? > 30.0 {}
+    Ok(())
+}
+
 async fn backlog(clients: &[Client], count: u64) -> Outcome {
     for call in [Call::Enqueue, Call::Work] {
         let mut rates = Vec::new();
@@ -216,6 +222,7 @@ async fn backlog(clients: &[Client], count: u64) -> Outcome {
 async fn groups(clients: &[Client], count: u64) -> Outcome {
     let measure = async |enqueue: Call, count: u64| {
         enqueue.repeat(clients, count).await?;
+        await_rest(&clients[0]).await?;
         println!(
             "{enqueue:?}: {:.0} jobs a second are done",
             Call::Work.repeat(clients, count).await?.0
@@ -231,6 +238,7 @@ async fn groups(clients: &[Client], count: u64) -> Outcome {
         .claim()
         .await?;
     println!("behind {count} blocked jobs:");
+    measure(Call::Enqueue, count / 50).await?;
     measure(Call::EnqueueInGroups(200), count / 50).await
 }
 

@@ -230,8 +230,8 @@ impl ExtendedRequest {
         self.details.as_ref().map_or(&[], |details| &details.indexes)
     }
 
-    /// Returns the transaction, in which a comparison fails if its range has another number of keys.
-    /// `count` counts those of a span, up to a maximum.
+    /// Returns the transaction, in which the comparison of a range with another size fails.
+    /// `count` counts the keys of a span, up to a maximum.
     ///
     /// # Errors
     ///

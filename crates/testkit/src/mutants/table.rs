@@ -134,7 +134,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M112, M, "", "raft-node/src/core/reads/lease.rs"),
     recipe(Mutant::M113, M, "a user's case", "client/src/client/txn.rs", Transactions),
     recipe(Mutant::M114, S, "", "client/src/client/range_parts.rs", Transactions),
-    recipe(Mutant::M115, M, "", "client/src/client/recipes/transact/draft.rs", Transactions),
+    recipe(Mutant::M115, M, "", "client/src/client/recipes/transact/request.rs", Transactions),
     row(Mutant::M116, M, "", "quorate/src/member/space_quota.rs"),
     recipe(Mutant::M117, L, "", "client/src/client/recipes/items.rs", HalfWay),
     recipe(Mutant::M118, M, "", "client/src/client/recipes/registry.rs", HalfWay),

@@ -94,7 +94,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     }
 
     /// Compares all indexes with the values now, at full speed, and corrects them. That is needed
-    /// only for what writers without an index have written below cluster version 7.
+    /// only for what writers without an index have written below cluster version 7, and after the
+    /// data have been in etcd.
     ///
     /// # Errors
     ///

@@ -1,5 +1,6 @@
 //! Transactions with closures beyond the limits of etcd's.
 
+use quorate::api::DeleteRangeRequest;
 use quorate::error::KvError;
 use quorate::recipes::Jobs;
 use quorate::settings::Limits;
@@ -41,14 +42,17 @@ fn a_large_prefix_is_one_read_that_notices_a_deletion() {
 
 #[test]
 fn only_later_writes_remain_of_a_deleted_prefix() {
-    for prefix in ["list/", ""] {
+    for deletion in [
+        delete_prefix("list/"),
+        DeleteRangeRequest { range_end: "\0".into(), ..delete_prefix("l") },
+    ] {
         let node = open();
         ["list/", "list/a", "list/n", "list/z"]
             .into_iter()
             .for_each(|key| _ = node.put(key, "5").wait().unwrap());
         let replaced = node.transact(async |tx| {
             tx.write(put("list/early", ""));
-            tx.write(delete_prefix(prefix));
+            tx.write(deletion.clone());
             tx.write(put("list/a", "1"));
             tx.write(add("list/n", 2));
             tx.write(put_next("list/", "0"));

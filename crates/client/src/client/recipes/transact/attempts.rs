@@ -115,7 +115,7 @@ impl AsyncTransaction {
         if let Some(seat) = attempts.seat.take() {
             seat.leave_without_writing(&attempt.keys);
         }
-        // An error is as valid as a value if it follows from a revision that a quorum has confirmed.
+        // An error is as valid as a value if it follows from a confirmed revision.
         match draft.revision {
             _ if attempt.is_outdated || draft.has_sources() => Ok(None),
             None if is_ok => self.revision().await.map(Some),

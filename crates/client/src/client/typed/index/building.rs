@@ -58,12 +58,16 @@ impl OpenIndex {
     pub(in crate::client::typed) async fn rebuild(&self) -> Result<(), Error> {
         loop {
             let state = self.begin().await?;
-            let progress =
-                vec![self.put_cursor(&BuildCursor::default()), flagging(self.keys.flag(UNTIDY))];
-            let txn = progress.into_iter().fold(self.client.txn(), Txn::then);
-            if txn
-                .when(mod_revision(self.keys.record.clone()).equals(state.changed))
-                .commit()
+            // The put of the record also renews the tracking, which a copy through etcd lacks.
+            let txn = self
+                .client
+                .txn()
+                .when(mod_revision(self.keys.record.clone()).equals(state.changed));
+            let txn = txn
+                .then(self.put_record(state.record.clone()))
+                .then(self.put_cursor(&BuildCursor::default()));
+            if self
+                .commit(txn.then(flagging(self.keys.flag(UNTIDY))), state.record.is_tracked)
                 .await?
                 .succeeded
             {
@@ -128,7 +132,8 @@ impl OpenIndex {
         let is_first = cursor.count == BATCH_COUNT as u64;
         if sent.is_some() && !cursor.is_tidying && is_first == cursor.last.is_some() {
             let values = String::from_utf8_lossy(&self.keys.layout.values);
-            tracing::info!(index = self.keys.name, %values, "the build of an index has {}", if is_first { "begun" } else { "ended" });
+            let event = if is_first { "begun" } else { "ended" };
+            tracing::info!(index = self.keys.name, %values, "the build of an index has {event}");
         }
         Ok(sent)
     }

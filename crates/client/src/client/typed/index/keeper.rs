@@ -94,9 +94,13 @@ impl IndexKeeper {
             let error =
                 result.as_ref().err().filter(|it| !it.is_retryable() && !it.is_outcome_unknown());
             // A reader without the permission leaves the work to others.
-            let is_refused = error.is_some_and(|it| !it.is_permission_denied());
+            if error.is_some_and(Error::is_permission_denied) {
+                let _stopped = client.after(DENIED_PAUSE).await;
+                *self.slot.lock() = KeeperSlot::default();
+                return;
+            }
             // Only a problem gets a name in the metrics, because each tenant may have indexes.
-            if entry.is_some() || is_refused || self.marks.0.left + self.shared.0.left > 0 {
+            if entry.is_some() || error.is_some() || self.marks.0.left + self.shared.0.left > 0 {
                 self.report(
                     entry.get_or_insert_with(|| client.work_entry("index", &entries)),
                     error,
@@ -165,16 +169,18 @@ impl IndexKeeper {
     async fn step(&mut self, view: &PinnedView, state: &IndexState) -> Result<(), Error> {
         let client = &self.index.client;
         let begun = client.now();
-        self.needed = begun;
+
         let seen = self.cursor_seen.replace(state.cursor_changed);
         let is_foreign =
             state.cursor.is_some() && seen.is_some_and(|it| it != state.cursor_changed);
         let advanced = if is_foreign { None } else { self.index.advance(view, state).await? };
         let Some(revision) = advanced else {
+            self.needed = begun;
             self.step_due = client.now() + 2 * PAUSE_MAX;
             return Ok(());
         };
         self.cursor_seen = Some(revision);
+        self.needed = begun;
         let took = client.now() - begun;
         let pause = match &state.cursor {
             // A writer that lacks the index causes one visit of the entries after the other.
@@ -221,6 +227,7 @@ const QUIET_REVISIONS_MAX: i64 = 4;
 
 const VISIT_PAUSE: Duration = Duration::from_millis(20);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+const DENIED_PAUSE: Duration = Duration::from_secs(10);
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// A task that only reports problems ends so long after the last call.

@@ -1,4 +1,4 @@
-//! Merges the entries, the shared entries and the marked values of a query in the order of its result.
+//! Merges the entries, the shared entries and the marked values in the order of a result.
 
 use std::collections::VecDeque;
 
