@@ -288,11 +288,12 @@ impl<K: LiveKeys> OpenGroup<'_, '_, K> {
     /// Returns whether an admitted job still counts.
     fn keeps_turn(&mut self, job: &AdmittedJob) -> Result<bool, K::Error> {
         let has = |kind| self.keys.has(&key(self.folder, kind, &job.id));
-        if has(TAKEN)? {
-            return Ok(true);
-        }
+
         if !has(PAYLOAD)? {
             return self.keys.set(job.turn_key(self.folder), None).map(|()| false);
+        }
+        if has(TAKEN)? {
+            return Ok(true);
         }
         let is_ready = has(READY)? || self.keys.has(&job.turn_key(self.folder))?;
         self.has_ready |= is_ready;

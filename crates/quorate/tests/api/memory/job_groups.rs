@@ -154,3 +154,20 @@ fn an_undone_enqueue_or_cancel_keeps_the_rest_of_its_group_in_order() {
     }
     assert_eq!(node.list(Range::all()).wait().unwrap(), []);
 }
+
+#[test]
+fn a_group_goes_on_after_the_enqueue_of_its_running_job_is_undone() {
+    let node = open();
+    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let options = JobOptions::default().group("a", 1).delay(Duration::from_millis(1));
+    let enqueued = node
+        .txn()
+        .then(jobs.enqueuing_with(&"a1".into(), &options).unwrap())
+        .commit()
+        .wait()
+        .unwrap();
+    let _running = jobs.claim().wait().unwrap();
+    enqueue(&jobs, "a2", 1);
+    node.undo(Keys::all(), enqueued.header.revision).commit().wait().unwrap();
+    claim(&jobs, "a2");
+}
