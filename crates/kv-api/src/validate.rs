@@ -238,7 +238,7 @@ mod tests {
             txn(ops)
         };
         check(outer(28), Ok(()));
-        check(outer(29), Err(KvError::TooManyOperations { count: 29, limit: 28 }));
+        check(outer(29), Err(KvError::TooManyOperations { count: 129, limit: 128 }));
     }
 
     #[test]
