@@ -85,6 +85,11 @@ fn a_put_keeps_unknown_fields_or_is_refused() {
             "{'pay':{'t':'Card','name':'b'}}",
             "{'pay':{'name':'b','t':'Card','x':1}}",
         ],
+        [
+            "{'map':{'1':{'a':1,'id':[1,1],'x':1}}}",
+            "{'list':[{'a':2,'id':[1,1]}],'map':{'1':{'id':[2,2]}}}",
+            "{'list':[{'a':2,'id':[1,1],'x':1}],'map':{'1':{'id':[2,2]}}}",
+        ],
     ] {
         assert_eq!(put(stored, new).unwrap(), expected);
     }

@@ -69,6 +69,8 @@ pub(super) struct AttemptState {
     /// Those of them that the draft writes.
     changed: Vec<Bytes>,
     pub(super) has_written: bool,
+    /// Whether it fails on purpose.
+    only_queues: bool,
     /// The reads that have begun. Only the first one may wait for a turn.
     pub(super) read_count: u64,
     /// Whether the pinned revision cannot serve it, for example because it was compacted.
@@ -169,11 +171,13 @@ impl AsyncTransaction {
         Ok(())
     }
 
-    /// Returns whether it has had several conflicts, the last one at one of these keys.
+    /// Returns whether it has had several conflicts, the last one at one of these keys. The attempt
+    /// then has to fail at the keys for which it wants a turn.
     #[cfg(feature = "serde")]
     pub(crate) fn keeps_losing(&self, keys: &[&Bytes]) -> bool {
-        let attempts = &self.state.lock().attempts;
-        attempts.conflicts >= 2 && keys.contains(&&attempts.lost_at)
+        let TxnState { attempt, attempts, .. } = &mut *self.state.lock();
+        attempt.only_queues |= attempts.conflicts >= 2 && keys.contains(&&attempts.lost_at);
+        attempt.only_queues
     }
 
     /// Returns the flag with which a read asks for the closure to be dropped.
@@ -246,8 +250,11 @@ impl TxnState {
 
     async fn after_conflict(&mut self, key: Bytes, has_yielded: bool) -> Result<(), Error> {
         let Self { client, attempt, attempts, .. } = self;
-        attempts.conflicts += u32::from(!has_yielded);
         attempts.lost_at = key.clone();
+        if attempt.only_queues && attempts.seat.is_some() {
+            return Ok(());
+        }
+        attempts.conflicts += u32::from(!has_yielded);
         // Its conflicts must not starve the others of its lane.
         attempts.is_alone |= attempts.conflicts >= SHARED_CONFLICTS_MAX;
         if attempts.conflicts >= 2 * SHARED_CONFLICTS_MAX || !attempts.queues(attempt) {

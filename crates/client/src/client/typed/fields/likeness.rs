@@ -1,6 +1,6 @@
 //! Compares a *stored* value with what is *known* of it after decoding and encoding.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::typed::json::JsonNode::{self, Array, Object, Scalar};
 
@@ -14,9 +14,13 @@ pub(super) fn pairs<'n>(
 ) -> Option<Vec<NodePair<'n>>> {
     let mut found = vec![None; stored.len()];
     let mut free = BTreeSet::from_iter(0..known.len());
+    let ids =
+        BTreeMap::from_iter(known.iter().enumerate().filter_map(|(at, it)| Some((id_of(it)?, at))));
     for (reach, is_ordered) in [(0, true), (SEARCHED_MAX, true), (SEARCHED_MAX, false)] {
         for (own, found) in found.iter_mut().enumerate().filter(|(_, it)| it.is_none()) {
-            let mut tried = free.get(&own).into_iter().chain(free.iter().take(reach)).copied();
+            let same = id_of(&stored[own]).and_then(|id| free.get(ids.get(&id)?));
+            let mut tried =
+                free.get(&own).into_iter().chain(same).chain(free.iter().take(reach)).copied();
             *found = tried.find(|at| agree(&stored[own], &known[*at], is_ordered));
             found.map(|at| free.remove(&at));
         }
@@ -61,6 +65,11 @@ pub(super) fn has_more((stored, known): NodePair<'_>) -> bool {
         }
         _ => is_text(known) && stored != known,
     }
+}
+
+pub(super) fn id_of<'n>(item: &JsonNode<'n>) -> Option<JsonNode<'n>> {
+    let Object(fields) = item else { return None };
+    fields.get("id").filter(|it| **it != Scalar("null")).cloned()
 }
 
 pub(super) fn is_text(node: &JsonNode<'_>) -> bool {

@@ -8,7 +8,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 
-use super::likeness::{NodePair, agree, has_more, is_text, pairs, unordered};
+use super::likeness::{NodePair, agree, has_more, id_of, is_text, pairs, unordered};
 use crate::client::typed::Malformed;
 use crate::client::typed::json::JsonNode::{self, Array, Object, Scalar};
 
@@ -27,6 +27,9 @@ pub(super) fn merged(
         return Ok(new.clone());
     }
     let old = (&JsonNode::parse(stored)?, &JsonNode::parse(&known)?);
+    if unordered(old.0) == unordered(old.1) {
+        return Ok(new.clone());
+    }
     let parsed = JsonNode::parse(new)?;
     let sorted = |json: &[u8]| Some(unordered(&JsonNode::parse(json).ok()?).to_json());
     let meaning = |json: &[u8]| sorted(&round_trip(json).ok()?);
@@ -35,20 +38,23 @@ pub(super) fn merged(
     // The first run finds the changed texts and the removed parts.
     merger.run(old, &parsed);
     let is_faithful = meant == sorted(new);
-    for path in take(&mut merger.changed).into_iter().filter(|_| is_faithful).take(TRIED_MAX) {
-        let reverted = FieldMerger { reverted: Some(path.clone()), ..FieldMerger::default() }
+    if merger.changed.len() > TRIED_MAX {
+        return Err("too many of its texts change beside unknown fields".into());
+    }
+    for field in take(&mut merger.changed).into_iter().filter(|_| is_faithful) {
+        let reverted = FieldMerger { reverted: Some(field.clone()), ..FieldMerger::default() }
             .run(old, &parsed);
-        merger.tags.extend((meaning(&reverted) != sorted(&reverted)).then_some(path));
+        merger.tags.extend((meaning(&reverted) != sorted(&reverted)).then_some(field));
     }
     let mut best = merger.run(old, &parsed);
     if meaning(&best) != meant {
         // The type reads some of these fields after all, for example under an alias.
         let found = take(&mut merger.found);
         merger.left_out.clone_from(&found);
-        for path in found.iter().filter(|_| found.len() <= TRIED_MAX) {
-            merger.left_out.remove(path);
+        for field in found.iter().filter(|_| found.len() <= TRIED_MAX) {
+            merger.left_out.remove(field);
             if meaning(&merger.run(old, &parsed)) != meant {
-                merger.left_out.insert(path.clone());
+                merger.left_out.insert(field.clone());
             }
         }
         best = merger.run(old, &parsed);
@@ -57,73 +63,81 @@ pub(super) fn merged(
         }
     }
     match merger.unsure {
-        Some(path) => Err(format!("an item of the list {path:?} would lose unknown fields").into()),
+        Some((_, name)) => {
+            Err(format!("an item of the list {name:?} would lose unknown fields").into())
+        }
         None => Ok(best.into()),
     }
 }
 
-/// Knows fields by their paths, without the positions in lists.
+/// A field of all objects with the same known fields: the checksum of their names, and its own.
+type FieldKind = (u32, String);
+
 #[derive(Default)]
 struct FieldMerger<'n> {
     /// What the known value lacks, and the part of that which is not carried.
-    found: BTreeSet<String>,
-    left_out: BTreeSet<String>,
+    found: BTreeSet<FieldKind>,
+    left_out: BTreeSet<FieldKind>,
     /// The texts that have changed beside unknown fields, and those that name a variant.
-    changed: BTreeSet<String>,
-    tags: BTreeSet<String>,
+    changed: BTreeSet<FieldKind>,
+    tags: BTreeSet<FieldKind>,
     /// If set, a run only gives this text its old value.
-    reverted: Option<String>,
-    /// The parts that are gone, by what is known of them. They may have moved.
-    removed: BTreeMap<JsonNode<'n>, NodePair<'n>>,
+    reverted: Option<FieldKind>,
+    /// The removed parts, which may have moved, by their [`traits_of`]; `None` if several differ.
+    removed: BTreeMap<(u32, JsonNode<'n>), Option<NodePair<'n>>>,
     /// A list whose items cannot be recognized.
-    unsure: Option<String>,
+    unsure: Option<FieldKind>,
 }
 
 impl<'n> FieldMerger<'n> {
     fn run(&mut self, old: NodePair<'n>, new: &JsonNode<'n>) -> Vec<u8> {
         let mut new = new.clone();
         self.unsure = None;
-        self.merge(old, &mut new, "");
+        self.merge(old, &mut new, &FieldKind::default());
         new.to_json()
     }
 
-    fn merge(&mut self, old: NodePair<'n>, new: &mut JsonNode<'n>, path: &str) {
+    fn merge(&mut self, old: NodePair<'n>, new: &mut JsonNode<'n>, field: &FieldKind) {
         match (old.0, old.1, new) {
             (stored, known, new) if stored == known && known == new => {}
+            // Below the root, another id means another thing.
+            (_, known, new)
+                if *field != FieldKind::default()
+                    && id_of(known).zip(id_of(new)).is_some_and(|(old, new)| old != new) =>
+            {
+                self.note_removed(old);
+                self.merge_moved(new, field);
+            }
             (Object(stored), Object(known), Object(new)) => {
-                if !has_more(old) || !self.changes_variant(known, new, path) {
-                    self.merge_fields(stored, known, new, path);
+                if !has_more(old) || !self.changes_variant(known, new) {
+                    self.merge_fields(stored, known, new);
                 }
             }
-            (Array(stored), Array(known), Array(new)) => self.merge_list(stored, known, new, path),
+            (Array(stored), Array(known), Array(new)) => self.merge_list(stored, known, new, field),
             // Such as a variant that the type reads as `#[serde(other)]`.
-            (stored, known @ Scalar(_), new) if new == known && self.carries(path) => {
+            (stored, known @ Scalar(_), new) if new == known && self.carries(field) => {
                 *new = stored.clone()
             }
             (_, _, new) => {
                 self.note_removed(old);
-                self.merge_moved(new, path);
+                self.merge_moved(new, field);
             }
         }
     }
 
-    fn changes_variant(
-        &mut self,
-        known: &JsonFields<'n>,
-        new: &mut JsonFields<'n>,
-        path: &str,
-    ) -> bool {
+    fn changes_variant(&mut self, known: &JsonFields<'n>, new: &mut JsonFields<'n>) -> bool {
         let mut is_other = false;
+        let kind = kind_of(known) ^ kind_of(new).rotate_left(1);
         for (name, value) in new {
             let Some(old) = known.get(name).filter(|it| is_text(it) && *it != value) else {
                 continue;
             };
-            let path = format!("{path}/{name}");
-            if self.reverted.as_ref() == Some(&path) {
+            let field = (kind, name.clone());
+            if self.reverted.as_ref() == Some(&field) {
                 *value = old.clone();
             }
-            is_other |= self.tags.contains(&path);
-            self.changed.insert(path);
+            is_other |= self.tags.contains(&field);
+            self.changed.insert(field);
         }
         is_other
     }
@@ -133,18 +147,18 @@ impl<'n> FieldMerger<'n> {
         stored: &'n JsonFields<'n>,
         known: &'n JsonFields<'n>,
         new: &mut JsonFields<'n>,
-        path: &str,
     ) {
         static NO_FIELDS: JsonNode<'_> = Object(BTreeMap::new());
+        let kind = kind_of(known);
         for (name, value) in new.iter_mut().filter(|(name, _)| !stored.contains_key(*name)) {
-            self.merge_moved(value, &format!("{path}/{name}"));
+            self.merge_moved(value, &(kind, name.clone()));
         }
         for (name, value) in stored {
-            let path = format!("{path}/{name}");
+            let field = (kind, name.clone());
             match (known.get(name), new.get_mut(name)) {
-                (known, Some(new)) => self.merge((value, known.unwrap_or(&NO_FIELDS)), new, &path),
+                (known, Some(new)) => self.merge((value, known.unwrap_or(&NO_FIELDS)), new, &field),
                 (Some(known), None) => self.note_removed((value, known)),
-                (None, None) if self.carries(&path) => _ = new.insert(name.clone(), value.clone()),
+                (None, None) if self.carries(&field) => _ = new.insert(name.clone(), value.clone()),
                 (None, None) => {
                     let renamed = known
                         .iter()
@@ -152,7 +166,7 @@ impl<'n> FieldMerger<'n> {
                     if let Some((name, known)) = renamed
                         && let Some(new) = new.get_mut(name)
                     {
-                        self.merge((value, known), new, &path);
+                        self.merge((value, known), new, &field);
                     }
                 }
             }
@@ -165,7 +179,7 @@ impl<'n> FieldMerger<'n> {
         stored: &'n [JsonNode<'n>],
         known: &'n [JsonNode<'n>],
         new: &mut [JsonNode<'n>],
-        path: &str,
+        field: &FieldKind,
     ) {
         let contents = |items: &[JsonNode<'n>]| BTreeSet::from_iter(items.iter().map(unordered));
         let paired = match contents(stored) == contents(known) {
@@ -188,7 +202,7 @@ impl<'n> FieldMerger<'n> {
                 let key = identity(item);
                 match alike.get_mut(&key).filter(|_| key.is_some()).and_then(Vec::pop) {
                     Some(old) => {
-                        self.merge(old, item, path);
+                        self.merge(old, item, field);
                         taken.push((key, old));
                     }
                     None => others.push(item),
@@ -206,37 +220,53 @@ impl<'n> FieldMerger<'n> {
         is_unsure |=
             !others.is_empty() && former.iter().any(|it| has_more(*it) && id_of(it.1).is_none());
         former.into_iter().for_each(|old| self.note_removed(old));
-        others.into_iter().for_each(|item| self.merge_moved(item, path));
+        others.into_iter().for_each(|item| self.merge_moved(item, field));
         if is_unsure {
-            self.unsure = Some(path.to_owned());
+            self.unsure = Some(field.clone());
         }
     }
 
     fn note_removed(&mut self, old: NodePair<'n>) {
-        if matches!(old.1, Object(fields) if !fields.is_empty()) && has_more(old) {
-            self.removed.insert(old.1.clone(), old);
+        for key in traits_of(old.1).into_iter().filter(|_| has_more(old)) {
+            self.removed.entry(key).or_insert(Some(old)).take_if(|other| other.0 != old.0);
         }
     }
 
-    fn merge_moved(&mut self, new: &mut JsonNode<'n>, path: &str) {
-        match (self.removed.get(new).copied(), new) {
-            (Some(old), new) => self.merge(old, new, path),
-            (None, Object(fields)) => fields.values_mut().for_each(|it| self.merge_moved(it, path)),
-            (None, Array(items)) => items.iter_mut().for_each(|it| self.merge_moved(it, path)),
+    fn merge_moved(&mut self, new: &mut JsonNode<'n>, field: &FieldKind) {
+        if self.removed.is_empty() {
+            return;
+        }
+        match (traits_of(new).iter().find_map(|key| *self.removed.get(key)?), new) {
+            (Some(old), new) => self.merge(old, new, field),
+            (None, Object(fields)) => {
+                fields.values_mut().for_each(|it| self.merge_moved(it, field))
+            }
+            (None, Array(items)) => items.iter_mut().for_each(|it| self.merge_moved(it, field)),
             (None, Scalar(_)) => {}
         }
     }
 
-    fn carries(&mut self, path: &str) -> bool {
-        self.found.insert(path.to_owned());
-        self.reverted.is_none() && !self.left_out.contains(path)
+    fn carries(&mut self, field: &FieldKind) -> bool {
+        self.found.insert(field.clone());
+        self.reverted.is_none() && !self.left_out.contains(field)
     }
 }
 
-fn id_of<'n>(item: &JsonNode<'n>) -> Option<JsonNode<'n>> {
-    let Object(fields) = item else { return None };
-    fields.get("id").filter(|it| **it != Scalar("null")).cloned()
+fn kind_of(fields: &JsonFields<'_>) -> u32 {
+    fields.keys().fold(1, |sum, name| crc32c::crc32c_append(!sum, name.as_bytes()))
+}
+
+/// Returns by what an object is recognized elsewhere: its content, or its id and its kind.
+fn traits_of<'n>(node: &JsonNode<'n>) -> Vec<(u32, JsonNode<'n>)> {
+    match node {
+        Object(fields) if !fields.is_empty() => [unordered(node)]
+            .into_iter()
+            .chain(id_of(node))
+            .map(|it| (kind_of(fields), it))
+            .collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Bounds the runs, whose work would otherwise grow with the square of a value.
-const TRIED_MAX: usize = 64;
+const TRIED_MAX: usize = 256;

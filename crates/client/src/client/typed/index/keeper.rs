@@ -230,5 +230,5 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const DENIED_PAUSE: Duration = Duration::from_secs(10);
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// A task that only reports problems ends so long after the last call.
-const UNUSED_MAX: Duration = Duration::from_secs(600);
+/// A task that only reports ends so long after the last call, as it keeps its client open.
+const UNUSED_MAX: Duration = Duration::from_secs(60);
