@@ -81,11 +81,12 @@ impl Shop for Client {
         let request = std::collections::BTreeMap::from([("name", Some(name)), ("note", None)]);
         let invoice = self.transact_once(key, request, async |tx| {
             let number = tx.add(add("invoices", 1)).await?;
-            tx.put(&invoices, &number.to_string(), &name.to_owned()).await.map(|()| number)
+            let text = format!("{name} {number}");
+            tx.put(&invoices, &number.to_string(), &text).await.map(|()| number)
         });
         let invoice = invoice.wait()?.value;
-        let found = invoices.find_one("order", name).wait()?.map(|it| it.name);
-        found.filter(|it| *it == invoice.to_string()).ok_or("the index lacks an invoice")?;
+        let found = invoices.find_one("order", &format!("{name} {invoice}")).wait()?;
+        found.filter(|it| it.name == invoice.to_string()).ok_or("the index lacks an invoice")?;
         Ok([order.number(0).ok_or("the order has no number")?, invoice])
     }
 
