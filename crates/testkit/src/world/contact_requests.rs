@@ -30,11 +30,15 @@ impl World<'_> {
         }
     }
 
-    /// Gives a new member the address of a present member, if possible of one that it can reach.
+    /// Gives a new member the address of a present member, if possible of one that knows the
+    /// cluster, and that it can reach.
     pub(super) fn note_via(&mut self, slot: usize) {
         if slot >= self.plan.members {
             let others = self.present().into_iter().filter(|other| *other != slot);
-            let via = others.min_by_key(|other| self.links.is_cut(slot, *other));
+            let is_new = |other: usize| {
+                other >= self.plan.members && self.holdings[other].issued.last() == 0
+            };
+            let via = others.min_by_key(|other| (is_new(*other), self.links.is_cut(slot, *other)));
             self.members[slot].enrollment.via =
                 via.map(|via| self.members[via].enrollment.address().to_owned());
         }

@@ -82,7 +82,8 @@ impl World<'_> {
     }
 
     /// Checks that a leader keeps the log entries that a receiver of its snapshot will need, also
-    /// while the stream is stalled, unless limits prevent it. Removed members need none.
+    /// while the stream is stalled, unless limits prevent it. Removed members and closed
+    /// snapshots need none.
     pub(super) fn check_followed(
         &self,
         slot: usize,
@@ -96,6 +97,7 @@ impl World<'_> {
         let on_their_way = self.transfers.values().filter(|transfer| {
             (transfer.from, transfer.from_incarnation) == (slot, member.incarnation)
                 && transfer.term == member.last.term
+                && transfer.is_wanted
         });
         let on_their_way = on_their_way.map(|transfer| (transfer.to, &transfer.opened));
         let standing = running.opened.iter().filter(|(_, opened)| opened.since.is_some());
