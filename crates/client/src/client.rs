@@ -56,6 +56,7 @@ pub mod lazy_request;
 pub mod liveness;
 mod local;
 mod mirror;
+pub mod observer;
 pub mod pending;
 mod refusals;
 pub mod request;

@@ -28,6 +28,7 @@ pub(crate) use self::session::in_own_time;
 use crate::client::Client;
 use crate::client::backend::Runtime;
 use crate::client::error::Error;
+use crate::client::observer;
 use crate::client::pending::Pending;
 
 /// The settings of a [`Dispatcher`].
@@ -152,7 +153,8 @@ impl Dispatcher {
         let application = Caller::application();
         let caller = user.map(|user| application.narrowed(Constraint::User(user)));
         let backend = RemoteBackend::new(self.handle(), caller);
-        Client::over(Arc::new(backend), self.runtime.clone(), self.timeout)
+        let backend = observer::wrap(Arc::new(backend), self.runtime.clone());
+        Client::over(backend, self.runtime.clone(), self.timeout)
     }
 
     /// Returns a handle once a member has welcomed the client.

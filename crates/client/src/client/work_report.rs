@@ -14,6 +14,7 @@ use tracing::warn;
 
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::observer::{self, RecipeIncident};
 
 /// The state of the queues, schedules, deliveries and shards on which a process works.
 ///
@@ -190,6 +191,13 @@ impl WorkEntry {
     }
 
     pub(super) fn count(&self, outcome: AttemptOutcome) {
+        match outcome {
+            AttemptOutcome::Lost => observer::note(RecipeIncident::LostClaim),
+            AttemptOutcome::Failed | AttemptOutcome::Dead => {
+                observer::note(RecipeIncident::FailedAttempt)
+            }
+            _ => {}
+        }
         self.state.lock().outcomes[outcome as usize] += 1;
     }
 

@@ -20,6 +20,7 @@ use super::runtime::ThreadRuntime;
 use crate::client::Client;
 use crate::client::backend::{Runtime as _, TaskKind};
 use crate::client::error::Error;
+use crate::client::observer;
 use crate::client::pending::Pending;
 use crate::client::remote_error::RemoteError;
 
@@ -92,7 +93,7 @@ impl Switch {
     /// Returns a handle. Its requests wait for a route until their timeout.
     pub fn client(self: &Arc<Self>, timeout: Duration) -> Client {
         let backend = Arc::new(SwitchBackend::new(self.clone()));
-        Client::over(backend, self.runtime.clone(), timeout)
+        Client::over(observer::wrap(backend, self.runtime.clone()), self.runtime.clone(), timeout)
     }
 
     /// Sends further requests on `route`. Returns the former one: once the caller has its only

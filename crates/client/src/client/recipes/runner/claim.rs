@@ -15,6 +15,7 @@ use super::failure::WorkFailure;
 use crate::client::Client;
 use crate::client::background::{RETRY_INTERVAL, unless};
 use crate::client::computed::whole_millis;
+use crate::client::observer::{self, RecipeIncident};
 use crate::client::pending::Pending;
 use crate::client::refusals::refusal_in;
 use crate::client::request::{Range, create_revision};
@@ -71,13 +72,15 @@ impl WorkClaim {
         token: i64,
         timeout: Duration,
     ) -> Self {
+        let is_sent = Arc::default();
+        observer::note(RecipeIncident::Claim(timeout, Arc::downgrade(&is_sent)));
         Self {
             client: client.clone(),
             key,
             token,
             timeout,
             is_ending: AtomicBool::new(false),
-            is_sent: Arc::default(),
+            is_sent,
             interruption: OnceLock::new(),
             is_noticed: AtomicBool::new(false),
             waiters: WaitLine::default(),

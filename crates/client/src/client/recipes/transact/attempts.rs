@@ -20,6 +20,7 @@ use super::group::GroupView;
 use super::lane::{LaneSeat, TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::observer::{self, RecipeIncident};
 use crate::client::recipe_error::RecipeError;
 use crate::client::refusals;
 
@@ -249,6 +250,7 @@ impl TxnState {
     }
 
     async fn after_conflict(&mut self, key: Bytes, has_yielded: bool) -> Result<(), Error> {
+        observer::note(RecipeIncident::Conflict);
         let Self { client, attempt, attempts, .. } = self;
         attempts.lost_at = key.clone();
         if attempt.only_queues && attempts.seat.is_some() {
