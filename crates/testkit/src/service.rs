@@ -28,9 +28,9 @@
 //!
 //! Each process has a runtime with one thread. A crash drops that with all its tasks, and a pause
 //! stops it together with its member. The seed determines `select!`, the random bytes of the
-//! system, and so `rand` and the order of a `HashMap`. `std::time` shows the virtual time. A
-//! thread, a real socket or a blocking sleep fails the test. Static values and files are real, and
-//! all processes and seeds share them.
+//! system, and so `rand` and the order of a `HashMap`. `std::time` shows the virtual time. Sockets of
+//! TCP, names and variables of the environment are simulated, and threads take turns. Static values
+//! are real, and all processes and seeds share them. So are files outside [`Env::folder`].
 //!
 //! # Requirements
 //!
@@ -42,9 +42,15 @@
 //! |---|---|
 //! | `Crashes`, `CrashesOfAll` | Replicas and workers are killed or lose power |
 //! | `Pauses` | One stands still, for up to 80 s |
-//! | `CrashesAtSteps`, `ActorStalls` | The same, just when one of its tasks is woken |
+//! | `CrashesAtSteps` | One crashes just before it sees the result of a call |
+//! | `ActorStalls` | One stands still at such a moment, until its lease or claim has expired |
+//! | `SlowThreads` | Single tasks get the results of the store up to 2 s late |
+//! | `LostResponses` | A request or a write has its effect, and its caller gets an error |
+//! | `Duplicates` | A request seems to fail, and arrives together with its retry |
+//! | `ServerFailures` | For up to 150 s a mock is down, gets requests late, or never responds |
 //! | `Reopens` | One gets the [signal to stop](Env::shutdown), and starts again |
 //! | `Rollouts` | All do that in turn, and start in [the other version](Env::is_updated) |
+//! | `Deployments` | Such an update goes onto empty volumes, or is rolled back, also half-way |
 //! | `Memberships` | The replicas are scaled, but not down to fewer than three |
 //! | `LostDisks` | A replica loses its volume, once at least three voters are well |
 //! | `Partitions`, `Cuts` | The machines are split in two, in both directions or in one |
@@ -54,35 +60,54 @@
 //! | `DiskFailures`, only if you set it | A write or an fsync fails, and the member opens again |
 //! | `ClockOffsets` | The time of day of a process jumps by up to a minute, and back |
 //! | `Compactions` | All history is compacted, as if a watcher had been away for long |
+//!
+//! Unless you set them, `LostResponses`, `Duplicates` and `ServerFailures` are off without
+//! `BrokenStreams`, and `SlowThreads` without `Pauses`. `Deployments` are off without `LostDisks`,
+//! and with any level for `Rollouts`.
 
+mod aim;
 mod bucket;
 mod builder;
 mod bulk;
+mod causes;
 mod connection;
 #[doc(hidden)]
 pub mod deployment;
 mod devices;
 mod disk;
 mod env;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod executor;
 mod finding;
+mod folders;
 mod history;
 mod http;
 mod http_calls;
 mod journal;
 mod links;
 mod listener;
+mod local;
 mod machines;
+mod mishaps;
+mod names;
 mod nemesis;
 mod phases;
 mod plan;
+mod planning;
 mod platform;
+mod progress;
 mod remote_client;
 mod remote_server;
 mod run;
 mod runtime;
 mod search;
+mod shared_ports;
 mod shrink;
+#[cfg(unix)]
+pub mod signal;
+mod store_calls;
+mod store_events;
 mod summary;
 mod system;
 mod threads;

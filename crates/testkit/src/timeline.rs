@@ -3,12 +3,12 @@
 //! A [`Timeline`] is plain data. The simulator records one during a run if
 //! [`Options::timeline`](crate::Options::timeline) is set; other programs can build one by hand.
 
-mod calls;
+pub(crate) mod calls;
 mod difference;
 mod html;
 mod recorder;
 mod text;
-mod words;
+pub(crate) mod words;
 
 use std::collections::BTreeMap;
 
@@ -62,6 +62,9 @@ pub struct Timeline {
     /// The `tracing` events of those machines, ordered by time.
     #[serde(default)]
     pub logs: Vec<LogLine>,
+    /// The events that are related to the violation, as positions in the calls and then the logs.
+    #[serde(default)]
+    pub(crate) related: Vec<usize>,
 }
 
 /// A `tracing` event or a note of a machine.
@@ -212,6 +215,12 @@ pub struct Broken {
     pub checker: String,
     /// Details of the finding.
     pub detail: String,
+}
+
+impl LogLine {
+    pub(crate) fn is_of_member(&self) -> bool {
+        self.text.contains(" quorate") || self.text.contains(" raft")
+    }
 }
 
 impl Timeline {

@@ -238,6 +238,7 @@ const LAYERS: [Layer; 19] = [
             "quorate-raft-node",
             "quorate-linear",
             "quorate",
+            "quorate-gateway",
         ],
     },
     Layer {

@@ -177,7 +177,7 @@ async fn keep_index(db: Client, bug: Bug, count: Arc<AtomicU64>) {
 }
 
 fn shipping(db: &Client) -> Jobs<u64> {
-    Jobs::json(db, "shipping").visibility_timeout(secs(3)).attempts_max(100)
+    Jobs::json(db, "shipping").attempts_max(100)
 }
 
 async fn number(db: &Client, range: Range) -> Reply {

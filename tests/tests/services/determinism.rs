@@ -7,7 +7,7 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use quorate_testkit::service::Env;
 use quorate_testkit::{millis, secs};
-use tokio::signal::unix::{SignalKind, signal};
+
 use tokio::time::sleep;
 
 use crate::{assert_found, calm};
@@ -56,13 +56,18 @@ fn each_way_out_of_the_simulation_is_named_even_if_its_error_is_ignored() {
     let check = |text: &str, code: fn(Env)| {
         let sim =
             calm().workers(1, async move |env| Ok(tokio::spawn(async move { code(env) }).await?));
-        assert_found(sim, "not-simulated", &format!("worker-0 {text}"));
+        let finding = assert_found(sim, "not-simulated", &format!("worker-0 {text}"));
+        let source = finding.violation.detail.lines().last().unwrap();
+        assert!(source.contains("determinism"), "{finding}");
     };
-    check("starts a thread", |_| drop(tokio::task::spawn_blocking(|| ())));
-    check("starts a thread", |_| drop(std::thread::Builder::new().spawn(|| ())));
-    check("opens a real socket", |_| drop(std::net::TcpListener::bind("127.0.0.1:0")));
-    check("opens a real socket", |_| drop(tokio::net::TcpSocket::new_v4()));
-    check("waits for a real signal", |_| drop(signal(SignalKind::terminate())));
+    check("opens a socket that is not of TCP", |_| drop(std::net::UdpSocket::bind("127.0.0.1:0")));
+    check("opens a socket that is not of TCP", |_| {
+        drop(std::os::unix::net::UnixDatagram::unbound())
+    });
+    check("blocks its thread in a task, on a socket", |_| {
+        drop(std::net::TcpStream::connect("127.0.0.1:1"))
+    });
+    check("calls \"a.invalid\"", |_| drop(std::net::TcpStream::connect("a.invalid:1")));
     check("starts a program", |_| drop(std::process::Command::new("true").status()));
     check("blocks its thread", |_| std::thread::sleep(secs(1_000)));
     check("blocks its thread", |_| _ = mpsc::channel::<()>().1.recv_timeout(secs(1_000)));

@@ -6,17 +6,23 @@ mod checks;
 mod contention;
 mod depot;
 mod determinism;
+mod etcd;
 mod memory;
 mod network;
 mod planted_bugs;
 mod processes;
 mod promises;
+mod reports;
 mod roles;
 mod runners;
 #[path = "../../common/sampling.rs"]
 mod sampling;
 mod serving;
+mod sockets;
+mod surroundings;
+mod threads;
 mod watches;
+mod world;
 
 use quorate::Replica;
 use quorate_testkit::service::{Env, Finding, ServiceResult, ServiceSim};
@@ -32,6 +38,13 @@ async fn store(env: Env) -> ServiceResult {
 /// Returns one short run of one replica, without faults.
 fn calm() -> ServiceSim {
     Sim::new("calm").replicas(1, store).faults(Faults::none()).run_for(secs(1)).seeds(0..1)
+}
+
+/// Returns a client with default settings, which trusts only `roots`.
+fn http_client(roots: Option<reqwest::Certificate>) -> reqwest::Client {
+    #[expect(deprecated, reason = "the other provider needs a long build of C")]
+    let _exists = rustls::crypto::ring::default_provider().install_default();
+    reqwest::Client::builder().tls_certs_only(roots).build().expect("the settings are valid")
 }
 
 fn only(class: FaultClass) -> Faults {

@@ -52,7 +52,7 @@ use crate::replica::supervisor::{STEP_INTERVAL, Supervisor, SupervisorSettings};
 pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) grace_period: Duration,
-    is_without_volume: bool,
+    pub(super) is_without_volume: bool,
     switch: Arc<Switch>,
     exchange: Arc<Exchange>,
     pub(crate) state: Mutex<SharedState>,
@@ -89,7 +89,7 @@ pub(crate) enum StopMode {
 /// Checks the settings, locks the folder and starts the threads.
 pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Shared>, OpenError> {
     let machine = MACHINE.get();
-    let note = machine.map(|machine| move_onto(machine, &mut config, &mut replicas));
+    let note = machine.map(|machine| move_onto(machine, &mut config, &mut replicas)).transpose()?;
     replicas.validate(&config)?;
     replicas.complete(&mut config);
     config.validate()?;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use quorate_archive::ArchiveStore;
 use quorate_client::ClientCredentials;
 use quorate_kv_api::protocol::Command;
-use quorate_mvcc::Members;
+use quorate_mvcc::{Members, Reader};
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
+use quorate_streams::HttpAddress;
 use quorate_transport::Transport;
 use quorate_types::{ClusterId, MemberId};
 
@@ -20,7 +21,7 @@ use crate::client::status::Status;
 use crate::config::memory::MemoryData;
 use crate::config::remote_clients::RemoteClients;
 use crate::config::seal::Seal;
-use crate::config::{Config, Data};
+use crate::config::{Config, Data, Network};
 use crate::error::OpenError;
 use crate::member::node::Node;
 use crate::member::operator::Operator;
@@ -30,6 +31,10 @@ use crate::member::simulated::{DEVICES, MemberDevices};
 pub trait ReplicaMachine: MemberDevices + Sync {
     /// Returns its name, its address, and the content of its volume.
     fn mount(&self) -> (String, String, MemoryData, ReplicaNote);
+
+    /// Makes the member reachable only while the service has this route on this port. With TLS,
+    /// the route is `None`.
+    fn share_port(&self, port: u16, route: Option<String>);
 
     /// Puts the data on its volume aside, and replaces them.
     fn put_aside(&self, is_kept: bool, empty: &MemoryData);
@@ -78,7 +83,19 @@ pub(super) fn move_onto(
     machine: &'static dyn ReplicaMachine,
     config: &mut Config,
     replicas: &mut Replicas,
-) -> ReplicaNote {
+) -> Result<ReplicaNote, OpenError> {
+    if matches!(config.network, Network::Tcp(_)) {
+        // What is replaced below must not hide that production would refuse it.
+        let mut original = config.clone();
+        replicas.validate(&original)?;
+        replicas.clone().complete(&mut original);
+        original.validate()?;
+    }
+    let own = config.address.as_deref().unwrap_or(replicas.source.typical_address());
+    let routes: Option<Vec<_>> = crate::address::each(own).map(HttpAddress::parse).collect();
+    if let (Some([route, ..]), None) = (routes.as_deref(), &config.listen) {
+        machine.share_port(route.port, (!route.is_https).then(|| route.path.to_owned()));
+    }
     let (name, address, data, note) = machine.mount();
     let transport = |cluster, member| machine.transport(cluster, member);
     *config = config.clone().named(name).at(address).over(transport);
@@ -91,7 +108,7 @@ pub(super) fn move_onto(
     }));
     replicas.backups = None;
     replicas.archive = replicas.archive.take().map(|it| it.simulated(machine.archive()));
-    note
+    Ok(note)
 }
 
 /// Opens a fixed member. It blocks, so a simulation calls it on a coroutine.
@@ -124,6 +141,16 @@ impl MemoryData {
 }
 
 impl ReplicaControl {
+    /// Returns whether its settings say that its folder ends with its pod.
+    pub fn is_without_volume(&self) -> bool {
+        self.0.is_without_volume
+    }
+
+    /// Returns the state of its member.
+    pub fn reader(&self) -> Option<Reader> {
+        Some(self.operator()?.member.reader().ok()?.clone())
+    }
+
     /// Returns its readiness.
     pub fn readiness(&self) -> Readiness {
         self.0.state.lock().readiness.clone()

@@ -80,7 +80,6 @@ impl std::fmt::Debug for Source {
 
 impl Source {
     /// Returns an address of the kind that all replicas have; empty if only a listing shows that.
-    #[cfg(feature = "axum")]
     pub(crate) fn typical_address(&self) -> &str {
         match self {
             Self::Dns(address) | Self::StatefulSet(address) => address,

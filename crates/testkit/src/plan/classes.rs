@@ -88,6 +88,12 @@ pub enum FaultClass {
     Compactions,
     /// Only for services: the time of day of a process jumps.
     ClockOffsets,
+    /// Only for services: mocks are down, get requests late, or hang.
+    ServerFailures,
+    /// Only for services: a call has its effect, and its caller gets an error.
+    LostResponses,
+    /// Only for services: updates onto empty volumes, and updates that are rolled back half-way.
+    Deployments,
 }
 
 /// Intensity of a class of faults in one run.
@@ -122,7 +128,7 @@ pub struct Faults {
 
 impl FaultClass {
     /// All classes with their names, in the order of their declaration.
-    const NAMES: [(Self, &'static str); 39] = [
+    const NAMES: [(Self, &'static str); 42] = [
         (Self::Delay, "delay"),
         (Self::Loss, "loss"),
         (Self::Duplicates, "duplicates"),
@@ -162,6 +168,9 @@ impl FaultClass {
         (Self::Rollouts, "rollouts"),
         (Self::Compactions, "compactions"),
         (Self::ClockOffsets, "clock-offsets"),
+        (Self::ServerFailures, "server-failures"),
+        (Self::LostResponses, "lost-responses"),
+        (Self::Deployments, "deployments"),
     ];
 
     /// Returns all classes.

@@ -9,6 +9,7 @@ use quorate::simulation::machine::{ArchiveStore, ObjectContent};
 use quorate_types::threads;
 
 use super::executor::{self, SIMULATION, current};
+use super::local::run_local;
 use super::{journal, machines};
 use crate::sim::{millis, secs};
 
@@ -31,8 +32,8 @@ pub(super) struct Bucket {
     pub(super) callers: Vec<usize>,
 }
 
-thread_local! {
-    static BUCKET: RefCell<Bucket> = RefCell::default();
+run_local! {
+    static BUCKET: RefCell<Bucket>;
 }
 
 pub(super) fn bucket<T>(work: impl FnOnce(&mut Bucket) -> T) -> T {

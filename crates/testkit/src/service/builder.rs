@@ -11,6 +11,7 @@ use super::env::{Env, ServiceResult};
 use super::executor::LocalFuture;
 use super::history::Check;
 use super::machines::{MachineKind, Program};
+use super::names::ETCD;
 use super::plan::ServicePlan;
 use super::platform::ReadinessProbe;
 use crate::plan::Faults;
@@ -31,8 +32,10 @@ pub(super) struct Scenario {
     pub(super) name: String,
     pub(super) replica_counts: RangeInclusive<usize>,
     replica: Program,
+    /// Whether the replicas stand for etcd.
+    pub(super) has_etcd: bool,
     workers: Vec<Program>,
-    servers: Vec<(String, Program)>,
+    pub(super) servers: Vec<(String, Program)>,
     pub(super) clients: Vec<Program>,
     pub(super) setup: Vec<Program>,
     pub(super) end: Vec<Program>,
@@ -84,6 +87,7 @@ impl Sim {
             name: self.name.clone(),
             replica_counts: counts,
             replica: program(main),
+            has_etcd: false,
             workers: Vec::new(),
             servers: Vec::new(),
             clients: Vec::new(),
@@ -114,7 +118,7 @@ impl ServiceSim {
     }
 
     /// Adds a machine with this host name, such as a mock of another company's API. It starts
-    /// first, and suffers only the faults of the network.
+    /// first and never crashes, but for replicas and workers it is at times down, late or hung.
     pub fn server(
         mut self,
         name: impl Into<String>,
@@ -224,7 +228,7 @@ impl Scenario {
         };
         let replicas = vec![self.replica.clone(); *self.replica_counts.end()];
         let checker = self.setup.first().or(self.end.first()).cloned();
-        numbered("replica", MachineKind::Replica, replicas)
+        numbered(if self.has_etcd { ETCD } else { "replica" }, MachineKind::Replica, replicas)
             .chain(numbered("worker", MachineKind::Worker, self.workers.clone()))
             .chain(
                 self.servers.iter().cloned().map(|(name, main)| (name, MachineKind::Server, main)),

@@ -1,11 +1,13 @@
 //! Connections: ordered streams of bytes over the links, with a window, resets and half-closing.
 
+use std::net::SocketAddr;
+mod carrier;
+
 use std::cell::RefCell;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
@@ -13,10 +15,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::executor::{self, ProcessId, SIMULATION};
 use super::http_calls::HttpCalls;
+use super::journal;
+use super::local::run_local;
 use super::machines::EndCause;
-use super::{journal, links};
 use crate::oracle::consensus::hash_bytes;
-use crate::sim::secs;
 
 /// One end of a simulated TCP connection. It implements the I/O traits of tokio.
 pub struct Connection {
@@ -27,7 +29,18 @@ pub struct Connection {
 struct Wire {
     /// The end that has connected, and the one that has accepted.
     ends: [WireEnd; 2],
+    caller_address: SocketAddr,
     calls: HttpCalls,
+    /// Whether a request goes on without its caller, as behind a proxy.
+    is_detached: bool,
+}
+
+/// What an end can do without waiting.
+pub(super) struct EndReadiness {
+    pub(super) has_input: bool,
+    pub(super) has_room: bool,
+    pub(super) has_ended: bool,
+    pub(super) is_reset: bool,
 }
 
 #[derive(Default)]
@@ -41,20 +54,28 @@ struct WireEnd {
     is_closed: bool,
     is_reset: bool,
     is_sending: bool,
+    is_encrypted: bool,
     /// Its machine has lost power, and responds to nothing.
     is_silent: bool,
+    /// For a socket, whether it has a keepalive. Only sockets wait for ever as real ones do.
+    keepalive: Option<bool>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-thread_local! {
-    static WIRES: RefCell<Vec<Weak<Mutex<Wire>>>> = const { RefCell::new(Vec::new()) };
+run_local! {
+    static WIRES: RefCell<Vec<Weak<Mutex<Wire>>>>;
 }
 
 /// Returns the ends of a new connection.
-pub(super) fn pair(processes: [ProcessId; 2]) -> [Connection; 2] {
+pub(super) fn pair(processes: [ProcessId; 2], caller_address: SocketAddr) -> [Connection; 2] {
     let ends = processes.map(|process| WireEnd { process, ..WireEnd::default() });
-    let wire = Arc::new(Mutex::new(Wire { ends, calls: HttpCalls::new(processes) }));
+    let wire = Arc::new(Mutex::new(Wire {
+        ends,
+        caller_address,
+        calls: HttpCalls::new(processes),
+        is_detached: false,
+    }));
     WIRES.with_borrow_mut(|wires| {
         if wires.len() == wires.capacity() {
             wires.retain(|wire| wire.strong_count() > 0);
@@ -87,8 +108,32 @@ impl Connection {
         self.wire.lock().calls.hide();
     }
 
-    pub(super) fn peer(&self) -> usize {
-        self.wire.lock().ends[1 - self.side].process.machine
+    pub(super) fn caller_address(&self) -> SocketAddr {
+        self.wire.lock().caller_address
+    }
+
+    pub(super) fn serve_as_socket(&self, has_keepalive: bool) {
+        self.wire.lock().ends[self.side].keepalive = Some(has_keepalive);
+    }
+
+    /// Copies input without taking it, and returns its size.
+    pub(super) fn peek(&self, mut room: &mut [u8]) -> usize {
+        io::Write::write(&mut room, &self.wire.lock().ends[self.side].inbound).unwrap_or(0)
+    }
+
+    /// Returns the readiness, and wakes `waker` at its next change.
+    pub(super) fn readiness(&self, waker: &Waker) -> EndReadiness {
+        let mut wire = self.wire.lock();
+        let [own, peer] = wire.split(self.side);
+        let has_room = own.outbound.len() + peer.inbound.len() < WINDOW_SIZE;
+        own.reader = Some(waker.clone());
+        own.writer = (!has_room).then(|| waker.clone());
+        EndReadiness {
+            has_input: !own.inbound.is_empty(),
+            has_room,
+            has_ended: own.has_received_all,
+            is_reset: own.is_reset || own.is_closed,
+        }
     }
 }
 
@@ -106,7 +151,7 @@ impl Wire {
     fn send(&mut self, shared: &Arc<Mutex<Self>>, side: usize) {
         let is_over = self.ends[1 - side].is_closed && self.ends[side].is_closed;
         if !is_over && !std::mem::replace(&mut self.ends[side].is_sending, true) {
-            executor::spawn(SIMULATION, carry(shared.clone(), side));
+            executor::spawn(SIMULATION, carrier::carry(shared.clone(), side));
         }
     }
 
@@ -120,38 +165,6 @@ impl WireEnd {
         self.is_reset = true;
         self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
     }
-}
-
-/// Moves all that one end has written to the other one.
-async fn carry(wire: Arc<Mutex<Wire>>, side: usize) {
-    let [from, to] = wire.lock().split(side).map(|end| end.process.machine);
-    loop {
-        let size = wire.lock().ends[side].outbound.len();
-        links::travel(from, to).await;
-        if wire.lock().ends.iter().any(|end| end.is_silent) {
-            executor::sleep(SILENCE_MAX).await;
-            break;
-        }
-        let mut wire = wire.lock();
-        let [sender, receiver] = wire.split(side);
-        if sender.is_reset || links::breaks_connection(from, to) {
-            break;
-        }
-        receiver.inbound.unsplit(sender.outbound.split_to(size));
-        receiver.has_received_all = sender.has_shut_down && sender.outbound.is_empty();
-        receiver.reader.take().into_iter().for_each(Waker::wake);
-        // A writer must not wait for an end that reads no more. That end's last bytes come first.
-        let refuses =
-            |it: &WireEnd| it.is_closed && it.outbound.is_empty() && !it.inbound.is_empty();
-        if refuses(sender) || refuses(receiver) {
-            break;
-        }
-        if sender.outbound.is_empty() {
-            sender.is_sending = false;
-            return;
-        }
-    }
-    wire.lock().ends.iter_mut().for_each(WireEnd::reset);
 }
 
 impl AsyncRead for Connection {
@@ -196,7 +209,12 @@ impl AsyncWrite for Connection {
         }
         let bytes = &bytes[..bytes.len().min(room)];
         own.outbound.extend_from_slice(bytes);
+        // Some libraries of TLS have random numbers that no seed decides.
+        own.is_encrypted |= bytes.starts_with(TLS_HANDSHAKE);
         journal::trace(own.process.machine, || {
+            if own.is_encrypted {
+                return "sends records of TLS".to_owned();
+            }
             let shown = bytes[..bytes.len().min(TRACED_SIZE)].escape_ascii();
             format!("sends \"{shown}\" ({} bytes, hash {:x})", bytes.len(), hash_bytes(0, bytes))
         });
@@ -232,11 +250,10 @@ impl std::fmt::Debug for Connection {
 
 const CALLER: usize = 0;
 
+const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
+
 /// The bytes of one direction that are written and not read.
 const WINDOW_SIZE: usize = 1 << 20;
-
-/// A connection notices after this time that its peer has lost power, as with a short keepalive.
-const SILENCE_MAX: Duration = secs(10);
 
 /// Enough for the head of an HTTP message and a small body.
 const TRACED_SIZE: usize = 300;

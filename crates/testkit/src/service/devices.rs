@@ -21,9 +21,11 @@ use quorate_types::{ClusterId, MemberId};
 use super::disk::{MachineDisk, TimedLog};
 use super::executor::current;
 use super::links::LINKS;
+use super::local::run_local;
 use super::machines::{self, MachineKind, Volume};
+use super::system::refusal::refuse;
 use super::transport::LinkTransport;
-use super::{journal, remote_server};
+use super::{remote_server, shared_ports};
 
 /// The machine of the present process.
 pub(super) struct CurrentMachine;
@@ -42,13 +44,13 @@ pub(super) enum Decision {
     Voters(Vec<u64>, Option<u64>),
 }
 
-thread_local! {
+run_local! {
     /// By machine; `None` unless a checker takes them.
-    pub(super) static DECISIONS: RefCell<Option<Vec<(usize, Decision)>>> = RefCell::default();
-    pub(super) static SOURCE: Cell<fn() -> Listing> = const { Cell::new(wanted_replicas) };
+    pub(super) static DECISIONS: RefCell<Option<Vec<(usize, Decision)>>>;
+    pub(super) static SOURCE: Cell<fn() -> Listing> = Cell::new(wanted_replicas);
     /// Whether the first leader registers the members, which that of the earliest versions does
     /// not.
-    pub(super) static REGISTERS: Cell<bool> = const { Cell::new(true) };
+    pub(super) static REGISTERS: Cell<bool> = Cell::new(true);
 }
 
 fn wanted_replicas() -> Listing {
@@ -60,11 +62,15 @@ impl ReplicaMachine for CurrentMachine {
     fn mount(&self) -> (String, String, MemoryData, ReplicaNote) {
         let index = current().machine;
         if machines::with(index, |machine| machine.kind != MachineKind::Replica) {
-            journal::escape("starts a `Replica`, but has no volume. Use `env.connect()`");
+            refuse("starts a `Replica`, but has no volume. Use `env.connect()`");
         }
         let Volume { data, note, .. } = machines::volume(index);
         let name = machines::with(index, |it| it.pod_name.clone().unwrap_or(it.name.clone()));
         (name, address(index), data, note)
+    }
+
+    fn share_port(&self, port: u16, route: Option<String>) {
+        shared_ports::declare(current(), port, route);
     }
 
     fn put_aside(&self, is_kept: bool, empty: &MemoryData) {
@@ -123,7 +129,7 @@ impl ReplicaMachine for CurrentMachine {
             former.filter(|it| it.readiness() != quorate::replicas::Readiness::Stopped)
         {
             former.kill();
-            journal::escape("starts a second `Replica`, but has one volume. Clone the first one");
+            refuse("starts a second `Replica`, but has one volume. Clone the first one");
         }
     }
 }

@@ -11,6 +11,7 @@ use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term, threads};
 
 use super::executor::{self, current};
 use super::journal::ensure;
+use super::local::run_local;
 use super::machines;
 use crate::exemptions::Exemption;
 
@@ -36,8 +37,8 @@ pub(super) struct Written {
     pub(super) set_back: Vec<ClusterId>,
 }
 
-thread_local! {
-    pub(super) static WRITTEN: RefCell<Written> = RefCell::default();
+run_local! {
+    pub(super) static WRITTEN: RefCell<Written>;
 }
 
 impl TimedLog {

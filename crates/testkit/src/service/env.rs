@@ -3,9 +3,11 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::error::Error;
+use std::ffi::{CString, OsStr};
 use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use quorate::{Client, ClientCredentials, Config, Pending, Replicas};
@@ -16,13 +18,16 @@ use super::executor::{self, ProcessId};
 use super::history::Invocation;
 use super::http::{HttpConnector, HttpRequest};
 use super::listener::{self, Listener};
+use super::local::run_local;
 use super::machines::{self, Machine};
-use super::{journal, nemesis};
+use super::summary::Occurrence;
+use super::system::{on_run_thread, variables};
+use super::{folders, journal, names, nemesis};
 
 /// The result of a simulated process.
 pub type ServiceResult = Result<(), Box<dyn Error>>;
 
-/// The environment of one simulated process. Use it only in the tasks of that process.
+/// The environment of one simulated process. Use it only in the tasks and threads of that process.
 #[derive(Clone, Copy, Debug)]
 pub struct Env {
     process: ProcessId,
@@ -30,8 +35,8 @@ pub struct Env {
     is_updated: bool,
 }
 
-thread_local! {
-    pub(super) static SHARED: RefCell<Vec<Rc<dyn Any>>> = const { RefCell::new(Vec::new()) };
+run_local! {
+    pub(super) static SHARED: RefCell<Vec<Rc<dyn Any>>>;
 }
 
 impl Env {
@@ -52,7 +57,35 @@ impl Env {
     /// Returns whether this process should run the new version of the service. A rolling update
     /// changes that for one replica and worker after the other, and the next one changes it back.
     pub fn is_updated(self) -> bool {
+        if self.is_updated {
+            Occurrence::TwoVersions.note();
+        }
         self.is_updated
+    }
+
+    /// Sets a variable of the environment for this process alone. [`std::env::var`] finds it, but
+    /// [`std::env::vars`] lists only those of the test.
+    ///
+    /// # Panics
+    ///
+    /// If the value has a byte that is zero.
+    #[track_caller]
+    pub fn set_var(self, name: &str, value: impl AsRef<OsStr>) {
+        let Ok(value) = CString::new(value.as_ref().as_encoded_bytes()) else {
+            panic!("the value of {name} has a byte that is zero")
+        };
+        variables::set(self.process, name.as_bytes(), Some(&value));
+    }
+
+    /// Returns a real folder for the files of this process. That of a replica survives as long as
+    /// its volume, and the others are empty at each start. It is removed after the run.
+    ///
+    /// # Panics
+    ///
+    /// If it cannot be created in [`std::env::temp_dir`].
+    pub fn folder(self) -> PathBuf {
+        folders::open(self.process)
+            .unwrap_or_else(|error| panic!("no folder for a process: {error}"))
     }
 
     /// Returns default settings for [`Replica::start`](quorate::Replica::start). Any others work,
@@ -95,7 +128,7 @@ impl Env {
     ///
     /// [`io::ErrorKind::ConnectionRefused`] if nothing listens there, or no replica is ready.
     pub async fn dial(self, host: &str, port: u16) -> io::Result<Connection> {
-        listener::dial(self.process, listener::resolve(self.process, host), port).await
+        listener::connect(self.process, names::resolve(self.process, host, port)).await
     }
 
     /// Returns [`Self::dial`] as a connector for hyper and tonic.
@@ -111,15 +144,8 @@ impl Env {
     /// Returns a future that completes when the platform asks the process to stop, as with
     /// `SIGTERM`. The process is killed 30 s later. Without this call, the signal ends it at once.
     pub fn shutdown(self) -> impl Future<Output = ()> + Send + 'static {
-        let signal = machines::with_process(self.process, |process| {
-            process.handles_signal = true;
-            process.signal.subscribe()
-        });
-        async move {
-            if let Some(mut signal) = signal {
-                let _ended = signal.wait_for(Option::is_some).await;
-            }
-        }
+        let mut signal = machines::handle_signal(self.process);
+        async move { _ = signal.wait_for(Option::is_some).await }
     }
 
     /// Returns whether all faults have ended and all replicas are ready again. Clients must end
@@ -162,12 +188,15 @@ impl Env {
         if !machines::is_running(executor::current()) {
             return work(&mut T::default());
         }
-        let found = SHARED.with_borrow(|all| all.iter().find_map(|it| it.clone().downcast().ok()));
-        let value: Rc<RefCell<T>> = found.unwrap_or_else(|| {
-            let value = Rc::<RefCell<T>>::default();
-            SHARED.with_borrow_mut(|all| all.push(value.clone()));
-            value
-        });
-        work(&mut value.borrow_mut())
+        on_run_thread(|| {
+            let found =
+                SHARED.with_borrow(|all| all.iter().find_map(|it| it.clone().downcast().ok()));
+            let value: Rc<RefCell<T>> = found.unwrap_or_else(|| {
+                let value = Rc::<RefCell<T>>::default();
+                SHARED.with_borrow_mut(|all| all.push(value.clone()));
+                value
+            });
+            work(&mut value.borrow_mut())
+        })
     }
 }

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use quorate_types::backports::extract_if;
 
-use super::system::{self, SystemInput, SystemOutput};
+use super::local::run_local;
+use super::system::{self, SystemInput, on_run_thread};
 use crate::rng::{Purpose, Stream, nanos};
 
 /// One start of a machine, or the simulation itself.
@@ -51,17 +52,20 @@ struct Task {
 /// What the tasks of a process share.
 pub(super) struct ProcessState {
     pub(super) paused_until: Duration,
+    /// How far its clocks have gone ahead within the present step.
+    lead: Duration,
     /// How far its time of day is ahead.
     pub(super) clock_offset_ms: i64,
     pub(super) random: Stream,
 }
 
-thread_local! {
-    static EXECUTOR: RefCell<Executor> = RefCell::default();
-    static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    static CURRENT: Cell<ProcessId> = const { Cell::new(SIMULATION) };
+run_local! {
+    static EXECUTOR: RefCell<Executor>;
+    static NOW: Cell<Duration> = Cell::new(Duration::ZERO);
+    static CURRENT: Cell<ProcessId> = Cell::new(SIMULATION);
+    static CURRENT_TASK: Cell<u64>;
     /// When the present task wants its next poll.
-    static DUE: Cell<Duration> = const { Cell::new(NEVER) };
+    static DUE: Cell<Duration> = Cell::new(NEVER);
 }
 
 pub(super) fn begin(seed: u64, epoch: Duration) {
@@ -78,6 +82,29 @@ pub(super) fn current() -> ProcessId {
     CURRENT.get()
 }
 
+pub(super) fn current_task() -> u64 {
+    CURRENT_TASK.get()
+}
+
+/// Returns the time as the present process has it.
+pub(super) fn clock() -> Duration {
+    now() + with_process(current(), |process| process.lead)
+}
+
+/// Moves the clocks of the present process ahead, until it calls [`catch_up`].
+pub(super) fn skip_to(time: Duration) {
+    with_process(current(), |process| process.lead = process.lead.max(time - now()));
+    exchange();
+}
+
+/// Pauses the present process until the others have reached its time.
+pub(super) fn catch_up() {
+    let lead = with_process(current(), |process| std::mem::take(&mut process.lead));
+    if !lead.is_zero() {
+        pause_until(current(), now() + lead);
+    }
+}
+
 pub(super) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut ProcessState) -> T) -> T {
     EXECUTOR.with_borrow_mut(|executor| work(executor.process(id)))
 }
@@ -87,15 +114,20 @@ pub(super) fn is_paused(id: ProcessId) -> bool {
 }
 
 pub(super) fn spawn(process: ProcessId, future: impl Future<Output = ()> + 'static) {
+    add_task(process, Box::pin(future));
+}
+
+/// Returns the number of the new task.
+pub(super) fn add_task(process: ProcessId, future: LocalFuture<'static, ()>) -> u64 {
     EXECUTOR.with_borrow_mut(|executor| {
         executor.task_count += 1;
         let number = executor.task_count;
         let waker = Arc::new(TaskWaker(thread::current().id(), number)).into();
-        let task =
-            Task { process, work: Some((Box::pin(future), waker)), is_ready: true, due: NEVER };
+        let task = Task { process, work: Some((future, waker)), is_ready: true, due: NEVER };
         executor.tasks.insert(number, task);
         executor.ready.push_back(number);
-    });
+        number
+    })
 }
 
 /// Polls the present task again after `duration` at the latest.
@@ -129,17 +161,18 @@ pub(super) async fn until(mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Gives the layer the clocks and new random bytes of the present process.
-pub(super) fn exchange() -> SystemOutput {
-    let time = nanos(EXECUTOR.with_borrow(|executor| executor.epoch) + now());
+/// Gives the layer the clocks and new random bytes of the present process. Returns whether the
+/// run is disturbed.
+pub(super) fn exchange() -> bool {
+    let time = EXECUTOR.with_borrow(|executor| executor.epoch) + now();
     let input = with_process(current(), |process| SystemInput {
-        monotonic: UPTIME + now(),
+        monotonic: UPTIME + now() + process.lead,
         time_of_day: Duration::from_nanos(
-            time.saturating_add_signed(process.clock_offset_ms * 1_000_000),
+            nanos(time + process.lead).saturating_add_signed(process.clock_offset_ms * 1_000_000),
         ),
         random_key: process.random.draw(),
     });
-    system::exchange(&input).expect("the layer was found before the run")
+    system::begin_step(&input)
 }
 
 /// Returns the next task to poll, and makes its process the present one.
@@ -149,11 +182,21 @@ pub(super) fn next_ready() -> Option<u64> {
     Some(number)
 }
 
+/// Polls a task of the present process from within another one.
+pub(super) fn poll_within(number: u64) {
+    let task = current_task();
+    let due = DUE.get();
+    poll(number);
+    CURRENT_TASK.set(task);
+    DUE.set(due);
+}
+
 pub(super) fn poll(number: u64) {
     let work = EXECUTOR.with_borrow_mut(|executor| executor.tasks.get_mut(&number)?.work.take());
     // A task that has panicked has no work.
     let Some((mut future, waker)) = work else { return };
     DUE.set(NEVER);
+    CURRENT_TASK.set(number);
     exchange();
     if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
         EXECUTOR.with_borrow_mut(|executor| {
@@ -202,6 +245,7 @@ impl Executor {
     fn process(&mut self, id: ProcessId) -> &mut ProcessState {
         self.processes.entry(id).or_insert_with(|| ProcessState {
             paused_until: Duration::ZERO,
+            lead: Duration::ZERO,
             clock_offset_ms: 0,
             random: Stream::new(self.seed, Purpose::Core, id.machine as u64, id.start),
         })
@@ -245,9 +289,11 @@ struct TaskWaker(ThreadId, u64);
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         // A waker may have leaked to another run, or may outlive its own.
-        if self.0 == thread::current().id() {
-            let _ended = EXECUTOR.try_with(|executor| executor.borrow_mut().wake(self.1));
-        }
+        on_run_thread(|| {
+            if self.0 == thread::current().id() {
+                let _ended = EXECUTOR.try_with(|executor| executor.borrow_mut().wake(self.1));
+            }
+        });
     }
 }
 

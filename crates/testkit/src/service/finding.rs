@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::causes;
 use super::plan::ServicePlan;
 use super::shrink::Smallest;
 use crate::sim::Sim;
@@ -32,9 +33,9 @@ impl Finding {
     }
 
     pub(super) fn of_run(sim: &Sim, full: &ServicePlan, smallest: Smallest) -> Self {
-        let Smallest { plan, journal, runs } = smallest;
-        let violation = journal.violation.expect("only a failure is reported");
-        let timeline = *Box::new(journal.timeline).broken_by(&violation);
+        let Smallest { plan, mut journal, runs } = smallest;
+        let violation = journal.violation.take().expect("only a failure is reported");
+        let timeline = *Box::new(causes::explain(journal, &violation.detail)).broken_by(&violation);
         let seed = plan.seed;
         let Violation { checker, detail, .. } = &violation;
         let mut lines = vec![

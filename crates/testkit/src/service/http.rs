@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::connection::Connection;
 use super::executor::ProcessId;
-use super::listener::{dial, resolve};
+use super::{listener, names};
 use crate::sim::secs;
 
 /// Opens simulated connections for the client of `hyper-util`, and for tonic's
@@ -63,8 +63,9 @@ impl tower_service::Service<Uri> for HttpConnector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let usual = if uri.scheme_str() == Some("https") { 443 } else { 80 };
-        let machine = resolve(self.0, uri.host().unwrap_or_default());
-        let connection = dial(self.0, machine, uri.port_u16().unwrap_or(usual));
+        let port = uri.port_u16().unwrap_or(usual);
+        let target = names::resolve(self.0, uri.host().unwrap_or_default(), port);
+        let connection = listener::connect(self.0, target);
         Box::pin(async { connection.await.map(TokioIo::new) })
     }
 }

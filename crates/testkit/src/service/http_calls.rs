@@ -10,6 +10,9 @@ pub(super) struct HttpCalls {
     machines: Option<[usize; 2]>,
     /// The position in the timeline of the call that awaits its response.
     open: Option<usize>,
+    /// The text of the last request, and whether it has not begun to travel.
+    request: Option<String>,
+    is_fresh: bool,
     is_read: bool,
     has_response: bool,
 }
@@ -17,11 +20,32 @@ pub(super) struct HttpCalls {
 impl HttpCalls {
     pub(super) fn new(processes: [ProcessId; 2]) -> Self {
         let machines = Some(processes.map(|process| process.machine));
-        Self { machines, open: None, is_read: false, has_response: false }
+        Self {
+            machines,
+            open: None,
+            request: None,
+            is_fresh: false,
+            is_read: false,
+            has_response: false,
+        }
     }
 
     pub(super) fn hide(&mut self) {
         self.machines = None;
+    }
+
+    /// Returns the machines of the caller and of the server, if this is a connection of a service.
+    pub(super) fn machines(&self) -> Option<[usize; 2]> {
+        self.machines
+    }
+
+    pub(super) fn request(&self) -> Option<String> {
+        self.request.clone()
+    }
+
+    /// Returns each request once.
+    pub(super) fn take_fresh(&mut self) -> Option<String> {
+        std::mem::take(&mut self.is_fresh).then(|| self.request())?
     }
 
     pub(super) fn on_write(&mut self, is_caller: bool, bytes: &[u8]) {
@@ -34,6 +58,8 @@ impl HttpCalls {
         if let Some((request, _)) = line.split_once(" HTTP/1.") {
             let text = format!("{request} from {} {body}", machines::name(caller));
             self.open = Some(journal::begin_call(server, text.trim_end().to_owned()));
+            self.request = Some(text);
+            self.is_fresh = true;
             self.is_read = false;
             self.has_response = false;
         }

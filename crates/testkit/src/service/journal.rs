@@ -1,7 +1,7 @@
 //! What a run records: its timeline, the operations of its clients, and its first violation.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
 use std::sync::LazyLock;
@@ -11,7 +11,10 @@ use tracing::{Dispatch, Level};
 
 use super::executor::{self, now};
 use super::history::RecordedOperation;
-use super::machines;
+use super::local::run_local;
+use super::store_events::StoreEvents;
+use super::summary::Occurrence;
+use super::{folders, machines};
 use crate::rng::nanos;
 use crate::timeline::{CallSpan, LogLine, Mark, MarkKind, Outcome, StateKind, StateSpan, Timeline};
 use crate::violation::Violation;
@@ -27,6 +30,12 @@ pub(super) struct Journal {
     /// The errors that processes have returned.
     pub(super) errors: Vec<String>,
     pub(super) last_stamp: u64,
+    pub(super) store: StoreEvents,
+    pub(super) occurred: BTreeSet<Occurrence>,
+    /// The calls after which a fault has hit their process.
+    pub(super) interrupted: Vec<String>,
+    /// Whether a thread outside the run has woken one of its threads.
+    pub(super) is_disturbed: bool,
     pub(super) violation: Option<Violation>,
     /// The HTTP calls that a process has left without a response at an orderly stop.
     pub(super) dropped_calls: Vec<usize>,
@@ -34,11 +43,12 @@ pub(super) struct Journal {
     pub(super) trace: Option<Vec<String>>,
 }
 
-thread_local! {
-    pub(super) static JOURNAL: RefCell<Journal> = RefCell::default();
+run_local! {
+    pub(super) static JOURNAL: RefCell<Journal>;
 }
 
-pub(super) fn fail(violation: Violation) {
+pub(super) fn fail(mut violation: Violation) {
+    violation.detail = folders::without_root(violation.detail);
     JOURNAL.with_borrow_mut(|journal| _ = journal.violation.get_or_insert(violation));
 }
 
@@ -65,14 +75,7 @@ pub(super) fn has_failed() -> bool {
 /// Fails the run, because the present process does what a simulation cannot repeat.
 pub(super) fn escape(action: &str) {
     if let Some(name) = machines::current_name() {
-        let mut violation = Violation::new(ESCAPE, format!("{name} {action}."));
-        JOURNAL.with_borrow_mut(|journal| {
-            // A refused call often causes a panic, which says where the call was.
-            if let Some(panic) = journal.violation.take_if(|it| it.checker == PANIC) {
-                violation.detail += &format!("\nThen {}", panic.detail);
-            }
-            journal.violation.get_or_insert(violation);
-        });
+        fail(Violation::new(ESCAPE, format!("{name} {action}.")));
     }
 }
 
@@ -100,12 +103,14 @@ pub(super) fn trace(machine: usize, text: impl FnOnce() -> String) {
 }
 
 pub(super) fn log(machine: usize, text: String) {
+    let text = folders::without_root(text);
     trace(machine, || text.clone());
     let line = LogLine { member: machine as u64 + 1, at: nanos(now()), text };
     JOURNAL.with_borrow_mut(|journal| journal.timeline.logs.push(line));
 }
 
 pub(super) fn mark(machine: usize, kind: MarkKind, text: String) {
+    let text = folders::without_root(text);
     trace(machine, || text.clone());
     let mark = Mark { member: machine as u64 + 1, at: nanos(now()), kind, text };
     JOURNAL.with_borrow_mut(|journal| journal.timeline.marks.push(mark));
@@ -123,6 +128,11 @@ pub(super) fn set_state(machine: usize, kind: StateKind, term: u64) {
         }
         states.push(StateSpan { member, kind, term, from: nanos(now()), to: u64::MAX });
     });
+}
+
+pub(super) fn note_interruption(machine: usize, call: &str) {
+    mark(machine, MarkKind::Stopped, format!("suffers a fault just after: {call}"));
+    JOURNAL.with_borrow_mut(|journal| journal.interrupted.push(call.to_owned()));
 }
 
 pub(super) fn note_pause(machine: usize, lasting: std::time::Duration) {

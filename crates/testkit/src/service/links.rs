@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::executor::{self, now};
+use super::local::run_local;
 use crate::rng::{Purpose, Stream};
 use crate::sim::millis;
 
@@ -42,8 +43,8 @@ struct Link {
     last_message: Duration,
 }
 
-thread_local! {
-    pub(super) static LINKS: RefCell<Links> = RefCell::default();
+run_local! {
+    pub(super) static LINKS: RefCell<Links>;
 }
 
 impl Links {

@@ -1,6 +1,6 @@
-//! Ports, names, and the load balancer.
+//! Ports, and the start of a connection.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -11,10 +11,12 @@ use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
 use super::connection::{self, Connection};
+use super::devices::MEMBER_PORT;
 use super::executor::{self, ProcessId, SIMULATION};
-use super::machines::{self, MachineKind};
-use super::{journal, links};
-use crate::violation::Violation;
+use super::local::run_local;
+use super::mishaps::{self, MishapKind};
+use super::names::{self, DialTarget};
+use super::{journal, links, machines, shared_ports};
 
 /// A simulated TCP listener. Pass it to `axum::serve`, to `Replica::serve`, or, with the feature
 /// `tonic`, to `serve_with_incoming`. Dropping it frees the port.
@@ -24,29 +26,46 @@ pub struct Listener {
     address: SocketAddr,
 }
 
-thread_local! {
-    pub(super) static PORTS: RefCell<BTreeMap<(ProcessId, u16), mpsc::Sender<Connection>>> =
-        RefCell::default();
-    /// The name of the load balancer.
-    pub(super) static SERVICE_NAME: RefCell<String> = const { RefCell::new(String::new()) };
+#[derive(Clone)]
+pub(super) struct OpenPort {
+    backlog: mpsc::Sender<Connection>,
+    /// Whether only its own machine reaches it.
+    is_loopback: bool,
+    is_socket: bool,
+}
+
+run_local! {
+    pub(super) static PORTS: RefCell<BTreeMap<(ProcessId, u16), OpenPort>>;
+    static LAST_PORT: Cell<u16>;
 }
 
 impl Listener {
     /// Takes a port from any earlier listener.
     pub(super) fn bind(process: ProcessId, port: u16) -> Self {
+        Self::open(process, (names::ip_of(process.machine), port).into(), false)
+    }
+
+    pub(super) fn of_socket(process: ProcessId, address: SocketAddr) -> Self {
+        Self::open(process, address, true)
+    }
+
+    fn open(process: ProcessId, address: SocketAddr, is_socket: bool) -> Self {
         let (sender, backlog) = mpsc::channel(BACKLOG_MAX);
-        PORTS.with_borrow_mut(|ports| ports.insert((process, port), sender));
-        Self { backlog, address: address_of(process.machine, port) }
+        let open = OpenPort { backlog: sender, is_loopback: address.ip().is_loopback(), is_socket };
+        PORTS.with_borrow_mut(|ports| ports.insert((process, address.port()), open));
+        Self { backlog, address }
     }
 
     pub(super) fn is_bound(process: ProcessId, port: u16) -> bool {
-        PORTS.with_borrow(|ports| ports.get(&(process, port)).is_some_and(|it| !it.is_closed()))
+        PORTS.with_borrow(|ports| {
+            ports.get(&(process, port)).is_some_and(|it| !it.backlog.is_closed())
+        })
     }
 
     /// Waits for the next connection. Returns it with the address of its peer.
     pub async fn accept(&mut self) -> (Connection, SocketAddr) {
         let connection = poll_fn(|context| self.poll_accept(context)).await;
-        let address = address_of(connection.peer(), 0);
+        let address = connection.caller_address();
         (connection, address)
     }
 
@@ -76,36 +95,31 @@ impl futures_core::Stream for Listener {
     }
 }
 
-/// Returns the machine of a name. An unknown name fails the run, because a service that retries
-/// would hide the mistake.
-pub(super) fn resolve(from: ProcessId, host: &str) -> Option<usize> {
-    let service = SERVICE_NAME.with_borrow(String::clone);
-    if matches!(host, "localhost" | "127.0.0.1") {
-        return Some(from.machine);
-    }
-    if host.eq_ignore_ascii_case(&service) {
-        return draw(
-            from,
-            &machines::select(|it| it.kind == MachineKind::Replica && it.is_ready()),
-        );
-    }
-    let found = machines::find(host);
-    if found.is_none() {
-        let names: Vec<_> = machines::select(|_| true).into_iter().map(machines::name).collect();
-        let caller = &names[from.machine];
-        let text = format!("{caller} calls {host:?}; there are {service}, {}", names.join(", "));
-        journal::fail(Violation::new(journal::ESCAPE, text));
-    }
-    found
+/// Returns the ports that may stand for one of production. A test is free to choose the number for
+/// `env.listener`.
+pub(super) fn ports_for(process: ProcessId, wanted: u16) -> Vec<u16> {
+    PORTS.with_borrow(|ports| {
+        let own = ports.range((process, 0)..=(process, u16::MAX)).map(|(key, it)| (key.1, it));
+        let own =
+            own.filter(|(port, it)| *port == wanted || (!it.is_socket && *port != MEMBER_PORT));
+        own.map(|(port, _)| port).collect()
+    })
 }
 
-pub(super) fn draw(from: ProcessId, machines: &[usize]) -> Option<usize> {
-    let index = executor::with_process(from, |it| it.random.index(machines.len().max(1)));
-    machines.get(index).copied()
+/// Returns a port from the upper half that the process does not listen on.
+pub(super) fn free_port(process: ProcessId) -> u16 {
+    let mut ports = (1..=1 << 15).map(|step| LAST_PORT.get().wrapping_add(step) | 1 << 15);
+    LAST_PORT.set(ports.find(|it| !Listener::is_bound(process, *it)).unwrap_or(0));
+    LAST_PORT.get()
 }
 
 /// Connects from a task of tokio or of the executor. Without a machine it is refused.
 pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::Result<Connection> {
+    connect(from, DialTarget { machine: to, port, is_loopback: false }).await
+}
+
+pub(super) async fn connect(from: ProcessId, target: DialTarget) -> io::Result<Connection> {
+    let DialTarget { machine: to, port, is_loopback } = target;
     let (mut sender, connected) = oneshot::channel();
     let handshake = async move {
         let Some(to) = to else {
@@ -117,9 +131,15 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
         links::travel(from.machine, to).await;
         links::travel(to, from.machine).await;
         let server = server.filter(|it| machines::is_running(*it) && machines::is_running(from))?;
-        let backlog = PORTS.with_borrow(|ports| ports.get(&(server, port)).cloned())?;
-        let permit = backlog.try_reserve().ok()?;
-        let [own, other] = connection::pair([from, server]);
+        let is_unserved = port == MEMBER_PORT && shared_ports::unserved(server).is_some();
+        if is_unserved || mishaps::strikes(MishapKind::Down, from.machine, to).is_some() {
+            return None;
+        }
+        let open = PORTS.with_borrow(|ports| ports.get(&(server, port)).cloned())?;
+        let permit =
+            open.backlog.try_reserve().ok().filter(|_| is_loopback || !open.is_loopback)?;
+        let ip = if is_loopback { Ipv4Addr::LOCALHOST.into() } else { names::ip_of(from.machine) };
+        let [own, other] = connection::pair([from, server], (ip, free_port(from)).into());
         permit.send(other);
         Some(own)
     };
@@ -132,15 +152,10 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
     });
     let connection = connected.await.ok().flatten();
     if machines::is_client(from.machine) {
-        let goal = format!("a client that could connect to port {port}; see `env.listener`");
+        let goal = format!("a client that could connect to port {port}; listen there on 0.0.0.0");
         journal::attempt(&goal, connection.is_some());
     }
     connection.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
-}
-
-/// Returns an address in 10.0.0.0/8. It only tells machines apart.
-fn address_of(machine: usize, port: u16) -> SocketAddr {
-    (Ipv4Addr::from_bits((10 << 24) + machine as u32 + 1), port).into()
 }
 
 /// The default of Linux.

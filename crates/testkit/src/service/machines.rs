@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -12,9 +13,12 @@ use tokio::sync::watch;
 
 use super::env::{Env, ServiceResult};
 use super::executor::{self, ProcessId, SIMULATION, now};
+use super::local::run_local;
 use super::runtime::{MainFuture, ProcessRuntime};
+use super::summary::Occurrence;
+use super::system::variables;
 use super::transport::MemberPort;
-use super::{connection, journal, nemesis};
+use super::{connection, folders, journal, names, nemesis, shared_ports};
 use crate::sim::{millis, secs};
 use crate::timeline::{MarkKind, StateKind};
 use crate::violation::Violation;
@@ -67,6 +71,8 @@ pub(super) struct Volume {
     pub(super) note: ReplicaNote,
     /// Whether the operator has asked to continue from it.
     pub(super) has_order: bool,
+    /// The folder of its last process, until the next one asks for it.
+    pub(super) files: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -100,8 +106,8 @@ pub(super) enum EndCause {
     PowerLoss,
 }
 
-thread_local! {
-    pub(super) static MACHINES: RefCell<Vec<Machine>> = const { RefCell::new(Vec::new()) };
+run_local! {
+    pub(super) static MACHINES: RefCell<Vec<Machine>>;
 }
 
 /// Adds a machine that does not run yet.
@@ -187,6 +193,16 @@ pub(super) fn is_client(machine: usize) -> bool {
     with(machine, |machine| machine.kind == MachineKind::Client)
 }
 
+/// Returns whether a machine suffers more faults than those of the network.
+pub(super) fn is_victim(machine: usize) -> bool {
+    with(machine, |machine| matches!(machine.kind, MachineKind::Replica | MachineKind::Worker))
+}
+
+/// Returns whether a machine runs the code that is tested.
+pub(super) fn is_of_service(machine: usize) -> bool {
+    [MachineKind::Worker, names::serving_kind()].contains(&with(machine, |machine| machine.kind))
+}
+
 pub(super) fn is_running(id: ProcessId) -> bool {
     with_process(id, |_| ()).is_some()
 }
@@ -223,7 +239,7 @@ pub(super) fn start(index: usize) {
             id,
             replica: None,
             port: None,
-            is_ready: machine.kind != MachineKind::Replica,
+            is_ready: ![MachineKind::Replica, names::serving_kind()].contains(&machine.kind),
             signal: watch::Sender::new(None),
             handles_signal: false,
             began: now(),
@@ -231,8 +247,10 @@ pub(super) fn start(index: usize) {
         Some((id, Env::new(id, machine), machine.program.clone()))
     });
     let Some((id, env, program)) = started else { return };
+    variables::preset(id, &name(index));
     if id.start > 1 {
-        let text = if env.is_updated() { "starts in the new version" } else { "starts" };
+        let text =
+            if with(index, |it| it.is_updated) { "starts in the new version" } else { "starts" };
         journal::mark(index, MarkKind::Opened, text.to_owned());
     }
     journal::set_state(index, StateKind::Follower, 0);
@@ -270,13 +288,26 @@ fn exit(id: ProcessId, result: ServiceResult) {
     });
     let text = result.as_ref().map_or_else(|error| format!("fails: {error}"), |()| "ends".into());
     if result.is_err() && !(is_restarted && nemesis::has_affected(began)) {
-        journal::fail(Violation::new("service-error", format!("{} {text}", name(id.machine))));
+        let hint = shared_ports::explain(id).unwrap_or_default();
+        journal::fail(Violation::new(
+            "service-error",
+            format!("{} {text}{hint}", name(id.machine)),
+        ));
     }
     journal::JOURNAL.with_borrow_mut(|it| it.errors.extend(result.err().map(|it| it.to_string())));
     let paused_until = executor::with_process(id, |process| process.paused_until);
     let is_unhindered = signalled.is_some_and(|at| paused_until <= at && now() < at + DRAIN_TIME);
     let cause = if is_unhindered { EndCause::Shutdown } else { EndCause::Exit };
     end(id.machine, cause, text, RESTART_DELAY);
+}
+
+/// Keeps the signal to stop from ending a process, and returns the channel that announces it.
+pub(super) fn handle_signal(id: ProcessId) -> watch::Receiver<Option<Duration>> {
+    let signal = with_process(id, |process| {
+        process.handles_signal = true;
+        process.signal.subscribe()
+    });
+    signal.unwrap_or_else(|| watch::channel(None).1)
 }
 
 /// Sends the signal to stop, and waits until the process has ended or is killed.
@@ -288,12 +319,14 @@ pub(super) async fn stop(machine: usize) {
         process.handles_signal
     });
     if is_handled != Some(true) {
-        let text = "is ended by the signal, because it has not called `env.shutdown()`";
+        let text =
+            "is ended by the signal, as it uses neither `service::signal` nor `env.shutdown`";
         return end(machine, EndCause::Shutdown, text.to_owned(), RESTART_DELAY);
     }
     executor::timeout(GRACE_PERIOD, executor::until(|| !is_running(id))).await;
     let is_paused = executor::with_process(id, |it| it.paused_until + GRACE_PERIOD > now());
-    if !is_paused {
+    if !is_paused && is_of_service(machine) {
+        Occurrence::OrderlyStop.note();
         journal::attempt("a process that ended in time after `env.shutdown()`", !is_running(id));
     }
     if is_running(id) {
@@ -313,7 +346,13 @@ pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
         machine.last_end.clone_from(&text);
         machine.is_wanted
     });
+    if with(index, |it| it.kind == MachineKind::Replica) && down < Duration::MAX {
+        folders::save(process.id);
+    }
     let is_crash = matches!(cause, EndCause::Kill | EndCause::PowerLoss);
+    if is_crash {
+        Occurrence::Crash.note();
+    }
     if is_wanted || process.replica.is_some() {
         journal::mark(index, if is_crash { MarkKind::Crashed } else { MarkKind::Stopped }, text);
     }

@@ -9,9 +9,10 @@ use tokio::sync::oneshot;
 use super::executor::{self, SIMULATION, now, sleep};
 use super::journal::{self, JOURNAL};
 use super::links::{self, LINKS, Links};
+use super::local::run_local;
 use super::machines::{self, EndCause, MachineKind, name};
 use super::plan::{FaultAction, PlannedFault, Victim};
-use super::platform;
+use super::{aim, mishaps, platform};
 use crate::rng::nanos;
 use crate::sim::{millis, secs};
 use crate::timeline::FaultSpan;
@@ -20,13 +21,14 @@ use crate::timeline::FaultSpan;
 struct FaultState {
     has_begun: bool,
     unfinished: usize,
+    stalls: usize,
     over_at: Option<Duration>,
     /// The faults that wait for a busy process, each with the steps that it lets pass.
     traps: Vec<(u8, oneshot::Sender<usize>)>,
 }
 
-thread_local! {
-    static STATE: RefCell<FaultState> = RefCell::default();
+run_local! {
+    static STATE: RefCell<FaultState>;
 }
 
 pub(super) fn schedule(fault: PlannedFault) {
@@ -96,6 +98,10 @@ pub(super) async fn carry_out(action: FaultAction, lasting: Duration) {
             let machine = choose(victim).await;
             during(format!("{} is restarted", name(machine)), machines::stop(machine)).await;
         }
+        FaultAction::Pause(Victim::Holder(nth)) => stall(FaultAction::Pause, nth, lasting).await,
+        FaultAction::Isolate(Victim::Holder(nth)) => {
+            stall(FaultAction::Isolate, nth, lasting).await
+        }
         FaultAction::Pause(victim) => {
             let Some(process) = machines::process(choose(victim).await) else { return };
             let earlier = executor::with_process(process, |process| process.paused_until);
@@ -136,15 +142,53 @@ pub(super) async fn carry_out(action: FaultAction, lasting: Duration) {
             last(format!("the clock of {} is off by {ms:+} ms", name(process.machine))).await;
             executor::with_process(process, |process| process.clock_offset_ms -= i64::from(ms));
         }
+        _ => disturb_surroundings(action, lasting).await,
+    }
+}
+
+/// Carries out a fault of the platform, of the store or of calls.
+async fn disturb_surroundings(action: FaultAction, lasting: Duration) {
+    match action {
         FaultAction::Wipe(victim) => platform::wipe(|| choose_replica(victim), lasting).await,
         FaultAction::Scale { replicas } => platform::scale(replicas).await,
-        FaultAction::Rollout => platform::roll_out().await,
+        FaultAction::Rollout => platform::roll_out(false, None, lasting).await,
+        FaultAction::Deploy { has_new_volumes, undone_after } => {
+            platform::roll_out(has_new_volumes, undone_after, lasting).await
+        }
+        FaultAction::Mishap { kind, percent, server } => {
+            if let Some(text) = mishaps::begin(kind, percent, server, lasting) {
+                during(format!("{text} for {lasting:?}"), sleep(lasting)).await;
+            }
+        }
         FaultAction::Compact => compact(lasting).await,
         FaultAction::DiskFailure { victim, operation } => {
             fail_disk(choose_replica(victim), operation, lasting).await;
         }
-        FaultAction::Episode { .. } => journal::escape("has a plan with an episode"),
+        _ => journal::escape("has a plan with an episode"),
     }
+}
+
+/// Pauses or isolates a process until a right that it holds has expired, and for `margin` more.
+async fn stall(action: fn(Victim) -> FaultAction, nth: u8, margin: Duration) {
+    STATE.with_borrow_mut(|state| state.stalls += 1);
+    let caught = aim::catch(true).await;
+    let (machine, lasting) = match caught {
+        Some(caught) => (caught.machine, margin + caught.holds_for),
+        None if aim::spares_replicas() => return STATE.with_borrow_mut(|state| state.stalls -= 1),
+        None => (choose(Victim::Caller(nth)).await, margin),
+    };
+    if machines::replica(machine).is_some() {
+        aim::spare_replicas(lasting);
+    }
+    if let Some(position) = victims().iter().position(|it| *it == machine) {
+        Box::pin(carry_out(action(Victim::Nth(position as u8)), lasting)).await;
+    }
+    STATE.with_borrow_mut(|state| state.stalls -= 1);
+}
+
+/// Returns whether the faults have ended whose length no plan knows.
+pub(super) fn are_stalls_over() -> bool {
+    STATE.with_borrow(|state| state.stalls == 0)
 }
 
 async fn fail_disk(machine: usize, operation: u8, lasting: Duration) {
@@ -168,7 +212,12 @@ pub(super) fn victims() -> Vec<usize> {
 }
 
 async fn choose(victim: Victim) -> usize {
-    if let Victim::Busy(steps) = victim {
+    if let Victim::Caller(_) = victim
+        && let Some(caught) = aim::catch(false).await
+    {
+        return caught.machine;
+    }
+    if let Victim::Busy(steps) | Victim::Caller(steps) = victim {
         let (sender, sprung) = oneshot::channel();
         STATE.with_borrow_mut(|state| state.traps.push((steps, sender)));
         if let Some(Ok(machine)) = executor::timeout(TRAP_TIMEOUT, sprung).await {
@@ -185,9 +234,10 @@ fn choose_replica(victim: Victim) -> usize {
 fn choose_among(machines: &[usize], victim: Victim) -> usize {
     match victim {
         Victim::Leader => platform::leader().unwrap_or(machines[0]),
-        Victim::Nth(number) | Victim::Busy(number) => {
-            machines[usize::from(number) % machines.len()]
-        }
+        Victim::Nth(number)
+        | Victim::Busy(number)
+        | Victim::Caller(number)
+        | Victim::Holder(number) => machines[usize::from(number) % machines.len()],
     }
 }
 

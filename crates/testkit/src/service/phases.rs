@@ -6,7 +6,7 @@ use super::builder::Scenario;
 use super::executor::{self, SIMULATION, sleep, timeout, until};
 use super::machines::{self, MachineKind, Program};
 use super::plan::ServicePlan;
-use super::{journal, nemesis, platform};
+use super::{journal, names, nemesis, platform};
 use crate::sim::{millis, secs};
 use crate::violation::Violation;
 
@@ -19,12 +19,19 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
     start(MachineKind::Server, usize::MAX);
     start(MachineKind::Replica, plan.replicas);
     executor::spawn(SIMULATION, platform::observe_roles());
-    for machine in machines::of_kind(MachineKind::Replica) {
-        executor::spawn(SIMULATION, platform::probe(machine, scenario.probe.clone()));
+    executor::spawn(SIMULATION, platform::observe_changes());
+    let serving = names::serving_kind();
+    for machine in machines::select(|it| [MachineKind::Replica, serving].contains(&it.kind)) {
+        let probe =
+            scenario.probe.clone().filter(|_| machines::with(machine, |it| it.kind == serving));
+        executor::spawn(SIMULATION, platform::probe(machine, probe));
     }
     await_ready("their start", PROGRESS_TIME).await?;
     run_checker(&scenario.setup, "the setup").await?;
     start(MachineKind::Worker, usize::MAX);
+    if scenario.has_etcd {
+        await_ready("their start", PROGRESS_TIME).await?;
+    }
     start(MachineKind::Client, plan.clients);
     plan.faults.iter().copied().for_each(nemesis::schedule);
     let ends = plan.faults.iter().map(|fault| fault.at_ms.saturating_add(fault.lasting_ms));
@@ -35,6 +42,7 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
         journal::attempt(goal, !machines::wanted(MachineKind::Client).is_empty());
     }
     sleep(millis(ends.fold(plan.duration_ms, u32::max).into()) - half).await;
+    until(nemesis::are_stalls_over).await;
     // The changes of the platform wait for each other, and for one machine after the other.
     let changes = plan.faults.iter().map(|fault| platform::restarts_max(fault.action)).sum();
     await_ready("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;

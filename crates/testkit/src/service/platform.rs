@@ -10,10 +10,11 @@ use super::executor::{self, ProcessId, now, sleep, timeout, until};
 use super::machines::{self, EndCause, Machine, MachineKind, name};
 use super::nemesis::{self, during};
 use super::plan::FaultAction;
-use super::{journal, listener};
+use super::summary::Occurrence;
+use super::{journal, listener, shared_ports, store_events};
 use crate::exemptions::Exemption;
 use crate::sim::{millis, secs};
-use crate::timeline::StateKind;
+use crate::timeline::{MarkKind, StateKind};
 
 /// A port and a path.
 pub(super) type ReadinessProbe = (u16, String);
@@ -36,6 +37,7 @@ pub(super) async fn probe(machine: usize, probe: Option<ReadinessProbe>) {
                 status.starts_with(['2', '3'])
             }
             None if executor::is_paused(id) => false,
+            None if machines::with(machine, |it| it.kind == MachineKind::Worker) => true,
             None => machines::replica(machine).is_some_and(|it| it.readiness().is_ready()),
         };
         let was_ready =
@@ -47,7 +49,7 @@ pub(super) async fn probe(machine: usize, probe: Option<ReadinessProbe>) {
     }
 }
 
-async fn ask(id: ProcessId, (port, path): &ReadinessProbe) -> Option<String> {
+pub(super) async fn ask(id: ProcessId, (port, path): &ReadinessProbe) -> Option<String> {
     let mut connection = listener::dial(id, Some(id.machine), *port).await.ok()?;
     connection.hide();
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
@@ -69,6 +71,30 @@ pub(super) async fn observe_roles() {
                 other => (StateKind::Follower, other.map_or(0, |(_, term)| term)),
             };
             journal::set_state(machine, kind, term);
+        }
+        sleep(ROLES_INTERVAL).await;
+    }
+}
+
+/// Records the changes of the store and of the cluster.
+pub(super) async fn observe_changes() {
+    let mut first = None;
+    loop {
+        store_events::follow_changes();
+        if let Some(leader) = leader()
+            && let Some(present) = consensus(leader)
+        {
+            let voters = Vec::from_iter(present.membership.voters());
+            if !nemesis::has_affected(Duration::ZERO) {
+                first = None;
+            }
+            let first = first.get_or_insert((leader, voters.clone()));
+            if first.0 != leader {
+                Occurrence::NewLeader.note();
+            }
+            if first.1 != voters {
+                Occurrence::NewRole.note();
+            }
         }
         sleep(ROLES_INTERVAL).await;
     }
@@ -100,14 +126,17 @@ pub(super) fn explain(machine: usize) -> String {
     let cause = match (machines::process(machine), machines::replica(machine)) {
         _ if machines::with(machine, |it| it.is_on_probation()) => "it keeps failing".to_owned(),
         (None, _) => "it does not run".to_owned(),
-        (_, None) => "it has not called `Replica::start`".to_owned(),
-        (_, Some(replica)) if replica.readiness().is_ready() => {
-            machines::with(machine, |it| format!("it fails its probe with {}", it.probe_result))
+        (_, None) if machines::with(machine, |it| it.kind == MachineKind::Replica) => {
+            "it has not called `Replica::start`".to_owned()
         }
-        (_, Some(replica)) => format!("its replica is {}", replica.readiness()),
+        (_, Some(replica)) if !replica.readiness().is_ready() => {
+            format!("its replica is {}", replica.readiness())
+        }
+        _ => machines::with(machine, |it| format!("it fails its probe with {}", it.probe_result)),
     };
     let last = if last_end.is_empty() { "" } else { "; its last process " };
-    format!("{}: {cause}{last}{last_end}", name(machine))
+    let hint = machines::process(machine).and_then(shared_ports::explain).unwrap_or_default();
+    format!("{}: {cause}{hint}{last}{last_end}", name(machine))
 }
 
 /// Returns for how many machines in turn a fault may wait.
@@ -115,27 +144,50 @@ pub(super) fn restarts_max(action: FaultAction) -> u32 {
     match action {
         FaultAction::Rollout | FaultAction::Scale { .. } => nemesis::victims().len() as u32,
         FaultAction::Wipe(_) => 1,
+        FaultAction::Deploy { .. } => 2 * nemesis::victims().len() as u32,
         _ => 0,
     }
 }
 
 /// Restarts the replicas and the workers in the other version, each when the last one is ready.
-pub(super) async fn roll_out() {
+/// After `undone_after` of them and a pause, they return to the former version.
+pub(super) async fn roll_out(has_new_volumes: bool, undone_after: Option<u8>, pause: Duration) {
     let _turn = take_turn().await;
     let is_updated = !machines::with(0, |machine| machine.is_updated);
-    let text = if is_updated { "a rolling update begins" } else { "a rollback begins" };
     let is_rolled = |it: &Machine| matches!(it.kind, MachineKind::Replica | MachineKind::Worker);
     let mut order = machines::select(is_rolled);
     if executor::with_process(executor::current(), |it| it.random.chance(500_000)) {
         order.reverse();
     }
+    order.truncate(undone_after.map_or(usize::MAX, usize::from));
+    roll(&order, is_updated, has_new_volumes).await;
+    if undone_after.is_some() {
+        sleep(pause).await;
+        roll(&order, !is_updated, has_new_volumes).await;
+    }
+}
+
+async fn roll(order: &[usize], is_updated: bool, has_new_volumes: bool) {
     let restarts = async {
-        for machine in order {
+        for &machine in order {
+            let lacks_volume = machines::replica(machine).map(|it| it.is_without_volume());
+            let is_wiped =
+                lacks_volume.is_some_and(|it| it || has_new_volumes) && may_lose_volume().await;
             machines::with(machine, |machine| machine.is_updated = is_updated);
             machines::stop(machine).await;
+            if is_wiped && machines::process(machine).is_none() {
+                journal::mark(machine, MarkKind::Stopped, "gets an empty volume".to_owned());
+                empty_volume(machine);
+            } else if lacks_volume == Some(true) {
+                machines::with(machine, |machine| machine.volume.files = None);
+            }
             until(|| machines::with(machine, |it| !it.is_wanted || it.is_ready())).await;
         }
     };
+    if !is_updated {
+        Occurrence::Rollback.note();
+    }
+    let text = if is_updated { "a rolling update begins" } else { "a rollback begins" };
     during(text.to_owned(), restarts).await;
 }
 
@@ -162,13 +214,22 @@ pub(super) async fn scale(count: usize) {
 
 pub(super) async fn wipe(choose: impl FnOnce() -> usize, down: Duration) {
     let _turn = take_turn().await;
-    if machines::wanted(MachineKind::Replica).len() >= 3 && await_redundancy().await {
+    if may_lose_volume().await {
         let machine = choose();
         machines::end(machine, EndCause::Kill, "loses its volume".to_owned(), down);
-        machines::with(machine, |machine| machine.volume = Default::default());
+        empty_volume(machine);
         let text = format!("{} loses its volume, and is down for {down:?}", name(machine));
         during(text, sleep(down)).await;
     }
+}
+
+fn empty_volume(machine: usize) {
+    Occurrence::LostVolume.note();
+    machines::with(machine, |machine| machine.volume = Default::default());
+}
+
+async fn may_lose_volume() -> bool {
+    machines::wanted(MachineKind::Replica).len() >= 3 && await_redundancy().await
 }
 
 /// Waits until the cluster can lose any volume for good. Returns whether it can.

@@ -16,8 +16,8 @@ use super::connection::Connection;
 use super::devices::MEMBER_PORT;
 use super::executor::{self, current};
 use super::links::LINKS;
-use super::listener;
 use super::machines::{self, MachineKind};
+use super::{listener, names};
 
 struct RemoteClient {
     dispatcher: Arc<Dispatcher>,
@@ -109,7 +109,7 @@ async fn dial(address: String) -> io::Result<Connection> {
     let resolves = LINKS.with_borrow(|links| !links.is_dns_down);
     if machine.is_none() && resolves && !address.starts_with(machines::POOL) {
         let mut records = machines::wanted(MachineKind::Replica);
-        while let Some(record) = listener::draw(current(), &records) {
+        while let Some(record) = names::draw(current(), &records) {
             let dialing = listener::dial(current(), Some(record), MEMBER_PORT);
             match executor::timeout(DIAL_TIMEOUT, dialing).await {
                 Some(Ok(connection)) => return Ok(connection),

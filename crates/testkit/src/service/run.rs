@@ -1,12 +1,13 @@
 //! One run of a plan, on a thread of its own, so that all thread-local values are new.
 
-use std::sync::Arc;
+use std::cell::RefCell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use quorate::simulation::machine::{set_driver, set_machine};
+use quorate::simulation::machine::{set_driver, set_machine, set_observer};
 use quorate_types::threads::set_scheduler;
 use tokio::sync::oneshot;
 
@@ -14,11 +15,14 @@ use super::builder::Scenario;
 use super::devices::CurrentMachine;
 use super::executor::{self, SIMULATION, now};
 use super::journal::{self, JOURNAL, Journal};
+use super::local::run_local;
 use super::machines::{self, EndCause};
+use super::names::{NAMES, NameTable};
 use super::plan::ServicePlan;
-use super::system::{self, SystemInput};
+use super::store_calls::CallObserver;
+use super::system::{self, descriptors, guests};
 use super::threads::Coroutines;
-use super::{env, links, listener, phases, remote_client, runtime};
+use super::{env, folders, links, listener, phases, remote_client, runtime, store_events};
 use crate::panics;
 use crate::sim::secs;
 use crate::violation::Violation;
@@ -28,10 +32,22 @@ use crate::violation::Violation;
 pub(super) struct RunProgress {
     polls: AtomicU64,
     machine: AtomicUsize,
+    /// The source line at which the run has first waited for long.
+    line: OnceLock<String>,
+}
+
+run_local! {
+    static PROGRESS: RefCell<Arc<RunProgress>>;
 }
 
 /// Runs a plan and its checks.
 pub(super) fn run(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> Journal {
+    // Runs in parallel share a few locks of libraries, and now and then meet at one.
+    let mut attempts = (0..ATTEMPTS_MAX).map(|_| attempt(scenario, plan, is_traced));
+    attempts.find(|journal| !journal.is_disturbed).unwrap_or_else(|| escaped(DISTURBED.to_owned()))
+}
+
+fn attempt(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> Journal {
     let progress = Arc::<RunProgress>::default();
     let (sender, finished) = mpsc::channel();
     let own = (scenario.clone(), plan.clone(), progress.clone());
@@ -49,7 +65,7 @@ pub(super) fn run(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> J
             }
         }
     };
-    if journal.violation.is_none() {
+    if journal.violation.is_none() && !journal.is_disturbed {
         journal.violation = scenario.checks.iter().find_map(|check| check.run(&journal).err());
     }
     journal
@@ -62,13 +78,32 @@ fn stuck(scenario: &Scenario, progress: &RunProgress) -> Journal {
         "{name} has not returned from a poll for {STEP_TIME_MAX:?} of real time. It loops without \
          `.await`, or blocks on a lock or channel of `std`. Use those of `tokio::sync`."
     );
+    escaped(text + progress.line.get().map_or("", String::as_str))
+}
+
+fn escaped(text: String) -> Journal {
     Journal { violation: Some(Violation::new(journal::ESCAPE, text)), ..Journal::default() }
+}
+
+pub(super) fn note_stuck(line: fn() -> String) {
+    let progress = PROGRESS.with_borrow(Arc::clone);
+    if progress.line.get().is_none() {
+        drop(progress.line.set(line()));
+    }
+}
+
+/// Lets the members, clients and panics of the calling thread belong to the simulation.
+pub(super) fn adopt_thread(on_panic: fn(String)) {
+    set_scheduler(&Coroutines);
+    set_machine(&CurrentMachine);
+    set_driver(remote_client::start);
+    panics::capture(on_panic);
 }
 
 fn run_here(
     scenario: Scenario,
     plan: ServicePlan,
-    progress: &RunProgress,
+    progress: &Arc<RunProgress>,
     is_traced: bool,
 ) -> Journal {
     #[cfg(feature = "mutants")]
@@ -77,10 +112,13 @@ fn run_here(
     // The first hash map of a thread draws the keys of all later ones.
     executor::exchange();
     let _keys = std::hash::RandomState::new();
-    set_scheduler(&Coroutines);
-    set_machine(&CurrentMachine);
-    set_driver(remote_client::start);
-    panics::capture(journal::on_panic);
+    adopt_thread(journal::on_panic);
+    // Quorate's own tests have unreliable clients of their own.
+    let is_observed = scenario.script.is_none();
+    if is_observed {
+        set_observer(&CallObserver);
+    }
+    PROGRESS.set(progress.clone());
     let _subscribed = journal::subscribe(scenario.log_level);
     JOURNAL.with_borrow_mut(|journal| {
         journal.timeline.seed = plan.seed;
@@ -90,7 +128,7 @@ fn run_here(
         links.seed = plan.noise;
         links.delay_max = Duration::from_micros(plan.delay_us.into());
     });
-    listener::SERVICE_NAME.set(scenario.name.clone());
+    NAMES.set(NameTable { service: scenario.name.clone(), has_etcd: scenario.has_etcd });
     let (sender, ended) = oneshot::channel();
     executor::spawn(SIMULATION, async move {
         match &scenario.script {
@@ -100,9 +138,12 @@ fn run_here(
         let _awaited = sender.send(());
     });
     drive(progress, || !ended.is_empty() || journal::has_failed());
+    if is_observed {
+        store_events::follow_changes();
+    }
     let journal = journal::finish();
     tear_down(progress);
-    journal
+    Journal { is_disturbed: system::end_run(), ..journal }
 }
 
 fn drive(progress: &RunProgress, is_over: impl Fn() -> bool) {
@@ -123,7 +164,9 @@ fn drive(progress: &RunProgress, is_over: impl Fn() -> bool) {
         progress.polls.fetch_add(1, Ordering::Relaxed);
         // The panic hook reports a panic.
         quorate_raft_node::driver::contain(|| executor::poll(task));
-        executor::exchange().escape.into_iter().for_each(journal::escape);
+        if executor::exchange() {
+            journal::fail(Violation::new(journal::ESCAPE, DISTURBED));
+        }
         polls_at_once += 1;
         if polls_at_once > POLLS_AT_ONCE_MAX {
             journal::escape(journal::NEVER_WAITS);
@@ -141,9 +184,16 @@ fn tear_down(progress: &RunProgress) {
     let deadline = now() + TEAR_DOWN_TIME;
     drive(progress, || now() > deadline);
     drop((env::SHARED.take(), listener::PORTS.take()));
+    descriptors::close_all();
     executor::cancel(|_| true);
-    system::exchange(&SystemInput::default());
+    guests::abandon_all();
+    folders::remove_all();
 }
+
+const ATTEMPTS_MAX: u32 = 10;
+
+const DISTURBED: &str = "A thread outside the run keeps waking a thread of a process. They share a \
+    lock, a channel or a pool through a static or captured value. Create it in the process.";
 
 /// Futures of services are large, most of all in a build without optimization.
 const STACK_SIZE: usize = 32 << 20;

@@ -8,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime, RuntimeMetrics};
 
@@ -21,7 +22,7 @@ pub(super) type MainFuture = LocalFuture<'static, ServiceResult>;
 pub(super) struct ProcessRuntime {
     main: Option<MainFuture>,
     waker: Arc<MainWaker>,
-    runtime: Runtime,
+    runtime: Option<Runtime>,
     process: ProcessId,
 }
 
@@ -34,6 +35,9 @@ thread_local! {
     static RUNTIMES: RefCell<BTreeMap<ProcessId, (RuntimeMetrics, Waker)>> = RefCell::default();
     /// Ends the `block_on` of the present step.
     static INTERRUPT: Cell<Option<Waker>> = const { Cell::new(None) };
+    /// For how long the runtime has last wanted to sleep.
+    static IDLE_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static IS_BUILDING: Cell<bool> = const { Cell::new(false) };
     static POLL_COUNT: Cell<u32> = const { Cell::new(0) };
 }
 
@@ -46,6 +50,24 @@ pub(super) fn wake_runtimes() {
             }
         }
     });
+}
+
+pub(super) fn wake(process: ProcessId) {
+    waker_of(process).into_iter().for_each(Waker::wake);
+}
+
+/// Notes that the present runtime wants to sleep. Returns what ends that sleep early.
+pub(super) fn note_idle(time: Option<Duration>) -> Option<Waker> {
+    IDLE_TIME.set(time.unwrap_or(Duration::MAX));
+    waker_of(executor::current()).filter(|_| !IDLE_TIME.get().is_zero())
+}
+
+pub(super) fn is_being_built() -> bool {
+    IS_BUILDING.get()
+}
+
+fn waker_of(process: ProcessId) -> Option<Waker> {
+    RUNTIMES.with_borrow(|all| all.get(&process).map(|(_, task)| task.clone()))
 }
 
 impl ProcessRuntime {
@@ -61,10 +83,12 @@ impl ProcessRuntime {
             ))
             .unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime)
             .on_after_task_poll(|_| count_poll());
-        let runtime = builder.build().expect("a runtime needs only three descriptors");
+        IS_BUILDING.set(true);
+        let runtime = builder.build().expect("a runtime needs only one real descriptor");
+        IS_BUILDING.set(false);
         RUNTIMES.with_borrow_mut(|all| all.insert(process, (runtime.metrics(), task.clone())));
         let waker = Arc::new(MainWaker { is_woken: AtomicBool::new(true), task });
-        Self { main: Some(main), waker, runtime, process }
+        Self { main: Some(main), waker, runtime: Some(runtime), process }
     }
 
     /// Runs all tasks until they wait. Returns the result of the main task once that has ended.
@@ -72,16 +96,17 @@ impl ProcessRuntime {
         POLL_COUNT.set(0);
         while !journal::has_failed() {
             let result = catch_unwind(AssertUnwindSafe(|| self.run_until_parked()));
-            let output = executor::exchange();
-            output.escape.into_iter().for_each(journal::escape);
+            executor::exchange();
+            let idle = IDLE_TIME.take();
             count_poll();
             match result {
                 // The panic hook has reported more, unless the service has replaced it.
                 Err(_) => journal::fail(Violation::new(journal::PANIC, "a task has panicked")),
                 Ok(Poll::Ready(result)) => return Poll::Ready(result),
-                Ok(_) if output.idle.is_zero() || self.waker.is_woken.load(Ordering::Relaxed) => {}
+                Ok(_) if idle.is_zero() || self.waker.is_woken.load(Ordering::Relaxed) => {}
                 Ok(_) => {
-                    executor::wake_after(output.idle);
+                    executor::wake_after(idle);
+                    executor::catch_up();
                     break;
                 }
             }
@@ -93,7 +118,8 @@ impl ProcessRuntime {
         let main = self.main.as_mut().expect("only the destructor takes it");
         let waker = Waker::from(self.waker.clone());
         let mut has_begun = false;
-        self.runtime.block_on(poll_fn(|context| {
+        let runtime = self.runtime.as_ref().expect("only the destructor takes it");
+        runtime.block_on(poll_fn(|context| {
             if std::mem::replace(&mut has_begun, true) {
                 return Poll::Ready(Poll::Pending);
             }
@@ -109,8 +135,11 @@ impl ProcessRuntime {
 impl Drop for ProcessRuntime {
     fn drop(&mut self) {
         RUNTIMES.with_borrow_mut(|all| all.remove(&self.process));
-        let _entered = self.runtime.enter();
+        let Some(runtime) = self.runtime.take() else { return };
+        let entered = runtime.enter();
         quorate_raft_node::driver::contain(|| self.main = None);
+        drop(entered);
+        runtime.shutdown_background();
     }
 }
 

@@ -8,7 +8,10 @@ use super::builder::{Scenario, ServiceSim};
 use super::finding::Finding;
 use super::history::MISUSE;
 use super::journal::{ESCAPE, Journal};
-use super::plan::{ServicePlan, draw_action};
+use super::names::ETCD;
+use super::plan::ServicePlan;
+use super::planning::draw_for_service;
+use super::progress::ProgressLines;
 use super::run::run;
 use super::summary::{ServiceSummary, Totals};
 use super::{shrink, system};
@@ -50,6 +53,7 @@ impl ServiceSim {
         let seeds = chosen.clone().unwrap_or(common.seeds.clone());
         assert!(!seeds.is_empty(), "the range of seeds {seeds:?} is empty");
         let totals = Mutex::new(Totals::new(self));
+        let progress = ProgressLines::new();
         let failed = first_found(common.threads, seeds.clone(), |seed| {
             let drawn = || ServicePlan::draw(seed, scenario, &common.faults, common.run_for);
             let plan = variables.plan.clone().unwrap_or_else(drawn);
@@ -58,6 +62,12 @@ impl ServiceSim {
                 false => run(scenario, &plan, false),
             };
             totals.lock().add(&journal);
+            let done = totals.lock().summary.seeds;
+            progress.show(format_args!(
+                "{}: {done} of {} seeds",
+                common.name,
+                seeds.end - seeds.start
+            ));
             journal.violation.is_some().then_some((plan, journal))
         });
         if let Some((plan, journal)) = failed {
@@ -74,13 +84,14 @@ impl ServiceSim {
     pub(super) fn validate(&self) {
         system::assert_supported(self.scenario.script.is_none());
         let mut names = BTreeSet::from([self.scenario.name.to_lowercase()]);
-        for (name, ..) in self.scenario.machines() {
+        let etcd = self.scenario.has_etcd.then(|| ETCD.to_owned());
+        for name in self.scenario.machines().map(|(name, ..)| name).chain(etcd) {
             assert!(names.insert(name.to_lowercase()), "the host name {name:?} is used twice");
         }
         let mut random = Stream::new(0, Purpose::Faults, 0, 0);
         for class in FaultClass::all() {
             let is_set = self.common.faults.fixed_level(class).is_some_and(|it| it != Level::Off);
-            let exists = draw_action(class, &self.scenario, &mut random).is_some();
+            let exists = draw_for_service(class, &self.scenario, &mut random).is_some();
             assert!(exists || !is_set, "only simulations of actors have `FaultClass::{class:?}`");
         }
         // The first runtime of a process sets up values that all share.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::builder::ServiceSim;
 use super::journal::{Journal, PANIC};
 use super::plan::{PlannedFault, ServicePlan};
+use super::progress::{self, ProgressLines};
 use super::run::run;
 use crate::rng::split_mix;
 use crate::sim::first_found;
@@ -19,10 +20,18 @@ struct PlanSearch<'a> {
     sim: &'a ServiceSim,
     best: Smallest,
     deadline: Instant,
+    progress: ProgressLines,
 }
 
 pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
-    let mut search = PlanSearch { sim, best, deadline: Instant::now() + TIME_MAX };
+    let seed = best.plan.seed;
+    let headline = best.journal.violation.as_ref().map_or("", |it| it.headline());
+    progress::print(format_args!(
+        "{}: seed {seed} fails, and is shrunk: {headline}",
+        sim.common.name
+    ));
+    let progress = ProgressLines::new();
+    let mut search = PlanSearch { sim, best, progress, deadline: Instant::now() + TIME_MAX };
     // Without a fault the rest of a run differs, so a small plan often needs other noise.
     for (noises, enough) in [(1, 0), (4, 1), (16, 3)] {
         while search.best.plan.faults.len() > enough && search.accepts(fewer_faults, noises) {}
@@ -38,6 +47,11 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
         vec![ServicePlan { clients: plan.clients.div_ceil(2), ..plan.clone() }]
     };
     while may_do_less && search.accepts(fewer_clients, 2) {}
+    // Only a traced run has the events of the store.
+    let traced = run(&sim.scenario, &search.best.plan, true);
+    if kind_of_failure(&traced) == kind_of_failure(&search.best.journal) {
+        search.best.journal = traced;
+    }
     search.best
 }
 
@@ -61,6 +75,9 @@ impl PlanSearch<'_> {
             let journal =
                 (Instant::now() < self.deadline).then(|| run(&self.sim.scenario, &plan, false))?;
             let runs = self.best.runs + number + 1;
+            let name = &plan.name;
+            let left = self.best.plan.faults.len();
+            self.progress.show(format_args!("{name}: {left} faults are left after {runs} runs"));
             (kind_of_failure(&journal) == wanted).then_some(Smallest { plan, journal, runs })
         });
         self.best.runs += runs;

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::builder::ServiceSim;
-use super::journal::Journal;
+use super::journal::{JOURNAL, Journal};
 use crate::timeline::Outcome;
 
 /// The result of a test of services that has passed.
@@ -27,6 +27,52 @@ pub struct ServiceSummary {
     pub successful_calls: u64,
     /// The errors with which replicas and workers have ended under faults, and their counts.
     pub errors: BTreeMap<String, u64>,
+    /// What no seed has tested, such as "no claim expired".
+    pub never: Vec<&'static str>,
+}
+
+/// A situation in which services have bugs. From `UnknownOutcome` on, they need a `Client`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Occurrence {
+    Crash,
+    OrderlyStop,
+    TwoVersions,
+    Rollback,
+    LostVolume,
+    NewLeader,
+    NewRole,
+    DuplicateRequest,
+    LostResponse,
+    FailedServer,
+    UnknownOutcome,
+    Conflict,
+    LostLease,
+    LostClaim,
+    FailedHandler,
+}
+
+impl Occurrence {
+    const ABSENCES: [(Self, &str); 15] = [
+        (Self::Crash, "no process crashed"),
+        (Self::OrderlyStop, "no process handled the signal to stop (see `service::signal`)"),
+        (Self::TwoVersions, "no process ran as the new version (see `env.is_updated`)"),
+        (Self::Rollback, "no update was rolled back"),
+        (Self::LostVolume, "no volume was lost"),
+        (Self::NewLeader, "no leader changed"),
+        (Self::NewRole, "no role changed"),
+        (Self::DuplicateRequest, "no request arrived twice at once"),
+        (Self::LostResponse, "no response was lost"),
+        (Self::FailedServer, "no mock was down, slow or hung for a call"),
+        (Self::UnknownOutcome, "no write had an unknown outcome"),
+        (Self::Conflict, "no transaction conflicted"),
+        (Self::LostLease, "no lease expired while its process ran"),
+        (Self::LostClaim, "no claim expired"),
+        (Self::FailedHandler, "no job or tick failed"),
+    ];
+
+    pub(super) fn note(self) {
+        JOURNAL.with_borrow_mut(|journal| journal.occurred.insert(self));
+    }
 }
 
 #[derive(Default)]
@@ -39,7 +85,10 @@ pub(super) struct Totals {
 
 impl Totals {
     pub(super) fn new(sim: &ServiceSim) -> Self {
-        let summary = ServiceSummary { name: sim.common.name.clone(), ..Default::default() };
+        let is_visible = |it: Occurrence| !sim.scenario.has_etcd || it < Occurrence::UnknownOutcome;
+        let never =
+            Occurrence::ABSENCES.iter().filter(|it| is_visible(it.0)).map(|it| it.1).collect();
+        let summary = ServiceSummary { name: sim.common.name.clone(), never, ..Default::default() };
         Self { summary, unreached: sim.conditions.clone(), ..Self::default() }
     }
 
@@ -52,6 +101,9 @@ impl Totals {
         summary.calls += timeline.calls.len() as u64;
         summary.successful_calls +=
             timeline.calls.iter().filter(|it| it.outcome == Outcome::Done).count() as u64;
+        for (_, text) in Occurrence::ABSENCES.iter().filter(|it| journal.occurred.contains(&it.0)) {
+            summary.never.retain(|it| it != text);
+        }
         for error in &journal.errors {
             *summary.errors.entry(error.clone()).or_default() += 1;
         }
@@ -83,6 +135,9 @@ impl fmt::Display for ServiceSummary {
         let minutes = self.time.as_secs_f64() / 60.0;
         write!(f, "{name}: {seeds} seeds passed, {minutes:.1} minutes, {faults} faults, ")?;
         write!(f, "{successful_calls} of {calls} calls succeeded")?;
+        if !self.never.is_empty() {
+            write!(f, "\nNot tested: {}.", self.never.join("; "))?;
+        }
         let mut errors: Vec<_> = self.errors.iter().collect();
         errors.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         errors.truncate(ERRORS_SHOWN);

@@ -1,33 +1,91 @@
-//! Controls the layer in `system.c`, which gives the thread of a run its time and random bytes.
+//! The operating system of simulated processes. A layer of C takes their calls from the C library,
+//! and passes them here. This file controls that layer.
 
+mod addresses;
+mod calls;
+pub(super) mod descriptors;
+pub(super) mod guests;
+mod polling;
+pub(super) mod refusal;
+mod sockets;
+pub(super) mod variables;
+
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
+use crate::rng::nanos;
+
 /// What the layer supplies during one step.
-#[derive(Default)]
 pub(super) struct SystemInput {
-    /// Zero turns the layer off.
     pub(super) monotonic: Duration,
     pub(super) time_of_day: Duration,
     pub(super) random_key: u64,
 }
 
-/// What the layer has seen since the last exchange.
-pub(super) struct SystemOutput {
-    /// How the code has tried to leave the simulation, and the remedy.
-    pub(super) escape: Option<&'static str>,
-    /// For how long a runtime last wanted to sleep.
-    pub(super) idle: Duration,
+/// As `enum order` in `layer.h`.
+enum Order {
+    Step,
+    End,
+    /// Lets a guest run to its end, and carries out its errands.
+    Resume,
+    /// Gives an errand of this guest to the thread of the run.
+    Forward,
+    /// Ends a guest wherever it is.
+    Abandon,
+}
+
+thread_local! {
+    static IS_GUEST: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether a thread outside the run has woken one of its threads, which no seed decides.
+pub(super) fn begin_step(input: &SystemInput) -> bool {
+    let serve = (calls::serve as *const ()).expose_provenance() as u64;
+    let words = [nanos(input.monotonic), nanos(input.time_of_day), input.random_key, serve];
+    direct(Order::Step, words) == Some(1)
+}
+
+/// Turns the layer off. Returns the same as [`begin_step`].
+pub(super) fn end_run() -> bool {
+    direct(Order::End, [0; 4]) == Some(1)
+}
+
+/// Returns whether a service has started the calling thread.
+pub(super) fn is_guest() -> bool {
+    IS_GUEST.get()
+}
+
+/// Runs `work` on the thread of the run, which has all state. For a guest it runs in the coroutine
+/// of that guest, and so may block. The guest stands still meanwhile, so nothing is shared between
+/// threads that run.
+#[inline]
+pub(super) fn on_run_thread<T>(work: impl FnOnce() -> T) -> T {
+    if !is_guest() {
+        return work();
+    }
+    let mut work = Some(work);
+    let mut result = None;
+    forward(&mut || result = work.take().map(|work| work()));
+    result.expect("a guest has a run until its thread-local values are dropped")
+}
+
+#[cold]
+fn forward(work: &mut dyn FnMut()) {
+    extern "C" fn carry_out(errand: &mut &mut dyn FnMut()) {
+        errand();
+    }
+    let mut outcome = Ok(());
+    let mut errand: &mut dyn FnMut() = &mut || outcome = catch_unwind(AssertUnwindSafe(&mut *work));
+    let function = (carry_out as *const ()).expose_provenance();
+    let argument = std::ptr::from_mut(&mut errand).expose_provenance();
+    direct(Order::Forward, [function as u64, argument as u64, 0, 0]);
+    outcome.unwrap_or_else(|panic| resume_unwind(panic));
 }
 
 /// Returns `None` if the program does not have the layer.
-pub(super) fn exchange(input: &SystemInput) -> Option<SystemOutput> {
-    let nanos = crate::rng::nanos;
-    let fields = [nanos(input.monotonic), nanos(input.time_of_day), input.random_key, 0, 0];
-    let mut control = fields.map(u64::to_ne_bytes);
-    call(control.as_flattened_mut())?;
-    let [.., escape, idle_ms] = control.map(u64::from_ne_bytes);
-    let escape = escape.checked_sub(1).map(|number| ESCAPES[number as usize]);
-    Some(SystemOutput { escape, idle: Duration::from_millis(idle_ms) })
+fn direct(order: Order, [first, second, third, fourth]: [u64; 4]) -> Option<usize> {
+    call([order as u64, first, second, third, fourth].map(u64::to_ne_bytes).as_flattened_mut())
 }
 
 #[cfg(target_os = "linux")]
@@ -44,7 +102,7 @@ fn call(_: &mut [u8]) -> Option<usize> {
 
 /// Panics unless this build can repeat a run.
 pub(super) fn assert_supported(needs_tokio_seeds: bool) {
-    let problem = if exchange(&SystemInput::default()).is_none() {
+    let problem = if direct(Order::End, [0; 4]).is_none() {
         "simulations of services need Linux with a dynamically linked glibc"
     } else if cfg!(tokio_unstable) || !needs_tokio_seeds {
         return;
@@ -55,15 +113,3 @@ pub(super) fn assert_supported(needs_tokio_seeds: bool) {
     };
     panic!("{problem}");
 }
-
-/// In the order of `enum escape`.
-const ESCAPES: [&str; 6] = [
-    "starts a thread, as `thread::spawn`, `spawn_blocking`, `tokio::fs` and tokio's lookup of \
-     names do. Use `tokio::spawn`, call the code directly, or connect with `env.dial`",
-    "opens a real socket or looks up a real name. Use `env.listener`, `env.dial`, \
-     `env.connector` or `env.request`",
-    "blocks its thread for some time, as `thread::sleep` does. Use `tokio::time` and `tokio::sync`",
-    "reads the clock in a loop, but time passes only while tasks wait. Use `tokio::time::sleep`",
-    "starts a program. Replace it with a `server` of the simulation",
-    "waits for a real signal. Use `env.shutdown()`",
-];

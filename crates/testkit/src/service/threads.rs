@@ -12,7 +12,8 @@ use quorate_raft_node::driver::{ThreadState, contain};
 use quorate_types::threads::Scheduler;
 
 use super::executor::{self, ProcessId};
-use super::journal;
+use super::system::on_run_thread;
+use super::system::refusal::refuse;
 
 pub(super) struct Coroutines;
 
@@ -26,32 +27,35 @@ thread_local! {
 
 impl Scheduler for Coroutines {
     fn spawn(&self, body: Box<dyn FnOnce() + Send>) {
-        spawn(executor::current(), body);
+        on_run_thread(|| spawn(executor::current(), body));
     }
 
     fn block(&self, key: usize, timeout: Duration) {
-        let waker = own_waker();
-        let own = waker.data();
-        BLOCKED.with_borrow_mut(|blocked| blocked.push((key, waker)));
-        executor::wake_after(timeout);
-        suspend();
-        BLOCKED.with_borrow_mut(|blocked| blocked.retain(|(_, waker)| waker.data() != own));
+        on_run_thread(|| {
+            let waker = own_waker();
+            let own = waker.data();
+            BLOCKED.with_borrow_mut(|blocked| blocked.push((key, waker)));
+            executor::wake_after(timeout);
+            suspend();
+            BLOCKED.with_borrow_mut(|blocked| blocked.retain(|(_, waker)| waker.data() != own));
+        });
     }
 
     fn notify(&self, key: usize) {
         // A thread-local value of the service may be dropped after this one.
-        let _ended = BLOCKED.try_with(|blocked| {
+        let wake = |blocked: &RefCell<Vec<(usize, Waker)>>| {
             blocked.borrow().iter().filter(|it| it.0 == key).for_each(|it| it.1.wake_by_ref());
-        });
+        };
+        let _ended = on_run_thread(|| BLOCKED.try_with(wake));
     }
 
     fn process(&self) -> u64 {
-        let process = (std::thread::current().id(), executor::current());
+        let process = on_run_thread(|| (std::thread::current().id(), executor::current()));
         BuildHasherDefault::<DefaultHasher>::new().hash_one(process)
     }
 
     fn refuse_handle(&self) {
-        journal::escape(FOREIGN_CLIENT);
+        refuse(FOREIGN_CLIENT);
         // The request must not reach another run.
         panic!("a task {FOREIGN_CLIENT}")
     }
@@ -61,7 +65,8 @@ impl Scheduler for Coroutines {
     }
 }
 
-pub(super) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) {
+/// Returns the number of its task.
+pub(super) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) -> u64 {
     // The panic hook reports a panic.
     let body = || _ = contain(body);
     let mut coroutine = Coroutine(Some(match SPARE.with_borrow_mut(Vec::pop) {
@@ -80,24 +85,30 @@ pub(super) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) {
         RUNNING.set(None);
         progress
     };
-    executor::spawn(process, poll_fn(resume));
+    executor::add_task(process, Box::pin(poll_fn(resume)))
+}
+
+pub(super) fn is_coroutine() -> bool {
+    on_run_thread(|| RUNNING.with_borrow(Option::is_some))
 }
 
 /// Blocks the present coroutine until a future of the executor is ready.
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let waker = own_waker();
-    let mut future = pin!(future);
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(value) => return value,
-            Poll::Pending => suspend(),
+    on_run_thread(|| {
+        let waker = own_waker();
+        let mut future = pin!(future);
+        loop {
+            match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(value) => return value,
+                Poll::Pending => suspend(),
+            }
         }
-    }
+    })
 }
 
 fn own_waker() -> Waker {
     RUNNING.with_borrow(Option::clone).unwrap_or_else(|| {
-        journal::escape(BLOCKS);
+        refuse(BLOCKS);
         panic!("a task {BLOCKS}")
     })
 }

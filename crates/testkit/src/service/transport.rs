@@ -14,7 +14,7 @@ use quorate_types::{ClusterId, MemberId};
 use tokio::sync::oneshot;
 
 use super::executor::{self, ProcessId};
-use super::{bulk, links, machines, threads};
+use super::{bulk, links, machines, shared_ports, threads};
 
 #[derive(Clone)]
 pub(super) struct LinkTransport(Arc<MemberPort>);
@@ -49,6 +49,7 @@ impl LinkTransport {
         port_at(machine).filter(|port| {
             (port.cluster, port.member) == (self.0.cluster, peer)
                 && port.peers.lock().contains_key(&self.0.member)
+                && shared_ports::is_connected(self.0.process, port.process)
         })
     }
 
@@ -72,7 +73,8 @@ impl LinkTransport {
 
     async fn ask(&self, address: &str, request: Bytes) -> Option<Result<Bytes, String>> {
         let to = address.split(',').find_map(machines::find)?;
-        self.call(to, || port_at(to), |inbox| inbox.introduced(request)).await
+        let port = || port_at(to).filter(|it| shared_ports::unserved(it.process).is_none());
+        self.call(to, port, |inbox| inbox.introduced(request)).await
     }
 }
 

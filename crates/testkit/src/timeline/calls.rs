@@ -27,29 +27,8 @@ pub(crate) fn describe_record(record: &Record) -> String {
 /// Returns the text of a request.
 pub(crate) fn describe_call(call: &Call) -> String {
     match call {
-        Call::Write(payload) => match Command::decode(payload) {
-            Some(Command::Auth(change)) => {
-                change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-            }
-            Some(Command::Put(put)) => describe_put(&put),
-            Some(Command::DeleteRange(delete)) => describe_delete(&delete),
-            Some(Command::Txn(txn)) => describe_txn(&txn),
-            Some(Command::Extended(request)) => describe_extended(request),
-            Some(Command::Group(group)) => {
-                group.requests().cloned().map(describe_extended).collect::<Vec<_>>().join(" | ")
-            }
-            Some(Command::Tick(tick)) => format!("expiry clock to {} ms", tick.time_ms),
-            Some(Command::Job(JobRequest { folder, id, step: Some(step), .. })) => {
-                format!("job {}{}: {step:?}", words::bytes(&folder), words::bytes(&id))
-            }
-            Some(Command::V2(request)) => {
-                let action = request.action().name();
-                let path = &request.path;
-                format!("tree: {action} {path}={}", words::bytes(&request.value))
-            }
-            Some(other) => words::plain(&format!("{other:?}"), &[]),
-            None => "bytes that are not a command".to_owned(),
-        },
+        Call::Write(payload) => Command::decode(payload)
+            .map_or("bytes that are not a command".to_owned(), describe_command),
         Call::Range(read) if call.is_content_with_clock() => {
             format!("{} as lease read", describe_range(&read.range))
         }
@@ -86,15 +65,40 @@ fn describe_extended(mut request: ExtendedRequest) -> String {
     format!("{once}{}", describe_txn(&request.txn))
 }
 
+pub(crate) fn describe_command(command: Command) -> String {
+    match command {
+        Command::Auth(change) => {
+            change.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+        }
+        Command::Put(put) => describe_put(&put),
+        Command::DeleteRange(delete) => describe_delete(&delete),
+        Command::Txn(txn) => describe_txn(&txn),
+        Command::Extended(request) => describe_extended(request),
+        Command::Group(group) => {
+            group.requests().cloned().map(describe_extended).collect::<Vec<_>>().join(" | ")
+        }
+        Command::Tick(tick) => format!("expiry clock to {} ms", tick.time_ms),
+        Command::Job(JobRequest { folder, id, step: Some(step), .. }) => {
+            format!("job {}{}: {step:?}", words::bytes(&folder), words::bytes(&id))
+        }
+        Command::V2(request) => {
+            let action = request.action().name();
+            let path = &request.path;
+            format!("tree: {action} {path}={}", words::bytes(&request.value))
+        }
+        other => words::plain(&format!("{other:?}"), &[]),
+    }
+}
+
 fn describe_put(put: &PutRequest) -> String {
-    format!("put {}={}", words::bytes(&put.key), words::bytes(&put.value))
+    format!("put {}={}", words::long_bytes(&put.key), words::bytes(&put.value))
 }
 
 fn describe_delete(delete: &DeleteRangeRequest) -> String {
     format!("delete {}", describe_span(&delete.span()))
 }
 
-fn describe_range(range: &RangeRequest) -> String {
+pub(crate) fn describe_range(range: &RangeRequest) -> String {
     let mut text = format!("read {}", describe_span(&range.span()));
     if range.revision > 0 {
         text.push_str(&format!(" at revision {}", range.revision));
@@ -110,7 +114,7 @@ fn describe_range(range: &RangeRequest) -> String {
 
 fn describe_span(span: &KeySpan) -> String {
     match span {
-        KeySpan::Key(key) => words::bytes(key),
+        KeySpan::Key(key) => words::long_bytes(key),
         KeySpan::From(start) => format!("{}..", words::bytes(start)),
         KeySpan::Range { start, end } => {
             format!("{}..{}", words::bytes(start), words::bytes(end))
@@ -118,7 +122,7 @@ fn describe_span(span: &KeySpan) -> String {
     }
 }
 
-fn describe_txn(txn: &TxnRequest) -> String {
+pub(crate) fn describe_txn(txn: &TxnRequest) -> String {
     let branch = |ops: &[RequestOp]| {
         let texts: Vec<String> = ops.iter().map(describe_op).collect();
         if texts.is_empty() { "nothing".to_owned() } else { texts.join(", ") }
@@ -171,7 +175,7 @@ fn refused(cause: &KvError) -> String {
     format!("refused: {cause}")
 }
 
-fn describe_response(response: &CommandResponse) -> String {
+pub(crate) fn describe_response(response: &CommandResponse) -> String {
     let text = match response {
         CommandResponse::LeaseGrant(granted) => {
             format!(", lease {} of {} s", granted.id, granted.ttl)
@@ -210,7 +214,7 @@ fn describe_found(found: &ReadData) -> String {
     }
 }
 
-fn describe_keys(kvs: &[KeyValue], count: i64) -> String {
+pub(crate) fn describe_keys(kvs: &[KeyValue], count: i64) -> String {
     let pair = |kv: &KeyValue| format!("{}={}", words::bytes(&kv.key), words::bytes(&kv.value));
     let mut texts: Vec<String> = kvs.iter().take(KEYS_SHOWN).map(pair).collect();
     match kvs.len() {

@@ -11,6 +11,12 @@ const COLUMNS_MAX: usize = 140;
 /// Largest number of lines for the details of the violation.
 const FOUND_LINES_MAX: usize = 4;
 
+/// The weight of an event that is related to the violation, above that of any fault.
+const RELATED_WEIGHT: u64 = 2_000;
+
+/// Largest number of other calls and log lines beside such events.
+const UNRELATED_MAX: usize = 2;
+
 /// Indentation of continued lines.
 const INDENT: usize = 24;
 
@@ -30,6 +36,9 @@ pub(super) fn render(timeline: &Timeline) -> String {
     weigh_by_distance(timeline, &mut entries);
     // Of entries with equal weights, the latest are kept.
     entries.sort_by_key(|entry| std::cmp::Reverse((entry.weight, entry.at)));
+    if !timeline.related.is_empty() {
+        entries.truncate(entries.partition_point(|entry| entry.weight > 100) + UNRELATED_MAX);
+    }
     entries.truncate(LINES_MAX - HEAD_LINES - violation.len());
     entries.sort_by_key(|entry| entry.at);
     let mut lines = head(timeline, entries.len(), all).to_vec();
@@ -130,14 +139,30 @@ fn entries(timeline: &Timeline, cut: Shortener) -> Vec<RankedLine> {
         };
         entries.push(RankedLine { at, weight: 400, who: "cluster".to_owned(), text });
     }
-    entries.extend(timeline.calls.iter().map(|call| call_entry(call, timeline, cut)));
+    entries.extend(calls_and_logs(timeline, cut));
+    entries
+}
+
+fn calls_and_logs(timeline: &Timeline, cut: Shortener) -> Vec<RankedLine> {
+    let mut entries = Vec::from_iter(timeline.calls.iter().map(|it| call_entry(it, timeline, cut)));
     for line in &timeline.logs {
         // The events of the service say more about its bug than those of its member.
-        let is_of_member = line.text.contains(" quorate") || line.text.contains(" raft");
+        let is_of_store = line.text.starts_with("store: ") || line.text.starts_with("revision ");
         let is_warning = line.text.starts_with("WARN") || line.text.starts_with("ERROR");
-        let weight = (if is_of_member { 5 } else { 35 }) << u8::from(is_warning);
-        let text = line.text.clone();
-        entries.push(RankedLine { at: line.at, weight, who: member(line.member), text });
+        let weight =
+            (if line.is_of_member() || is_of_store { 5 } else { 35 }) << u8::from(is_warning);
+        let text = match line.text.split_once(" -> ").filter(|_| is_of_store) {
+            Some((call, result)) => format!("{} -> {result}", cut(call, 85)),
+            None => line.text.clone(),
+        };
+        entries.push(RankedLine { at: line.at, weight, who: timeline.name_of(line.member), text });
+    }
+    for (position, entry) in entries.iter_mut().enumerate() {
+        if timeline.related.contains(&position) {
+            entry.weight += RELATED_WEIGHT;
+        } else if !timeline.related.is_empty() && entry.weight < RELATED_WEIGHT {
+            entry.weight /= 10;
+        }
     }
     entries
 }
@@ -159,7 +184,10 @@ fn call_entry(call: &CallSpan, timeline: &Timeline, cut: Shortener) -> RankedLin
         }
         None => "no response until the end".to_owned(),
     };
-    let text = format!("{} -> {ended}", cut(&call.request, 50));
+    let text = format!(
+        "{} -> {ended}",
+        cut(&call.request, if timeline.names.is_empty() { 50 } else { 75 })
+    );
     RankedLine { at: call.from, weight, who: timeline.name_of(call.member), text }
 }
 

@@ -166,9 +166,14 @@ pub(super) fn cut_line(line: &str, columns: usize) -> String {
 
 /// Returns bytes as readable text: a long run of one character is shortened.
 pub(super) fn bytes(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    let text = text.trim_end_matches('.');
-    cut(&text.escape_debug().to_string(), 40)
+    cut_line(&long_bytes(bytes), 40)
+}
+
+/// Does the same with room for a path and two ids.
+pub(crate) fn long_bytes(bytes: &[u8]) -> String {
+    let end = bytes.iter().rposition(|byte| *byte != b'.').map_or(0, |last| last + 1);
+    let text = String::from_utf8_lossy(&bytes[..end.min(1_000)]);
+    cut(&text.escape_debug().to_string().replace("\\\"", "\""), 200)
 }
 
 #[cfg(test)]

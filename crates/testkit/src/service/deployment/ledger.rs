@@ -336,7 +336,9 @@ pub(super) fn observe(ledger: &mut Ledger) {
 }
 
 fn check_decisions(ledger: &mut Ledger) {
-    for (pod, decision) in DECISIONS.replace(Some(Vec::new())).into_iter().flatten() {
+    for (pod, decision) in
+        DECISIONS.with_borrow_mut(|all| all.replace(Vec::new())).into_iter().flatten()
+    {
         match decision {
             Decision::Voters(voters, promoted) => {
                 ledger.promoted = promoted.or(ledger.promoted);

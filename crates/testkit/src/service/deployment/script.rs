@@ -14,9 +14,8 @@ use crate::service::builder::{Scenario, Script};
 use crate::service::executor::{self, LocalFuture, SIMULATION, now, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines::{self, MachineKind};
-use crate::service::plan::{
-    Episode, FaultAction, PlannedFault, ServicePlan, draw_action, draw_lasting,
-};
+use crate::service::plan::{Episode, FaultAction, PlannedFault, ServicePlan};
+use crate::service::planning::{draw_action, draw_lasting};
 use crate::service::{devices, links, nemesis, platform};
 use crate::sim::{millis, secs};
 
@@ -39,6 +38,7 @@ impl Script for Deployments {
         let is_plain =
             |it: &FaultClass| !matches!(it, FaultClass::Memberships | FaultClass::Rollouts);
         let classes = FaultClass::all()
+            .take_while(|it| *it <= FaultClass::ClockOffsets)
             .filter(is_plain)
             .filter(|_| has_workloads && self.0.is_none() && count == 1);
         let (from, span) =

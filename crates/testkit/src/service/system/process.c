@@ -1,59 +1,64 @@
-// A layer between a test program and the C library. On the thread of a simulation it supplies the
-// time and random bytes, and refuses calls that would leave the simulation. Other threads get the
-// C library. `system.rs` controls it.
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <linux/futex.h>
-#include <netdb.h>
-#include <pthread.h>
+// The control of the layer, clocks, random bytes, and the environment of a process.
+#include "layer.h"
+
 #include <signal.h>
 #include <spawn.h>
-#include <stdarg.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/epoll.h>
-#include <sys/socket.h>
 #include <sys/syscall.h>
-#include <time.h>
+#include <sys/utsname.h>
 
-// A flag of `getrandom` that the kernel refuses. With it, the buffer is a `struct control`.
+// A flag of `getrandom` that the kernel refuses. With it, the buffer has an order of `system.rs`.
 #define CONTROL_FLAG 0x51000000u
-#define SECOND 1000000000ull
+#define CONTROL_SIZE (5 * sizeof(uint64_t))
 // Code that reads the clock so often in one step waits for it.
 #define CLOCK_READS_MAX 5000000
-#define SIZE_CLASSES 64
 
-enum escape { NONE, THREAD, SOCKET, SLEEP, SPIN, PROGRAM, SIGNAL };
+__thread struct run *quorate_run;
 
-struct control {
-    // The simulation sets these for its next step. Times are nanoseconds.
-    uint64_t monotonic, time_of_day, random_key;
-    // The layer returns these: the first escape, and the timeout of the last `epoll_wait`.
-    uint64_t escape, idle_ms;
-};
+static size_t copy_parts(const struct request *request, uint8_t *data, size_t room, int direction) {
+    size_t done = 0;
+    for (size_t index = 0; index < request->part_count && done < room; index++) {
+        struct iovec part = request->parts[index];
+        size_t size = part.iov_len < room - done ? part.iov_len : room - done;
+        if (size && direction == IN) memcpy(data + done, part.iov_base, size);
+        if (size && direction == OUT) memcpy(part.iov_base, data + done, size);
+        done += size;
+    }
+    return done;
+}
 
-static __thread struct control state;
-static __thread uint32_t clock_reads;
-// Counted by size, so that a library that seeds itself once in a process shifts no other draws.
-static __thread uint32_t draws[SIZE_CLASSES];
-
-#define IS_SIMULATED (state.monotonic != 0)
-
-// The function of this name in the next library.
-#define NEXT(name) ({ \
-    static void *cached; \
-    void *found = __atomic_load_n(&cached, __ATOMIC_RELAXED); \
-    if (!found) __atomic_store_n(&cached, found = dlsym(RTLD_NEXT, #name), __ATOMIC_RELAXED); \
-    (__typeof__(&name))found; \
-})
-
-static int refuse(enum escape escape, int result) {
-    if (state.escape == NONE) state.escape = escape;
-    errno = EPERM;
+// Not inlined, because its frame is too large for the stack of a signal handler.
+__attribute__((noinline)) int64_t quorate_ask(struct request request) {
+    struct run *run = quorate_run;
+    if (!run) return errno = ENOTCONN, -1;
+    struct call call = {.arguments = {request.first, request.second, request.third}};
+    strncpy(call.name, request.name, sizeof call.name - 1);
+    call.size = copy_parts(&request, call.data, sizeof call.data, request.direction & IN);
+    int former = errno;
+    int64_t result = run->serve(&call);
+    errno = result < 0 ? -result : former;
+    run->has_escaped |= result == -EPERM;
+    if (result < 0) return -1;
+    copy_parts(&request, call.data, call.size, request.direction & OUT);
+    if (request.size) *request.size = call.size;
     return result;
+}
+
+static ssize_t control(void *buffer) {
+    static __thread struct run own;
+    uint64_t words[5];
+    memcpy(words, buffer, CONTROL_SIZE);
+    if (words[0] == STEP) {
+        own.monotonic = words[1];
+        own.time_of_day = words[2];
+        own.random_key = words[3];
+        own.serve = (int64_t(*)(struct call *))(uintptr_t)words[4];
+        own.clock_reads = own.yields = own.has_escaped = 0;
+        memset(own.draws, 0, sizeof own.draws);
+        quorate_run = &own;
+    } else {
+        quorate_direct(words[0], words[1], words[2]);
+    }
+    return __atomic_load_n(&own.is_disturbed, __ATOMIC_RELAXED);
 }
 
 // The finalizer of SplitMix64.
@@ -63,105 +68,92 @@ static uint64_t mix(uint64_t value) {
     return value ^ value >> 31;
 }
 
-static ssize_t exchange(void *buffer) {
-    struct control former = state;
-    memcpy(&state, buffer, sizeof state);
-    memcpy(buffer, &former, sizeof former);
-    memset(draws, 0, sizeof draws);
-    clock_reads = 0;
-    return sizeof state;
-}
-
 ssize_t getrandom(void *buffer, size_t size, unsigned flags) {
-    if (flags == CONTROL_FLAG && size == sizeof state) return exchange(buffer);
-    if (!IS_SIMULATED) return NEXT(getrandom)(buffer, size, flags);
-    uint64_t key = mix(mix(state.random_key + size) + draws[size % SIZE_CLASSES]++);
+    struct run *run = quorate_run;
+    if (flags == CONTROL_FLAG && size == CONTROL_SIZE) return control(buffer);
+    if (!run) return NEXT(getrandom)(buffer, size, flags);
+    uint64_t key = mix(mix(run->random_key + size) + run->draws[size % SIZE_CLASSES]++);
     for (size_t index = 0; index < size; index++) ((uint8_t *)buffer)[index] = mix(key + index);
     return size;
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    if (!IS_SIMULATED) return NEXT(clock_gettime)(clock, time);
-    if (++clock_reads > CLOCK_READS_MAX) refuse(SPIN, 0);
-    if (state.escape != NONE) {
+    struct run *run = quorate_run;
+    if (!run) return NEXT(clock_gettime)(clock, time);
+    if (++run->clock_reads == CLOCK_READS_MAX) ASK("clock_gettime");
+    if (run->has_escaped) {
         // The run has failed. A racing clock ends all waits, so that it can say so.
-        state.monotonic += SECOND;
-        state.time_of_day += SECOND;
+        run->monotonic += SECOND;
+        run->time_of_day += SECOND;
     }
     int is_of_day = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
-    uint64_t nanos = is_of_day ? state.time_of_day : state.monotonic;
+    uint64_t nanos = is_of_day ? run->time_of_day : run->monotonic;
     time->tv_sec = nanos / SECOND;
     time->tv_nsec = nanos % SECOND;
     return 0;
 }
 
 long syscall(long number, ...) {
-    long arguments[6];
+    long with[6];
     va_list list;
     va_start(list, number);
-    for (int index = 0; index < 6; index++) arguments[index] = va_arg(list, long);
+    for (int index = 0; index < 6; index++) with[index] = va_arg(list, long);
     va_end(list);
-    if (IS_SIMULATED && number == SYS_getrandom) {
-        return getrandom((void *)arguments[0], arguments[1], arguments[2]);
+    if (number == SYS_futex) return quorate_futex(with);
+    if (quorate_run) {
+        if (number == SYS_getrandom) return getrandom((void *)with[0], with[1], with[2]);
+        if (number == SYS_socket) return socket(with[0], with[1], with[2]);
+#ifdef SYS_io_uring_setup
+        if (number == SYS_io_uring_setup) return errno = ENOSYS, -1;
+#endif
     }
-    if (IS_SIMULATED && number == SYS_futex) {
-        int operation = arguments[1] & FUTEX_CMD_MASK;
-        // A wait without a timeout may be for a lock that another seed holds for a moment.
-        if ((operation == FUTEX_WAIT || operation == FUTEX_WAIT_BITSET) && arguments[3]) {
-            refuse(SLEEP, 0);
-            errno = ETIMEDOUT;
-            return -1;
-        }
-    }
-    return NEXT(syscall)(
-        number, arguments[0], arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]);
+    return NEXT(syscall)(number, with[0], with[1], with[2], with[3], with[4], with[5]);
 }
 
-// An idle runtime of tokio waits here until its next timer.
-int epoll_wait(int poll, struct epoll_event *events, int count_max, int timeout_ms) {
-    if (!IS_SIMULATED) return NEXT(epoll_wait)(poll, events, count_max, timeout_ms);
-    state.idle_ms = (uint32_t)timeout_ms;
-    return 0;
+char *getenv(const char *name) {
+    int64_t value = quorate_run ? ASK("getenv", BYTES(IN, name, strlen(name))) : -1;
+    return value < 0 ? NEXT(getenv)(name) : (char *)(uintptr_t)value;
 }
 
-int nanosleep(const struct timespec *time, struct timespec *left) {
-    return IS_SIMULATED ? refuse(SLEEP, 0) : NEXT(nanosleep)(time, left);
+int setenv(const char *name, const char *value, int replaces) {
+    if (!quorate_run) return NEXT(setenv)(name, value, replaces);
+    struct iovec parts[] = {{(void *)name, strlen(name) + 1}, {(void *)value, strlen(value) + 1}};
+    return replaces || !getenv(name) ? ASK("setenv", PARTS(IN, parts, 2)) : 0;
 }
 
-int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, struct timespec *left) {
-    return IS_SIMULATED ? refuse(SLEEP, 0) : NEXT(clock_nanosleep)(clock, flags, time, left);
+int unsetenv(const char *name) {
+    return quorate_run ? ASK("unsetenv", BYTES(IN, name, strlen(name))) : NEXT(unsetenv)(name);
 }
 
-int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*body)(void *),
-                   void *argument) {
-    if (IS_SIMULATED) return refuse(THREAD, EPERM);
-    return NEXT(pthread_create)(thread, attributes, body, argument);
+int gethostname(char *name, size_t size) {
+    return quorate_run ? ASK("gethostname", BYTES(OUT, name, size)) : NEXT(gethostname)(name, size);
+}
+
+int uname(struct utsname *names) {
+    int result = NEXT(uname)(names);
+    return result || !quorate_run ? result : gethostname(names->nodename, sizeof names->nodename - 1);
 }
 
 int posix_spawnp(pid_t *child, const char *file, const posix_spawn_file_actions_t *actions,
                  const posix_spawnattr_t *attributes, char *const arguments[],
                  char *const environment[]) {
-    if (IS_SIMULATED) return refuse(PROGRAM, EPERM);
+    if (quorate_run) return ASK("fork"), EPERM;
     return NEXT(posix_spawnp)(child, file, actions, attributes, arguments, environment);
 }
 
-int socket(int domain, int type, int protocol) {
-    return IS_SIMULATED ? refuse(SOCKET, -1) : NEXT(socket)(domain, type, protocol);
+pid_t fork(void) {
+    return quorate_run ? ASK("fork") : NEXT(fork)();
 }
 
-int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
-                struct addrinfo **found) {
-    return IS_SIMULATED ? refuse(SOCKET, EAI_FAIL) : NEXT(getaddrinfo)(host, service, hints, found);
-}
-
+// A handler would keep the signals of the terminal from ending the tests.
 int sigaction(int number, const struct sigaction *action, struct sigaction *former) {
-    if (IS_SIMULATED && action && (number == SIGTERM || number == SIGINT)) return refuse(SIGNAL, -1);
-    return NEXT(sigaction)(number, action, former);
+    int is_stop = number == SIGTERM || number == SIGINT || number == SIGQUIT || number == SIGHUP;
+    return NEXT(sigaction)(number, quorate_run && is_stop ? NULL : action, former);
 }
 
 // It cannot return, and must not pass for the success of the tests.
 void exit(int status) {
-    if (!IS_SIMULATED) NEXT(exit)(status);
-    fputs("A simulated process calls `process::exit`. Return from its main function.\n", stderr);
+    if (!quorate_run) NEXT(exit)(status);
+    ASK("exit");
     _Exit(101);
 }

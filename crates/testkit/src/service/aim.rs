@@ -1,0 +1,164 @@
+//! Aims faults at the moments that matter. One at a random time would mostly find a process idle,
+//! or in its most frequent call.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorate_kv_api::LeaseTimeToLiveRequest;
+use tokio::sync::oneshot;
+
+use super::executor::{self, ProcessId, SIMULATION, now};
+use super::local::run_local;
+use super::summary::Occurrence;
+use super::{journal, machines, names, platform};
+use crate::sim::secs;
+
+#[derive(Default)]
+struct AimState {
+    /// How often each kind of call has returned.
+    counts: BTreeMap<(String, u32), u64>,
+    traps: Vec<CallTrap>,
+    replicas_spared_until: Duration,
+    rights: BTreeMap<ProcessId, HeldRights>,
+}
+
+struct CallTrap {
+    needs_holder: bool,
+    fault: oneshot::Sender<CaughtCaller>,
+}
+
+pub(super) struct CaughtCaller {
+    pub(super) machine: usize,
+    /// The time to live of a right that it holds, if the fault has asked for a holder.
+    pub(super) holds_for: Duration,
+}
+
+#[derive(Default)]
+struct HeldRights {
+    /// The times to live and the ends of its leases, and of the last key that it has put with one.
+    ends: BTreeMap<Option<i64>, [Duration; 2]>,
+    claims: Vec<(Duration, Weak<AtomicBool>)>,
+}
+
+run_local! {
+    static STATE: RefCell<AimState>;
+}
+
+/// Waits until a process is about to get the result of a call.
+pub(super) async fn catch(needs_holder: bool) -> Option<CaughtCaller> {
+    let (fault, sprung) = oneshot::channel();
+    STATE.with_borrow_mut(|state| state.traps.push(CallTrap { needs_holder, fault }));
+    executor::timeout(TRAP_TIMEOUT, sprung).await?.ok()
+}
+
+/// Returns whether a fault comes before the process gets the result of this call. Each kind of call
+/// is hit equally often, however rare it is, and one of Quorate's own tasks more seldom.
+pub(super) fn springs_trap(
+    process: ProcessId,
+    call: &str,
+    variant: u32,
+    is_of_service: bool,
+) -> bool {
+    if !machines::is_running(process)
+        || executor::is_paused(process)
+        || !machines::is_of_service(process.machine)
+    {
+        return false;
+    }
+    STATE.with_borrow_mut(|state| {
+        let kinds = state.counts.len() as u64 + 1;
+        let count = state.counts.entry((kind_of(call), variant)).or_default();
+        *count += if is_of_service { 1 } else { 4 };
+        // So a trap waits for about a second.
+        let ppm = (now().as_micros() as u64 / (*count * kinds)).min(500_000);
+        state.traps.retain(|trap| !trap.fault.is_closed());
+        if state.traps.is_empty() || !executor::with_process(SIMULATION, |it| it.random.chance(ppm))
+        {
+            return false;
+        }
+        let held = state.rights.entry(process).or_default().draw();
+        let is_spared =
+            now() < state.replicas_spared_until && machines::replica(process.machine).is_some();
+        let held = held.filter(|_| !is_spared);
+        let fitting = state.traps.iter().position(|trap| !trap.needs_holder || held.is_some());
+        let Some(trap) = fitting.map(|it| state.traps.remove(it)) else { return false };
+        journal::note_interruption(process.machine, call);
+        let holds_for = held.filter(|_| trap.needs_holder).unwrap_or_default();
+        trap.fault.send(CaughtCaller { machine: process.machine, holds_for }).is_ok()
+    })
+}
+
+/// Lets no further replica stall for some time, because rights expire only while there is a quorum.
+pub(super) fn spare_replicas(time: Duration) {
+    STATE.with_borrow_mut(|it| {
+        it.replicas_spared_until = it.replicas_spared_until.max(now() + time)
+    });
+}
+
+pub(super) fn spares_replicas() -> bool {
+    STATE.with_borrow(|state| now() < state.replicas_spared_until)
+}
+
+pub(super) fn note_claim(process: ProcessId, timeout: Duration, has_ended: Weak<AtomicBool>) {
+    STATE.with_borrow_mut(|state| {
+        let claims = &mut state.rights.entry(process).or_default().claims;
+        claims.retain(|(_, claim)| claim.strong_count() > 0);
+        claims.push((timeout, has_ended));
+    });
+}
+
+/// Notes the time to live of a lease or else of a key. Zero ends it.
+pub(super) fn note_renewal(process: ProcessId, lease: Option<i64>, ttl: Duration) {
+    STATE.with_borrow_mut(|state| {
+        let ends = &mut state.rights.entry(process).or_default().ends;
+        if ends.iter().any(|(lease, [_, end])| lease.is_some() && *end < now()) {
+            Occurrence::LostLease.note();
+        }
+        ends.insert(lease, [ttl, now().saturating_add(ttl)]);
+        ends.retain(|_, [_, end]| now() < *end);
+    });
+}
+
+impl HeldRights {
+    /// Returns one of their times to live.
+    fn draw(&self) -> Option<Duration> {
+        let is_held =
+            |it: &Weak<AtomicBool>| it.upgrade().is_some_and(|it| !it.load(Ordering::SeqCst));
+        let claims = self.claims.iter().filter(|it| is_held(&it.1)).map(|it| it.0);
+        let others = self.ends.values().filter(|[_, end]| now() < *end).map(|[ttl, _]| *ttl);
+        let mut times =
+            Vec::from_iter(claims.chain(others).chain(leases_of_etcd().unwrap_or_default()));
+        times.retain(|time| *time <= RIGHT_TIME_MAX);
+        times.sort();
+        times.dedup();
+        times
+            .get(executor::with_process(SIMULATION, |it| it.random.index(times.len().max(1))))
+            .copied()
+    }
+}
+
+/// The API of etcd does not say which process holds a lease, so each may hold any.
+fn leases_of_etcd() -> Option<Vec<Duration>> {
+    let reader = machines::replica(platform::leader().filter(|_| names::has_etcd())?)?.reader()?;
+    let time = quorate_types::Instant::ZERO;
+    let leases = reader.leases(time).leases.into_iter();
+    let found = leases.flat_map(|it| {
+        reader.time_to_live(&LeaseTimeToLiveRequest { id: it.id, keys: false }, time)
+    });
+    Some(found.map(|it| secs(it.granted_ttl.unsigned_abs())).collect())
+}
+
+/// Returns the first words of a call, without ids and values.
+fn kind_of(call: &str) -> String {
+    let head = call.split(['=', '{', '?']).next().unwrap_or_default();
+    let words = head.split([' ', '/', ':']).filter(|it| !it.contains(|c: char| c.is_ascii_digit()));
+    words.take(5).collect()
+}
+
+const TRAP_TIMEOUT: Duration = secs(5);
+
+/// No stall outlasts a longer lease or claim.
+const RIGHT_TIME_MAX: Duration = secs(600);

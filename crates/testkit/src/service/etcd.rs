@@ -1,0 +1,78 @@
+//! A cluster with the API of etcd, for programs that do not link Quorate.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
+use quorate::{Operator, Replica};
+use quorate_gateway::Gateway;
+use tokio::task::JoinSet;
+
+use super::builder::ServiceSim;
+use super::env::{Env, ServiceResult};
+use super::names::ETCD_PORT;
+use crate::sim::{Sim, millis};
+
+impl Sim {
+    /// Turns this into a [test of tokio services](crate::service) that use a cluster with the API
+    /// of etcd. Needs the feature `etcd`.
+    ///
+    /// Its members are `etcd-0`, `etcd-1` and so on, with the port 2379, and suffer the faults of
+    /// replicas. `etcd:2379` and `localhost:2379` lead to any that is ready. The service runs as
+    /// [`workers`](ServiceSim::workers), and the name of the simulation is their load balancer.
+    ///
+    /// # Panics
+    ///
+    /// If `members` is not within 1 to 7, or if the simulation has code for actors.
+    pub fn etcd(self, members: usize) -> ServiceSim {
+        assert!((1..=7).contains(&members), "etcd has 1 to 7 members, not {members}");
+        let mut sim = self.replicas(members, async move |env| run_member(env, members).await);
+        sim.scenario.has_etcd = true;
+        sim
+    }
+}
+
+async fn run_member(env: Env, members: usize) -> ServiceResult {
+    let config = env.replica_config().client_urls([format!("http://{}:{ETCD_PORT}", env.name())]);
+    let replica = Replica::start(config, env.replicas().voters(members))?;
+    let serving = async {
+        loop {
+            if let Some(operator) = replica.operator() {
+                serve(env, operator).await;
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = env.shutdown() => {}
+        () = serving => {}
+    }
+    Ok(replica.shutdown().await?)
+}
+
+/// Serves clients until the member stops, and then closes their connections.
+async fn serve(env: Env, operator: Operator) {
+    let service = TowerToHyperService::new(Gateway::builder_for(operator.clone()).into_router());
+    let mut listener = env.listener(ETCD_PORT);
+    let mut connections = JoinSet::new();
+    let mut stopped = pin!(async {
+        while operator.status().await.is_ok_and(|it| it.consensus.is_ok()) {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    });
+    loop {
+        tokio::select! {
+            () = &mut stopped => return,
+            Some(_) = connections.join_next() => {}
+            (connection, _) = listener.accept() => {
+                let server = auto::Builder::new(TokioExecutor::new());
+                let served = server.serve_connection(TokioIo::new(connection), service.clone());
+                connections.spawn(served.into_owned());
+            }
+        }
+    }
+}
+
+const LOOK_INTERVAL: Duration = millis(200);

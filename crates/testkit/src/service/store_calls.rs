@@ -1,0 +1,165 @@
+//! The calls that replicas and workers make to the store. Faults aim at them, and reports show them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::backend::{Backend, Runtime, WatchPermit};
+use quorate::monitoring::{Consensus, Status};
+use quorate::simulation::machine::{ClientObserver, RecipeIncident};
+use quorate::{Error, Pending};
+use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
+use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+
+use super::executor::{self, ProcessId, current, now};
+use super::mishaps::{self, MishapKind};
+use super::summary::Occurrence;
+use super::system::guests;
+use super::{aim, machines, store_events, threads};
+use crate::sim::{millis, secs};
+use crate::timeline::calls::{describe_command, describe_range, describe_txn};
+
+pub(super) struct CallObserver;
+
+#[derive(Clone)]
+struct ObservedBackend {
+    backend: Arc<dyn Backend>,
+    runtime: Arc<dyn Runtime>,
+    process: ProcessId,
+}
+
+impl ClientObserver for CallObserver {
+    fn wrap(&self, backend: Arc<dyn Backend>, runtime: Arc<dyn Runtime>) -> Arc<dyn Backend> {
+        // A replica has remote clients behind its own, whose calls must not count twice.
+        let process = current();
+        let is_inner = || !is_service_running() && machines::replica(process.machine).is_some();
+        match machines::is_running(process) && !is_inner() {
+            true => Arc::new(ObservedBackend { backend, runtime, process }),
+            false => backend,
+        }
+    }
+
+    fn note(&self, incident: RecipeIncident) {
+        match incident {
+            _ if !machines::is_running(current()) => {}
+            RecipeIncident::Claim(timeout, flag) => aim::note_claim(current(), timeout, flag),
+            RecipeIncident::LostClaim => Occurrence::LostClaim.note(),
+            RecipeIncident::FailedAttempt => Occurrence::FailedHandler.note(),
+            RecipeIncident::Conflict => Occurrence::Conflict.note(),
+        }
+    }
+}
+
+impl ObservedBackend {
+    fn observe(
+        &self,
+        text: String,
+        is_write: bool,
+        send: impl FnOnce() -> Pending<Response>,
+    ) -> Pending<Response> {
+        let Self { runtime, process, .. } = self.clone();
+        if !machines::is_running(process) {
+            return send();
+        }
+        let machine = process.machine;
+        let strikes = |kind| {
+            machines::is_victim(machine) && mishaps::strikes(kind, machine, machine).is_some()
+        };
+        let is_lost = strikes(MishapKind::LostResult);
+        let delay =
+            (is_lost || strikes(MishapKind::LateResult)).then(|| mishaps::draw_delay(DELAY_MAX));
+        let error = if is_write { Error::OutcomeUnknown } else { Error::TimedOut };
+        let is_sent = !is_lost || executor::with_process(process, |it| it.random.chance(700_000));
+        let sent = if is_sent { send() } else { Pending::ready(Err(error.clone())) };
+        let is_of_service = is_service_running();
+        let event = store_events::begin_call(machine, &text);
+        let begun = now();
+        Pending::steps(runtime.clone(), async move {
+            let result = sent.await;
+            if !machines::is_running(process) {
+                return result;
+            }
+            store_events::end_call(event, &result, is_write, is_lost && is_sent);
+            note_result(process, &result, is_lost && is_write);
+            // Any wait lets the fault come first.
+            let is_caught = result.is_ok() && aim::springs_trap(process, &text, 0, is_of_service);
+            let left = delay.map(|delay| delay.saturating_sub(now() - begun));
+            if let Some(time) = is_caught.then_some(millis(1)).max(left) {
+                let _stopped = runtime.clone().timer(runtime.now() + time).await;
+            }
+            if is_lost { Err(error) } else { result }
+        })
+    }
+}
+
+fn note_result(process: ProcessId, result: &Result<Response, Error>, is_unknown: bool) {
+    let renew =
+        |id, ttl: i64| aim::note_renewal(process, Some(id), secs(ttl.max(0).unsigned_abs()));
+    match result {
+        _ if is_unknown => Occurrence::UnknownOutcome.note(),
+        Err(error) if error.is_outcome_unknown() => Occurrence::UnknownOutcome.note(),
+        Ok(Response::Command(CommandResponse::LeaseGrant(it))) => renew(it.id, it.ttl),
+        Ok(Response::Command(CommandResponse::LeaseKeepAlive(it))) => renew(it.id, it.ttl),
+        _ => {}
+    }
+}
+
+/// Returns whether a task or thread of the service runs, and none of Quorate.
+fn is_service_running() -> bool {
+    !threads::is_coroutine() || guests::is_calling()
+}
+
+impl Backend for ObservedBackend {
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let requests = match &command {
+            Command::Extended(request) => vec![request],
+            Command::Group(group) => group.requests().collect(),
+            _ => Vec::new(),
+        };
+        if let Some(ttl) =
+            requests.iter().flat_map(|it| &it.options).filter_map(|it| it.ttl_ms).min()
+        {
+            aim::note_renewal(self.process, None, millis(ttl));
+        } else if let Command::LeaseRevoke(revoked) = &command {
+            aim::note_renewal(self.process, Some(revoked.id), Duration::ZERO);
+        }
+        self.observe(describe_command(command.clone()), true, || {
+            self.backend.submit(command, timeout)
+        })
+    }
+
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let text = match &query {
+            Query::Range(read) => describe_range(&read.range),
+            Query::ReadTxn(txn) => describe_txn(txn),
+            _ => return self.backend.query(query, timeout),
+        };
+        self.observe(text, false, || self.backend.query(query, timeout))
+    }
+
+    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
+        self.backend.watch(span)
+    }
+
+    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
+        self.backend.status(seen)
+    }
+
+    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
+        Arc::new(Self { backend: self.backend.narrowed(constraint), ..self.clone() })
+    }
+
+    fn caller(&self) -> &Caller {
+        self.backend.caller()
+    }
+
+    fn limits(&self) -> &Limits {
+        self.backend.limits()
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.backend.cluster_version()
+    }
+}
+
+/// Long enough for other requests to come between two calls.
+const DELAY_MAX: Duration = secs(2);
