@@ -15,6 +15,7 @@
 //! | `SHOP_ACCEPTED_SECRET` | a second one, while the secret is being changed |
 //! | `SHOP_DATA` | the data folder; default `/data` |
 //! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
+//! | `SHOP_CARRIER` | the URL of a service that gets each order as `POST /parcels`; optional |
 //! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
 //! | `SHOP_NAME`, `SHOP_FORMER_NAME`, `SHOP_FIRST_ORDINAL` | optional settings of `Replicas` |
 //! | `SHOP_WITHOUT_VOLUMES` | `true` if the folder ends with the pod |
@@ -38,24 +39,27 @@ mod simulation;
 
 use std::env;
 use std::error::Error;
-use std::net::SocketAddr;
+
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
-use axum::serve::Listener;
+
 use axum::{Json, Router};
 use quorate::recipes::{Job, Jobs, Schedule, Tick};
 use quorate::typed::{Entry, Indexed, PageQuery};
 use quorate::{
     Archive, ByteSize, Client, Config, IdempotencyKey, Range, Replica, Replicas, Security, add,
 };
+#[cfg(test)]
+use quorate_testkit::service::signal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+#[cfg(not(test))]
+use tokio::signal;
 
 #[derive(Serialize, Deserialize)]
 struct Order {
@@ -74,24 +78,24 @@ struct Shop {
     orders: Indexed<Order>,
     /// The ids of the orders that are not shipped yet.
     shipping: Jobs<String>,
+    /// A client, and the URL of the carrier.
+    carrier: Option<(reqwest::Client, String)>,
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    let mut terminate = signal(SignalKind::terminate())?;
-    let listener = TcpListener::bind(variable_or("SHOP_HTTP", "127.0.0.1:8080")).await?;
-    run(config()?, replicas()?, listener, async move { _ = terminate.recv().await }).await
+    run().await
 }
 
 /// Runs the service, in production and in `simulation.rs`.
-async fn run(
-    config: Config,
-    replicas: Replicas,
-    listener: impl Listener<Addr = SocketAddr>,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), Box<dyn Error>> {
-    let replica = Replica::start(config, replicas)?;
+async fn run() -> Result<(), Box<dyn Error>> {
+    // Both belong to the whole program, in which a simulation starts many processes.
+    let _exists = tracing_subscriber::fmt().with_writer(std::io::stderr).try_init();
+    #[expect(deprecated, reason = "the other provider needs a long build of C")]
+    let _exists = rustls::crypto::ring::default_provider().install_default();
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    let listener = TcpListener::bind(variable_or("SHOP_HTTP", "127.0.0.1:8080")).await?;
+    let replica = Replica::start(config()?, replicas()?)?;
     let db = replica.client().namespaced("shop/");
     let orders = db.typed::<Order>("orders/").keep_unknown_fields().indexed("orders-by/")?;
     let orders = orders.index("customer", |order| order.customer.clone());
@@ -99,7 +103,8 @@ async fn run(
     let shipping = Jobs::json(&db, "shipping");
     let cron = variable_or("SHOP_REPORT_CRON", "30 2 * * *");
     let nightly = Schedule::cron(&db, "nightly", &cron, "Europe/Berlin")?;
-    let shop = Shop { replica: replica.clone(), db: db.clone(), orders, shipping };
+    let shop =
+        Shop { replica: replica.clone(), db: db.clone(), orders, shipping, carrier: carrier()? };
     let runner = shop.shipping.runner().concurrency(WORKERS).timeout(SHIPPING_TIMEOUT);
     let shipper = shop.clone();
     tokio::spawn(runner.run(async move |job| ship(&shipper, job).await));
@@ -116,7 +121,7 @@ async fn run(
         .route("/report", get(read_report))
         .route("/voters/{count}", put(set_voters))
         .with_state(shop);
-    Ok(replica.serve(listener, app, shutdown).await?)
+    Ok(replica.serve(listener, app, async { _ = terminate.recv().await }).await?)
 }
 
 fn config() -> Result<Config, Box<dyn Error>> {
@@ -154,6 +159,11 @@ fn replicas() -> Result<Replicas, Box<dyn Error>> {
             replicas.archive(env::var("SHOP_ARCHIVE_KEY").into_iter().fold(archive, Archive::key));
     }
     Ok(replicas.voters(variable_or("SHOP_VOTERS", "3").parse()?))
+}
+
+fn carrier() -> Result<Option<(reqwest::Client, String)>, reqwest::Error> {
+    let Ok(url) = env::var("SHOP_CARRIER") else { return Ok(None) };
+    Ok(Some((reqwest::Client::builder().timeout(SHIPPING_TIMEOUT / 4).build()?, url)))
 }
 
 /// Takes the items from the stock, stores the order and queues its shipping: all of it, and once.
@@ -215,7 +225,11 @@ async fn read_stock(State(shop): State<Shop>, Path(item): Path<String>) -> Reply
 
 async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
     let order = shop.orders.get(job.payload()).await?.ok_or("no such order")?.value;
-    // A call to a carrier belongs here, with `job.id()` as its idempotency key.
+    if let Some((http, url)) = &shop.carrier {
+        // A job may run again, so the carrier must recognize the repetition.
+        let request = http.post(format!("{url}/parcels")).header("Idempotency-Key", job.id());
+        request.body(serde_json::to_vec(&order)?).send().await?.error_for_status()?;
+    }
     let shipped = add(format!("shipped/{}", order.item), order.quantity.get().into());
     job.acknowledging().then(shipped).commit().await?;
     Ok(())

@@ -1,5 +1,10 @@
 //! The shop under faults: every order counts once and in order, and is shipped once.
 
+use std::collections::BTreeMap;
+
+use axum::Router;
+use axum::http::{HeaderMap, HeaderValue};
+use axum::routing::post;
 use quorate_testkit::linear::{Model, Step};
 use quorate_testkit::service::{Check, Env, HttpResponse, ServiceResult};
 use quorate_testkit::{Sim, millis};
@@ -12,8 +17,13 @@ mod sampling;
 fn the_shop_sells_and_ships_each_item_once() {
     let summary = Sim::new("shop")
         .replicas(3..=5, async |env| {
-            super::run(env.replica_config(), env.replicas(), env.listener(80), env.shutdown()).await
+            env.set_var("SHOP_REPLICAS", "dns=shop-peers:2380");
+            env.set_var("SHOP_SECRET", "s".repeat(32));
+            env.set_var("SHOP_HTTP", "0.0.0.0:80");
+            env.set_var("SHOP_CARRIER", "http://carrier");
+            super::run().await
         })
+        .server("carrier", carrier)
         .readiness_probe(80, "/ready")
         .setup(async |env| Ok(_ = send(env, "POST", "stock/tea", json!(SUPPLY)).await))
         .clients(4, buy)
@@ -22,12 +32,30 @@ fn the_shop_sells_and_ships_each_item_once() {
         .check_end(async |env| {
             let read = async || send(env, "GET", "stock/tea", json!(())).await.json::<Value>();
             while read().await?["shipped"] != read().await?["sold"] {}
+            let carried: u64 = env.shared(|parcels: &mut Parcels| parcels.values().sum());
+            assert_eq!(
+                read().await?["sold"],
+                carried,
+                "the carrier has other items than were sold"
+            );
             Ok(())
         })
         .must_reach("an order is refused")
         .seeds(sampling::seeds(0..100))
         .run();
     println!("{summary}");
+}
+
+/// The quantities by their idempotency keys.
+type Parcels = BTreeMap<HeaderValue, u64>;
+
+async fn carrier(env: Env) -> ServiceResult {
+    let take = async move |headers: HeaderMap, body: String| {
+        let order: super::Order = serde_json::from_str(&body).expect("an order");
+        let key = headers["Idempotency-Key"].clone();
+        env.shared(|parcels: &mut Parcels| parcels.insert(key, order.quantity.get().into()));
+    };
+    Ok(axum::serve(env.listener(80), Router::new().route("/parcels", post(take))).await?)
 }
 
 async fn buy(env: Env) -> ServiceResult {
