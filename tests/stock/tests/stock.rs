@@ -1,0 +1,87 @@
+//! Public crates run unchanged in a simulation.
+
+use std::collections::BTreeSet;
+
+use etcd_client::{Client, Compare, CompareOp, ConnectOptions, LockOptions, Txn, TxnOp};
+use quorate_testkit::service::{Env, ServiceResult};
+use quorate_testkit::{FaultClass, Faults, Level, Sim, millis, secs};
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+/// Draws numbers under a lock of etcd.
+async fn draw_numbers(env: Env, has_fence: bool) -> ServiceResult {
+    let options = ConnectOptions::new().with_timeout(secs(30));
+    let mut etcd = Client::connect(["etcd:2379"], Some(options)).await?;
+    loop {
+        let lease = etcd.lease_grant(20, None).await?.id();
+        let lock = etcd.lock("lock", Some(LockOptions::new().with_lease(lease))).await?;
+        let found = etcd.get("last", None).await?;
+        let next = found.kvs().first().map_or(Ok("0"), |it| it.value_str())?.parse::<u64>()? + 1;
+        let fence = has_fence.then(|| Compare::version(lock.key(), CompareOp::Greater, 0));
+        let txn = Txn::new().when(Vec::from_iter(fence));
+        if etcd.txn(txn.and_then([TxnOp::put("last", next.to_string(), None)])).await?.succeeded() {
+            let is_new = env.shared(|drawn: &mut BTreeSet<u64>| drawn.insert(next));
+            assert!(is_new, "the number {next} is drawn twice");
+            env.reached("drawn");
+        }
+        etcd.lease_revoke(lease).await?;
+        sleep(millis(500)).await;
+    }
+}
+
+#[test]
+fn a_lock_of_etcd_client_needs_a_fence() {
+    let sim = |has_fence| {
+        Sim::new("numbers").etcd(3).workers(2, async move |env| draw_numbers(env, has_fence).await)
+    };
+    println!("{}", sim(true).seeds(0..10).must_reach("drawn").run());
+    let stalls = Faults::none().with(FaultClass::ActorStalls, Level::High);
+    let finding = sim(false).faults(stalls).try_run().unwrap_err();
+    println!("{finding}");
+    assert!(finding.violation.detail.contains("is drawn twice"));
+}
+
+#[test]
+fn mini_redis_forgets_in_a_crash() {
+    let sim = Sim::new("cache").etcd(1).workers(1, async |_| {
+        let listener = TcpListener::bind("0.0.0.0:6379").await?;
+        mini_redis::server::run(listener, tokio::signal::ctrl_c()).await.map_err(|it| it as _)
+    });
+    let sim = sim.clients(1, async |env| {
+        let visit = async || -> mini_redis::Result<bool> {
+            let mut client = mini_redis::client::connect("cache:6379").await?;
+            let is_known = client.get("k").await?.is_some();
+            client.set("k", "v".into()).await.map(|()| is_known)
+        };
+        let mut was_known = false;
+        while !env.faults_over() {
+            if let Ok(Ok(is_known)) = timeout(secs(2), visit()).await {
+                env.reached(format!("known: {was_known}, then {is_known}"));
+                was_known = is_known;
+            }
+            sleep(millis(300)).await;
+        }
+        Ok(())
+    });
+    sim.seeds(0..10).must_reach("true, then true").must_reach("true, then false").run();
+}
+
+#[test]
+fn the_blocking_client_of_reqwest_runs_in_a_thread() {
+    let sim = Sim::new("monitor").etcd(1).workers(1, async |env| {
+        loop {
+            let call = || reqwest::blocking::get("http://etcd:2379/version")?.text();
+            env.reached(tokio::task::spawn_blocking(call).await?.unwrap_or_default());
+            sleep(secs(2)).await;
+        }
+    });
+    sim.seeds(0..10).must_reach("etcdserver").run();
+}
+
+#[test]
+fn a_refusal_has_the_line_of_the_service() {
+    let line = line!() + 1;
+    let bind = async |_| Ok(_ = tokio::net::UdpSocket::bind("127.0.0.1:0").await);
+    let finding = Sim::new("udp").etcd(1).workers(1, bind).try_run().unwrap_err();
+    assert!(finding.violation.detail.contains(&format!("stock.rs:{line}:")), "{finding}");
+}
