@@ -28,9 +28,9 @@
 //!
 //! Each process has a runtime with one thread. A crash drops that with all its tasks, and a pause
 //! stops it together with its member. The seed determines `select!`, the random bytes of the
-//! system, and so `rand` and the order of a `HashMap`. `std::time` shows the virtual time. Sockets of
-//! TCP, names and variables of the environment are simulated, and threads take turns. Static values
-//! are real, and all processes and seeds share them. So are files outside [`Env::folder`].
+//! system, and so `rand` and the order of a `HashMap`. `std::time` shows the virtual time.
+//! Sockets of TCP, names and variables of the environment are simulated, and threads take turns.
+//! Static values and files outside [`Env::folder`] are real: all processes and seeds share them.
 //!
 //! # Requirements
 //!

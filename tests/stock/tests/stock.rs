@@ -85,3 +85,19 @@ fn a_refusal_has_the_line_of_the_service() {
     let finding = Sim::new("udp").etcd(1).workers(1, bind).try_run().unwrap_err();
     assert!(finding.violation.detail.contains(&format!("stock.rs:{line}:")), "{finding}");
 }
+
+#[test]
+fn blocking_tasks_repeat_with_all_features_of_tokio() {
+    let sim = |seed| {
+        let sim = Sim::new("files").etcd(1).workers(2, async |env| {
+            let write = |name| tokio::fs::write(env.folder().join(name), "text");
+            loop {
+                tokio::try_join!(write("a"), write("b"), write("c"))?;
+                env.reached("written");
+                sleep(millis(200)).await;
+            }
+        });
+        sim.faults(Faults::none()).run_for(secs(5 + seed)).seeds(seed..seed + 1)
+    };
+    (0..8).for_each(|seed| drop(sim(seed).run()));
+}

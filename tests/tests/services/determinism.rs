@@ -8,6 +8,7 @@ use std::time::{Instant, UNIX_EPOCH};
 use quorate_testkit::service::Env;
 use quorate_testkit::{millis, secs};
 
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use crate::{assert_found, calm};
@@ -68,6 +69,7 @@ fn each_way_out_of_the_simulation_is_named_even_if_its_error_is_ignored() {
         drop(std::net::TcpStream::connect("127.0.0.1:1"))
     });
     check("calls \"a.invalid\"", |_| drop(std::net::TcpStream::connect("a.invalid:1")));
+    check("waits for a real signal", |_| drop(signal(SignalKind::terminate())));
     check("starts a program", |_| drop(std::process::Command::new("true").status()));
     check("blocks its thread", |_| std::thread::sleep(secs(1_000)));
     check("blocks its thread", |_| _ = mpsc::channel::<()>().1.recv_timeout(secs(1_000)));

@@ -175,3 +175,26 @@ fn reqwest_calls_a_mock_with_tls_under_faults() {
         .must_reach("failed")
         .run();
 }
+
+#[test]
+fn a_message_arrives_in_parts_and_a_machine_without_power_refuses_nothing() {
+    let sim = calm().faults(only(FaultClass::CrashesOfAll)).workers(1, echo);
+    let sim = sim.clients(1, async |env| {
+        while !env.faults_over() {
+            match timeout(millis(90), TcpStream::connect("worker-0:7")).await {
+                Ok(Ok(mut stream)) => {
+                    stream.write_all(&[0; 2_000]).await?;
+                    env.reached(format!(
+                        "{:?}",
+                        timeout(secs(1), stream.read(&mut [0; 2_000])).await
+                    ));
+                }
+                Ok(Err(_)) => {}
+                Err(_) => env.reached("no refusal"),
+            }
+            sleep(millis(100)).await;
+        }
+        Ok(())
+    });
+    sim.run_for(secs(10)).must_reach("Ok(1448)").must_reach("no refusal").run();
+}

@@ -76,7 +76,8 @@ fn the_signal_to_stop_reaches_only_its_process() {
         assert!(last.is_none_or(|it| it.elapsed() > millis(100)));
         Ok(())
     });
-    sim.must_reach("stopped").run();
+    let summary = sim.must_reach("stopped").run();
+    assert!(!summary.to_string().contains("handled the signal"), "{summary}");
 }
 
 #[test]

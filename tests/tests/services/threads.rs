@@ -76,6 +76,8 @@ fn a_task_can_join_a_thread_that_sleeps() {
         assert_eq!(begun.elapsed().as_secs(), 6);
         sleep(secs(1)).await;
         assert_eq!(begun.elapsed().as_secs(), 7);
+        thread::spawn(|| thread::park_timeout(secs(5))).join().unwrap();
+        assert_eq!(begun.elapsed().as_secs(), 12);
         Ok(())
     });
     sim.run();
@@ -134,4 +136,27 @@ fn a_pool_that_two_processes_share_is_refused() {
         Ok(pool.send(())?)
     });
     assert_found(sim, "not-simulated", "client-1 wakes a thread of another process");
+}
+
+struct Farewell(mpsc::Sender<()>);
+
+impl Drop for Farewell {
+    fn drop(&mut self) {
+        self.0.send(()).expect("the main task never ends");
+    }
+}
+
+#[test]
+fn a_destructor_that_panics_after_a_crash_has_no_effect() {
+    let sim = calm().faults(only(FaultClass::CrashesOfAll)).workers(1, async |_| {
+        let (sender, _receiver) = mpsc::channel();
+        thread::spawn(move || {
+            let _farewell = Farewell(sender);
+            loop {
+                thread::sleep(secs(1));
+            }
+        });
+        pending().await
+    });
+    sim.run();
 }

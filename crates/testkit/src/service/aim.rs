@@ -2,13 +2,14 @@
 //! or in its most frequent call.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_kv_api::LeaseTimeToLiveRequest;
 use tokio::sync::oneshot;
+use tokio::task;
 
 use super::executor::{self, ProcessId, SIMULATION, now};
 use super::local::run_local;
@@ -41,6 +42,8 @@ struct HeldRights {
     /// The times to live and the ends of its leases, and of the last key that it has put with one.
     ends: BTreeMap<Option<i64>, [Duration; 2]>,
     claims: Vec<(Duration, Weak<AtomicBool>)>,
+    /// The last tasks that have taken a right.
+    tasks: VecDeque<task::Id>,
 }
 
 run_local! {
@@ -68,6 +71,7 @@ pub(super) fn springs_trap(
     {
         return false;
     }
+    let task = task::try_id();
     STATE.with_borrow_mut(|state| {
         let kinds = state.counts.len() as u64 + 1;
         let count = state.counts.entry((kind_of(call), variant)).or_default();
@@ -79,7 +83,14 @@ pub(super) fn springs_trap(
         {
             return false;
         }
-        let held = state.rights.entry(process).or_default().draw();
+        let rights = state.rights.entry(process).or_default();
+        // A stall matters most between a look and an action, in the task that holds the right.
+        let is_holder = is_of_service && task.is_none_or(|it| rights.tasks.contains(&it));
+        let is_write = ["put ", "delete ", "lease "].iter().any(|it| call.contains(it));
+        let share = 1_000_000 / if is_holder { 1 } else { 4 } / if is_write { 3 } else { 1 };
+        let held = rights
+            .draw()
+            .filter(|_| executor::with_process(SIMULATION, |it| it.random.chance(share)));
         let is_spared =
             now() < state.replicas_spared_until && machines::replica(process.machine).is_some();
         let held = held.filter(|_| !is_spared);
@@ -104,7 +115,7 @@ pub(super) fn spares_replicas() -> bool {
 
 pub(super) fn note_claim(process: ProcessId, timeout: Duration, has_ended: Weak<AtomicBool>) {
     STATE.with_borrow_mut(|state| {
-        let claims = &mut state.rights.entry(process).or_default().claims;
+        let claims = &mut state.rights_taken_by(process).claims;
         claims.retain(|(_, claim)| claim.strong_count() > 0);
         claims.push((timeout, has_ended));
     });
@@ -113,13 +124,24 @@ pub(super) fn note_claim(process: ProcessId, timeout: Duration, has_ended: Weak<
 /// Notes the time to live of a lease or else of a key. Zero ends it.
 pub(super) fn note_renewal(process: ProcessId, lease: Option<i64>, ttl: Duration) {
     STATE.with_borrow_mut(|state| {
-        let ends = &mut state.rights.entry(process).or_default().ends;
+        let ends = &mut state.rights_taken_by(process).ends;
         if ends.iter().any(|(lease, [_, end])| lease.is_some() && *end < now()) {
             Occurrence::LostLease.note();
         }
         ends.insert(lease, [ttl, now().saturating_add(ttl)]);
         ends.retain(|_, [_, end]| now() < *end);
     });
+}
+
+impl AimState {
+    fn rights_taken_by(&mut self, process: ProcessId) -> &mut HeldRights {
+        let rights = self.rights.entry(process).or_default();
+        if let Some(task) = task::try_id().filter(|it| !rights.tasks.contains(it)) {
+            rights.tasks.truncate(TASKS_MAX - 1);
+            rights.tasks.push_front(task);
+        }
+        rights
+    }
 }
 
 impl HeldRights {
@@ -134,6 +156,8 @@ impl HeldRights {
         times.retain(|time| *time <= RIGHT_TIME_MAX);
         times.sort();
         times.dedup();
+        // The longest outlasts the others, too.
+        times.extend(times.last().copied());
         times
             .get(executor::with_process(SIMULATION, |it| it.random.index(times.len().max(1))))
             .copied()
@@ -158,7 +182,8 @@ fn kind_of(call: &str) -> String {
     words.take(5).collect()
 }
 
-const TRAP_TIMEOUT: Duration = secs(5);
+const TRAP_TIMEOUT: Duration = secs(10);
+const TASKS_MAX: usize = 256;
 
 /// No stall outlasts a longer lease or claim.
 const RIGHT_TIME_MAX: Duration = secs(600);

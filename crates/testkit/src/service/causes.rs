@@ -22,10 +22,12 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
     let mut scores = vec![0.0; names.len()];
     let message = message.rsplit_once("\nat ").map_or(message, |(text, _)| text);
     add_matches(&mut scores, &names, &timeline, &message.replace(' ', "/"), 1.0);
+    let has_id = names_in(message).iter().any(|it| is_id(it) && !timeline.names.contains(it));
     // A message without an id leaves open which of many keys it means.
-    for call in &interrupted {
+    for call in interrupted.iter().filter(|_| !has_id) {
         add_matches(&mut scores, &names, &timeline, call, 0.5 / interrupted.len() as f64);
     }
+    follow_ids(&mut scores, &names, &store);
     let (others, of_store) = scores.split_at_mut(names.len() - store.len());
     follow_keys(of_store, &store, &writers);
     follow_requests(others, &timeline.calls, of_store, &store);
@@ -79,10 +81,30 @@ fn add_matches(
     for name in names_in(text).iter().filter(|it| !timeline.names.contains(it)).take(NAMES_MAX) {
         let matches = Vec::from_iter((0..names.len()).filter(|it| names[*it].contains(name)));
         let rarity = ((names.len() + 1) as f64 / matches.len().max(1) as f64).ln();
-        let is_id = name.len() > 2 && name.contains(|it: char| it.is_ascii_digit());
-        let score = weight * rarity * if is_id { 3.0 } else { 1.0 };
+
+        let score = weight * rarity * if is_id(name) { 5.0 } else { 1.0 };
         matches.into_iter().for_each(|it| scores[it] += score);
     }
+}
+
+/// Raises the events with a rare id from a key that matches, such as that of a job.
+fn follow_ids(scores: &mut [f64], names: &[BTreeSet<String>], store: &[StoreEvent]) {
+    let changes = store.iter().zip(&scores[scores.len() - store.len()..]);
+    let mut keys =
+        Vec::from_iter(changes.filter_map(|(it, score)| Some((it.key.as_ref()?, *score))));
+    keys.sort_by(|a, b| b.1.total_cmp(&a.1));
+    for (key, score) in keys.into_iter().take(RELATED_MAX) {
+        for id in names_in(key).iter().filter(|it| is_id(it)) {
+            let matches = Vec::from_iter((0..names.len()).filter(|it| names[*it].contains(id)));
+            if matches.len() <= 2 * RELATED_MAX {
+                matches.into_iter().for_each(|it| scores[it] = scores[it].max(score * STEP));
+            }
+        }
+    }
+}
+
+fn is_id(name: &str) -> bool {
+    name.len() > 2 && name.contains(|it: char| it.is_ascii_digit())
 }
 
 /// Raises the other changes of the keys that match, and the calls that have made them.
@@ -146,8 +168,8 @@ fn names_in(text: &str) -> BTreeSet<String> {
     names
 }
 
-const COMMON_WORDS: &str = "after and are assertion but else failed fails for from has have left lost \
-    not nothing panics put read right that the then txn was were with";
+const COMMON_WORDS: &str = "after and are assertion but else failed fails for from has have \
+    left lost not nothing panics put read right that the then txn was were with";
 
 /// What remains of a score with each step away from the message.
 const STEP: f64 = 0.9;

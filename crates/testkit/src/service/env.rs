@@ -78,7 +78,8 @@ impl Env {
     }
 
     /// Returns a real folder for the files of this process. That of a replica survives as long as
-    /// its volume, and the others are empty at each start. It is removed after the run.
+    /// its volume, and so does that of a worker beside etcd. The others are empty at each start.
+    /// It is removed after the run.
     ///
     /// # Panics
     ///

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::causes;
 use super::plan::ServicePlan;
 use super::shrink::Smallest;
+use super::system::refusal;
 use crate::sim::Sim;
 use crate::timeline::Timeline;
 use crate::violation::Violation;
@@ -42,6 +43,7 @@ impl Finding {
             format!("{}: {detail}", sim.name),
             format!("Found by `{checker}`. Run again with QUORATE_SEED={seed}"),
         ];
+        lines.extend(refusal::hint(&violation).map(str::to_owned));
         if runs > 0 {
             let [from, to] = [full, &plan].map(|plan| plan.faults.len());
             lines.push(format!("Shrunk in {runs} runs from {from} faults to {to}."));

@@ -118,6 +118,21 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
     connect(from, DialTarget { machine: to, port, is_loopback: false }).await
 }
 
+/// Connects as a real socket does, which gets no refusal from a machine without power.
+pub(super) async fn connect_socket(from: ProcessId, target: DialTarget) -> io::Result<Connection> {
+    let has_power = move || target.machine.is_none_or(|it| machines::with(it, |it| it.has_power));
+    if !has_power() {
+        let (sender, ended) = oneshot::channel();
+        executor::spawn(SIMULATION, async move {
+            let wait = executor::until(|| has_power() || sender.is_closed());
+            executor::timeout(CONNECT_TIME_MAX, wait).await;
+            let _awaited = sender.send(());
+        });
+        let _cancelled = ended.await;
+    }
+    connect(from, target).await
+}
+
 pub(super) async fn connect(from: ProcessId, target: DialTarget) -> io::Result<Connection> {
     let DialTarget { machine: to, port, is_loopback } = target;
     let (mut sender, connected) = oneshot::channel();
@@ -158,8 +173,9 @@ pub(super) async fn connect(from: ProcessId, target: DialTarget) -> io::Result<C
     connection.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
 }
 
-/// The default of Linux.
+/// The defaults of Linux.
 const BACKLOG_MAX: usize = 4_096;
+const CONNECT_TIME_MAX: std::time::Duration = crate::sim::secs(127);
 
 /// The load balancer refuses after this time if no replica is ready.
 const REFUSAL_TIME: std::time::Duration = crate::sim::millis(20);

@@ -48,6 +48,7 @@ pub(super) struct Machine {
     pub(super) process: Option<Process>,
     /// Whether its process stays down until [`start`] is called.
     pub(super) is_held: bool,
+    pub(super) has_power: bool,
     /// The host of its replica's address, if that is not its name.
     pub(super) pool_address: Option<String>,
     /// The name of its replica, if that is not its own.
@@ -125,6 +126,7 @@ pub(super) fn add(name: String, kind: MachineKind, program: Program) {
         is_wanted: false,
         process: None,
         is_held: false,
+        has_power: true,
         pool_address: None,
         pod_name: None,
         volume: Volume::default(),
@@ -232,6 +234,7 @@ pub(super) fn start(index: usize) {
     let started = with(index, |machine| {
         machine.is_wanted = true;
         machine.is_held = false;
+        machine.has_power = true;
         machine.process.is_none().then_some(())?;
         machine.starts += 1;
         let id = ProcessId { machine: index, start: machine.starts };
@@ -295,6 +298,10 @@ fn exit(id: ProcessId, result: ServiceResult) {
         ));
     }
     journal::JOURNAL.with_borrow_mut(|it| it.errors.extend(result.err().map(|it| it.to_string())));
+    if signalled.is_some() && is_of_service(id.machine) {
+        Occurrence::OrderlyStop.note();
+        journal::attempt(ENDS_IN_TIME, true);
+    }
     let paused_until = executor::with_process(id, |process| process.paused_until);
     let is_unhindered = signalled.is_some_and(|at| paused_until <= at && now() < at + DRAIN_TIME);
     let cause = if is_unhindered { EndCause::Shutdown } else { EndCause::Exit };
@@ -325,11 +332,10 @@ pub(super) async fn stop(machine: usize) {
     }
     executor::timeout(GRACE_PERIOD, executor::until(|| !is_running(id))).await;
     let is_paused = executor::with_process(id, |it| it.paused_until + GRACE_PERIOD > now());
-    if !is_paused && is_of_service(machine) {
-        Occurrence::OrderlyStop.note();
-        journal::attempt("a process that ended in time after `env.shutdown()`", !is_running(id));
-    }
     if is_running(id) {
+        if !is_paused && is_of_service(machine) {
+            journal::attempt(ENDS_IN_TIME, false);
+        }
         let text = format!("is killed {GRACE_PERIOD:?} after the signal");
         end(machine, EndCause::Kill, text, RESTART_DELAY);
     }
@@ -344,9 +350,10 @@ pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let is_wanted = with(index, |machine| {
         machine.volume.data = machine.volume.data.after_crash();
         machine.last_end.clone_from(&text);
+        machine.has_power = cause != EndCause::PowerLoss;
         machine.is_wanted
     });
-    if with(index, |it| it.kind == MachineKind::Replica) && down < Duration::MAX {
+    if with(index, |it| it.kind == names::serving_kind()) && down < Duration::MAX {
         folders::save(process.id);
     }
     let is_crash = matches!(cause, EndCause::Kill | EndCause::PowerLoss);
@@ -371,6 +378,8 @@ pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
 
 /// How the addresses begin that the platform gives to one machine after the other.
 pub(super) const POOL: &str = "10.0.0.";
+
+const ENDS_IN_TIME: &str = "a process that ended in time after `env.shutdown()`";
 
 const PROBATION_TIME: Duration = secs(15);
 const RESTART_DELAY: Duration = millis(500);

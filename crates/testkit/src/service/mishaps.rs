@@ -71,7 +71,7 @@ pub(super) fn begin(kind: MishapKind, percent: u8, nth: u8, lasting: Duration) -
 }
 
 impl MishapKind {
-    pub(super) fn is_of_server(self) -> bool {
+    fn is_of_server(self) -> bool {
         matches!(self, Self::Down | Self::Slow | Self::Hung)
     }
 }

@@ -145,7 +145,7 @@ pub(super) enum Victim {
     Busy(u8),
     /// One that is about to get the result of a call, and else a busy one.
     Caller(u8),
-    /// Such a one that holds a lease or a claim. The fault lasts longer by the time to live of that.
+    /// Such a one that holds a lease or a claim. Its time to live is added to the fault.
     Holder(u8),
 }
 

@@ -45,6 +45,7 @@ impl ServicePlan {
                 FaultClass::CrashesAtSteps
                 | FaultClass::Duplicates
                 | FaultClass::LostResponses
+                | FaultClass::ServerFailures
                 | FaultClass::SlowThreads => 400_000,
                 _ => class_ppm,
             };
@@ -95,7 +96,7 @@ pub(super) fn draw_for_service(
         FaultClass::Duplicates => &[Duplicate],
         FaultClass::SlowThreads => &[LateResult],
         FaultClass::LostResponses => &[LostResponse, LostResult],
-        FaultClass::ServerFailures => &[Down, Slow, Hung],
+        FaultClass::ServerFailures => &[Down, Slow, Hung, Hung],
         FaultClass::Deployments => {
             let undone_after = [None, Some(1), Some(2), Some(u8::MAX)][random.index(4)];
             let has_new_volumes = undone_after.is_none() || random.chance(300_000);
@@ -166,7 +167,7 @@ pub(super) fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
         // Its successor may have just begun, or have finished.
         (Pause(Victim::Holder(_)) | Isolate(Victim::Holder(_)), _) => (1_000, 12_000),
         // Beyond most timeouts, and a few retries with backoff.
-        (Mishap { kind, .. }, ..5) if kind.is_of_server() => (30_000, 150_000),
+        (Mishap { kind: MishapKind::Down | MishapKind::Slow, .. }, ..5) => (30_000, 150_000),
         // Beyond a lease of a minute, and the time after which a voter is replaced.
         (Pause(_) | Isolate(_) | Kill(_) | PowerLoss(_), 0) => (20_000, 80_000),
         (Compact | Mishap { .. } | Pause(Victim::Busy(_)), _) | (_, ..10) => (3_000, 15_000),

@@ -76,7 +76,8 @@ fn stuck(scenario: &Scenario, progress: &RunProgress) -> Journal {
     let name = machine.map_or("the simulation".to_owned(), |(name, ..)| name);
     let text = format!(
         "{name} has not returned from a poll for {STEP_TIME_MAX:?} of real time. It loops without \
-         `.await`, or blocks on a lock or channel of `std`. Use those of `tokio::sync`."
+         `.await`, or blocks on a lock or channel of `std`. Use those of `tokio::sync`. A thread \
+         must end when its channel is closed, which also happens in a crash."
     );
     escaped(text + progress.line.get().map_or("", String::as_str))
 }

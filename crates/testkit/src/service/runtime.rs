@@ -76,6 +76,9 @@ impl ProcessRuntime {
         let process = executor::current();
         let mut builder = Builder::new_current_thread();
         builder.enable_all().on_thread_unpark(interrupt);
+        // With `parking_lot`, a timer that all runs share decides how an idle thread gets the lock
+        // of its pool. So each blocking task has a new thread.
+        builder.thread_keep_alive(Duration::ZERO);
         #[cfg(tokio_unstable)]
         builder
             .rng_seed(tokio::runtime::RngSeed::from_bytes(

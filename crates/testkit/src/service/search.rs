@@ -163,7 +163,9 @@ const DIFFERS: &str = "not-repeatable";
 
 const CAUSES: &str = "Look for a static or captured value that runs share, a file, or a hash of \
     an address or of a thread's id. Keep the notes of a test in `env.shared`. `Uuid::now_v7` has \
-    such a static value, and `Uuid::new_v7(Timestamp::now(NoContext))` has none.";
+    such a static value, and `Uuid::new_v7(Timestamp::now(NoContext))` has none. \
+    A static client of HTTP shares its connections, and threads that contend for a lock of \
+    `parking_lot` share its timers.";
 
 /// One of so many seeds runs twice, beginning with the first.
 const REPEATED_EVERY: u64 = 16;

@@ -1,4 +1,4 @@
-//! The calls that replicas and workers make to the store. Faults aim at them, and reports show them.
+//! The calls that processes make to the store. Faults aim at them, and reports show them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +57,7 @@ impl ObservedBackend {
         send: impl FnOnce() -> Pending<Response>,
     ) -> Pending<Response> {
         let Self { runtime, process, .. } = self.clone();
+        let text = abridge(text);
         if !machines::is_running(process) {
             return send();
         }
@@ -89,6 +90,15 @@ impl ObservedBackend {
             if is_lost { Err(error) } else { result }
         })
     }
+}
+
+/// Leaves the conditions of a transaction and the bookkeeping of indexes out.
+fn abridge(text: String) -> String {
+    let Some((_, effects)) = text.split_once(" then ").filter(|it| it.0.contains("txn if")) else {
+        return text;
+    };
+    let own = Vec::from_iter(effects.split(", ").filter(|it| !it.contains("%index/")));
+    format!("txn if… {}", if own.is_empty() { effects.to_owned() } else { own.join(", ") })
 }
 
 fn note_result(process: ProcessId, result: &Result<Response, Error>, is_unknown: bool) {

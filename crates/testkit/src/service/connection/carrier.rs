@@ -25,7 +25,7 @@ enum PacketFate {
 /// Moves all that one end has written to the other one.
 pub(super) async fn carry(wire: Arc<Mutex<Wire>>, side: usize) {
     loop {
-        let size = wire.lock().ends[side].outbound.len();
+        let size = next_size(&wire.lock(), side);
         match travel(&wire, side, size).await {
             PacketFate::Delivered => {}
             PacketFate::Broken => break,
@@ -54,6 +54,15 @@ pub(super) async fn carry(wire: Arc<Mutex<Wire>>, side: usize) {
         }
     }
     wire.lock().ends.iter_mut().for_each(WireEnd::reset);
+}
+
+/// Returns how many bytes arrive together. A socket at times gets only the first segment.
+fn next_size(wire: &Wire, side: usize) -> usize {
+    let size = wire.ends[side].outbound.len();
+    let is_split = size > SEGMENT_SIZE
+        && wire.ends[1 - side].keepalive.is_some()
+        && executor::with_process(executor::SIMULATION, |it| it.random.chance(250_000));
+    if is_split { SEGMENT_SIZE } else { size }
 }
 
 async fn reset_later(wire: Arc<Mutex<Wire>>) {
@@ -137,6 +146,9 @@ async fn hinder_response(wire: &Mutex<Wire>, [caller, server]: [usize; 2]) -> Pa
 
 /// A connection notices after this time that its peer has lost power, as with a short keepalive.
 const SILENCE_MAX: Duration = secs(10);
+
+/// That of TCP on Ethernet.
+const SEGMENT_SIZE: usize = 1_448;
 
 /// More than most timeouts, and than the default claim of a job.
 const LATENESS_MAX: Duration = secs(60);

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::descriptors::{self, Description};
-use super::refusal::{refuse, source_line};
+use super::refusal::{self, refuse, source_line};
 use super::{addresses, guests, on_run_thread, polling, sockets, variables};
 use crate::service::{executor, machines, run};
 
@@ -119,6 +119,7 @@ fn dispatch(name: &[u8], call: &mut SystemCall) -> CallResult {
         b"pthread_join" => guests::join(first)?,
         b"futex_wait" => return guests::wait_for_futex(first, nanos(second)),
         b"futex_wake" => return guests::wake_futex(first, second as usize),
+        b"abort" => guests::abort(),
         b"sleep" => guests::sleep(nanos(first))?,
         b"getenv" => return variables::address_of(call.bytes()),
         b"setenv" => variables::assign(call.bytes())?,
@@ -127,6 +128,7 @@ fn dispatch(name: &[u8], call: &mut SystemCall) -> CallResult {
             call.set_output((machines::current_name().unwrap_or_default() + "\0").as_bytes());
         }
         b"gethostbyname" => return Err("calls `gethostbyname`. Use `getaddrinfo`".into()),
+        b"sigaction" => return Err(refusal::of_signal().into()),
         b"fork" => return Err(STARTS_PROGRAM.into()),
         b"clock_gettime" => return Err(SPINS.into()),
         _ => return sockets::serve(name, &*Description::of(first)?, call),

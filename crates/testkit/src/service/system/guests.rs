@@ -4,6 +4,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ struct GuestThread {
     /// The calls that it has made since its process ended.
     late_calls: u32,
     has_panicked: bool,
+    awaits_input: bool,
     joiner: Option<Waker>,
 }
 
@@ -36,6 +38,9 @@ struct FutexWaiter {
     process: ProcessId,
     waker: Waker,
 }
+
+/// Of all runs.
+static ABANDONED: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     /// By the number of the task.
@@ -51,6 +56,9 @@ thread_local! {
 }
 
 pub(super) fn start(id: i64, handle: u64) {
+    if ABANDONED.load(Ordering::Relaxed) > ABANDONED_MAX {
+        journal::escape(LEAKS);
+    }
     let process = current();
     let task = threads::spawn(process, move || {
         await_processor();
@@ -65,6 +73,7 @@ pub(super) fn start(id: i64, handle: u64) {
         due: None,
         late_calls: 0,
         has_panicked: false,
+        awaits_input: false,
         joiner: None,
     };
     GUESTS.with_borrow_mut(|all| all.insert(task, guest));
@@ -75,8 +84,8 @@ pub(super) fn enter() {
     IS_GUEST.set(true);
     set_observer(&CallObserver);
     run::adopt_thread(|text| {
-        on_run_thread(|| with_own(|guest| guest.has_panicked = true));
         journal::on_panic(text);
+        on_run_thread(|| with_own(|guest| guest.has_panicked = true));
     });
     let subscriber = on_run_thread(|| dispatcher::get_default(Dispatch::clone));
     let guard = dispatcher::set_default(&subscriber);
@@ -85,12 +94,24 @@ pub(super) fn enter() {
 
 /// Ends the guests that would wait for ever. Their memory is lost.
 pub(in crate::service) fn abandon_all() {
+    ABANDONED.fetch_add(GUESTS.with_borrow(BTreeMap::len), Ordering::Relaxed);
     GUESTS.take().into_values().for_each(|it| _ = direct(Order::Abandon, [it.handle, 0, 0, 0]));
+}
+
+/// Returns a further line for a report about code that makes no progress.
+pub(super) fn hint() -> Option<&'static str> {
+    (ABANDONED.load(Ordering::Relaxed) > 0).then_some(MAY_LACK_POOL)
 }
 
 /// Returns whether the present task is the coroutine of a guest.
 pub(in crate::service) fn is_calling() -> bool {
     on_run_thread(|| with_own(|_| ()).is_some())
+}
+
+/// Stops the present guest instead of the program, as after a panic within another one.
+pub(super) fn abort() {
+    journal::on_panic("aborts".to_owned());
+    threads::block_on(pending::<()>());
 }
 
 pub(super) fn sleep(time: Option<Duration>) -> CallResult<()> {
@@ -170,7 +191,12 @@ pub(super) fn wait_for_input<T>(
 ) -> CallResult<Option<T>> {
     match timeout {
         Some(Duration::ZERO) => Ok(None),
-        _ if is_calling() => Ok(wait(timeout, false, poll)),
+        _ if is_calling() => {
+            with_own(|guest| guest.awaits_input = true);
+            let result = wait(timeout, false, poll);
+            with_own(|guest| guest.awaits_input = false);
+            Ok(result)
+        }
         _ => Err(BLOCKS_ON_SOCKET.into()),
     }
 }
@@ -198,7 +224,10 @@ fn wait<T>(
     let result = threads::block_on(poll_fn(|context| {
         // For a process that has ended, time passes only while a destructor waits.
         let deadline = deadline.filter(|_| is_alive() || IS_HURRIED.get());
-        let may_skip = is_sleep || !is_alive() || timeout <= Some(SHORT_WAIT);
+        let may_skip = is_sleep
+            || !is_alive()
+            || timeout <= Some(SHORT_WAIT)
+            || (IS_HURRIED.get() && !awaits_network());
         with_own(|guest| guest.due = deadline.filter(|_| may_skip));
         match (poll(context.waker()), deadline) {
             (Poll::Pending, Some(deadline)) if clock() >= deadline => Poll::Ready(None),
@@ -215,7 +244,7 @@ fn wait<T>(
 }
 
 /// Runs the guests while the main thread of their process waits. Nothing else can run within a
-/// step of tokio, so the clock of the process goes ahead, and the process pauses for that time later.
+/// step of tokio, so the clock of the process goes ahead, and it pauses for that time later.
 fn hurry(deadline: Option<Duration>, mut poll: impl FnMut(&Waker) -> Poll<()>) -> Option<()> {
     let own = || {
         GUESTS.with_borrow(|all| {
@@ -270,6 +299,10 @@ fn with_own<T>(work: impl FnOnce(&mut GuestThread) -> T) -> Option<T> {
     GUESTS.with_borrow_mut(|all| all.get_mut(&executor::current_task()).map(work))
 }
 
+fn awaits_network() -> bool {
+    GUESTS.with_borrow(|all| all.values().any(|it| it.process == current() && it.awaits_input))
+}
+
 fn is_alive() -> bool {
     machines::is_running(current())
 }
@@ -277,7 +310,7 @@ fn is_alive() -> bool {
 /// One wake-up of twenty takes up to this time, and the others a hundredth of it.
 const DELAY_MAX: Duration = millis(20);
 
-/// A longer timeout guards a wait for something else, and must not pass early.
+/// A longer timeout may guard a wait for the network, and must not pass early then.
 const SHORT_WAIT: Duration = secs(2);
 
 /// For how long the main thread may wait for its guests.
@@ -286,6 +319,13 @@ const SKIPPED_MAX: Duration = secs(120);
 /// Enough for a thread to notice that its channels and sockets are closed.
 const LATE_CALLS_MAX: u32 = 200;
 
+/// Each keeps about seven of the 65,530 mappings that Linux allows by default.
+const ABANDONED_MAX: usize = 8_000;
+
+const LEAKS: &str = "starts a thread, but earlier runs have left 8,000 that wait for ever. End \
+    threads when their handle or channel is dropped, or run fewer seeds in one program";
+const MAY_LACK_POOL: &str = "Threads of this program have ended with an earlier run. A static \
+    pool, such as that of rayon, then does no more work. Create it in the process.";
 const SLEEPS: &str =
     "blocks its thread in a task, with `thread::sleep`. Use `tokio::time` or `spawn_blocking`";
 const BLOCKS: &str = "blocks its thread in a task, until other tasks or the network make \

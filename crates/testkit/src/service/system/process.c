@@ -145,9 +145,11 @@ pid_t fork(void) {
     return quorate_run ? ASK("fork") : NEXT(fork)();
 }
 
-// A handler would keep the signals of the terminal from ending the tests.
+// A simulated platform sends only SIGTERM. A handler for the others would keep a terminal from
+// ending the tests.
 int sigaction(int number, const struct sigaction *action, struct sigaction *former) {
-    int is_stop = number == SIGTERM || number == SIGINT || number == SIGQUIT || number == SIGHUP;
+    if (quorate_run && action && number == SIGTERM) return ASK("sigaction");
+    int is_stop = number == SIGINT || number == SIGQUIT || number == SIGHUP;
     return NEXT(sigaction)(number, quorate_run && is_stop ? NULL : action, former);
 }
 

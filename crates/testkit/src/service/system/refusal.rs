@@ -1,9 +1,28 @@
 //! Finds the line of a service that has called what a simulation lacks.
 
 use std::backtrace::Backtrace;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::guests;
 use crate::service::{executor, journal, machines};
 use crate::violation::Violation;
+
+/// tokio registers a signal once in a program, and then repeats the error.
+static HAS_REFUSED_SIGNAL: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn of_signal() -> &'static str {
+    HAS_REFUSED_SIGNAL.store(true, Ordering::Relaxed);
+    "waits for a real signal, which would reach all processes. Import `service::signal` of the \
+     test kit instead of `tokio::signal`"
+}
+
+/// Returns a cause that a violation may have in an earlier run.
+pub(in crate::service) fn hint(violation: &Violation) -> Option<&'static str> {
+    if HAS_REFUSED_SIGNAL.load(Ordering::Relaxed) && violation.detail.contains("not permitted") {
+        return Some("For SIGTERM, import `service::signal` instead of `tokio::signal`.");
+    }
+    guests::hint().filter(|_| ["service-progress", "not-repeatable"].contains(&violation.checker))
+}
 
 /// Fails the run, because the calling code does what a simulation cannot repeat.
 pub(in crate::service) fn refuse(action: &str) {
@@ -46,13 +65,14 @@ const FOLDERS: [&str; 6] =
     ["/rustc/", "/rustlib/", "/registry/src/", "/git/checkouts/", "/vendor/", "testkit/src/"];
 
 /// Those that are in most stacks, for builds without debug information.
-const LIBRARIES: [&str; 9] = [
+const LIBRARIES: [&str; 10] = [
     "alloc",
     "core",
     "generator",
     "mio",
     "parking_lot",
     "parking_lot_core",
+    "signal_hook_registry",
     "socket2",
     "std",
     "tokio",

@@ -171,7 +171,7 @@ impl SimulatedSocket {
             return Err(Errno::Connected.into());
         }
         let target = names::route(current(), to).map_err(CallError::Refused)?;
-        self.state = SocketState::Connecting(Box::pin(listener::connect(current(), target)));
+        self.state = SocketState::Connecting(Box::pin(listener::connect_socket(current(), target)));
         self.peer = to;
         Ok(())
     }

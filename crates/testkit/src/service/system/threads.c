@@ -4,6 +4,7 @@
 #include <linux/futex.h>
 #include <pthread.h>
 #include <semaphore.h>
+#include <sys/file.h>
 #include <sys/syscall.h>
 
 // A thread that yields so often in one turn waits for another one.
@@ -116,18 +117,19 @@ void quorate_direct(enum order order, uintptr_t first, uintptr_t second) {
     }
 }
 
-// Returns whether the wait has ended within a second of real time.
-static int wait_really(uint32_t *address, int flags, uint32_t expected) {
-    struct timespec second = {.tv_sec = 1};
+// Returns whether the wait has ended within some real time.
+static int wait_really(uint32_t *address, int flags, uint32_t expected, int64_t nanos) {
+    struct timespec time = {nanos / SECOND, nanos % SECOND};
     int operation = FUTEX_WAIT | (flags & FUTEX_PRIVATE_FLAG);
-    return !NEXT(syscall)(SYS_futex, address, operation, expected, &second) || errno != ETIMEDOUT;
+    return !NEXT(syscall)(SYS_futex, address, operation, expected, &time) || errno != ETIMEDOUT;
 }
 
 static long wait_futex(uint32_t *address, int flags, uint32_t expected, int64_t timeout) {
     // Another run may hold a lock for a moment, above all a static one.
     int is_static = (char *)address >= &__executable_start && (char *)address < &_end;
     int may_be_foreign = timeout < 0 && (is_static || !quorate_run->has_guests);
-    if (may_be_foreign && wait_really(address, flags, expected)) return 0;
+    int64_t patience = quorate_run->has_guests ? SECOND / 50 : SECOND;
+    if (may_be_foreign && wait_really(address, flags, expected, patience)) return 0;
     struct waiter waiter = {.run = quorate_run, .address = address};
     pthread_mutex_lock(&waiters_lock);
     waiter.next = waiters;
@@ -136,7 +138,7 @@ static long wait_futex(uint32_t *address, int flags, uint32_t expected, int64_t 
     int is_unchanged = __atomic_load_n(address, __ATOMIC_SEQ_CST) == expected;
     long result = is_unchanged ? ASK("futex_wait", (uintptr_t)address, timeout) : 0;
     // No thread of the run can end the wait.
-    while (result > 0 && !wait_really(address, flags, expected)) ASK("stuck");
+    while (result > 0 && !wait_really(address, flags, expected, SECOND)) ASK("stuck");
     remove_waiters(&waiter);
     return result < 0 ? (errno = ETIMEDOUT, -1) : 0;
 }
@@ -181,7 +183,20 @@ int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, str
     return ASK("sleep", nanos) ? errno : 0;
 }
 
+int flock(int fd, int operation) {
+    if (!quorate_run || !self || operation & LOCK_NB) return NEXT(flock)(fd, operation);
+    while (NEXT(flock)(fd, operation | LOCK_NB)) {
+        if (errno != EWOULDBLOCK || ASK("sleep", SECOND / 1000)) return -1;
+    }
+    return 0;
+}
+
 int sched_yield(void) {
     if (!quorate_run || !self) return NEXT(sched_yield)();
     return ++quorate_run->yields < YIELDS_MAX ? 0 : ASK("sleep", SECOND / 1000);
+}
+
+void abort(void) {
+    if (quorate_run && self) ASK("abort");
+    for (;;) NEXT(abort)();
 }
