@@ -39,14 +39,12 @@ mod simulation;
 
 use std::env;
 use std::error::Error;
-
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
-
 use axum::{Json, Router};
 use quorate::recipes::{Job, Jobs, Schedule, Tick};
 use quorate::typed::{Entry, Indexed, PageQuery};

@@ -96,7 +96,7 @@ fn functions(file: &str, code: &str) -> Vec<Function> {
 
 /// Returns the API: all methods of `Client` and `Node`, wherever they are, and every public
 /// function of the module `client` and of the files that add to `Client`. Its backend, and what it
-/// shares only with members and the gateway, are below it.
+/// shares only with members, the gateway and simulations, are below it.
 fn api() -> Vec<Function> {
     let mut api = Vec::new();
     for (file, code) in sources("quorate/src").into_iter().chain(sources("client/src")) {
@@ -105,6 +105,7 @@ fn api() -> Vec<Function> {
             "client/backend.rs",
             "client/background.rs",
             "client/liveness.rs",
+            "client/observer.rs",
             "client/recipes/queue_key.rs",
         ];
         let is_below = below.contains(&&*file);
