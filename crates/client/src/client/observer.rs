@@ -18,6 +18,7 @@ pub trait ClientObserver {
 
 /// What the calls of a recipe do not reveal.
 #[derive(Debug)]
+#[doc(hidden)]
 pub enum RecipeIncident {
     /// A claim with this timeout is held until the flag is set or dropped.
     Claim(Duration, Weak<AtomicBool>),
