@@ -10,8 +10,8 @@ pub mod tidy;
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
-/// The first program of the README and the guide. It writes to the working folder, so it runs here
-/// instead of there.
+/// The first program of the README. It writes to the working folder, so it runs here instead of
+/// there.
 ///
 /// ```
 /// mod greeter {
@@ -37,7 +37,10 @@ mod guide {
     }
 
     chapters! {
+        // `tests/tutorial/run` runs the whole tutorial, with the blocks that need other files.
         first_steps: "first_steps.md",
+        tutorial_replicas: "tutorial_replicas.md",
+        tutorial_orders: "tutorial_orders.md",
         deploying_replicas: "deploying_replicas.md",
         without_volumes: "without_volumes.md",
         three_machines: "three_machines.md",

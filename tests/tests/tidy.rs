@@ -71,13 +71,11 @@ fn code_in_pages_has_no_hidden_lines() {
 }
 
 #[test]
-fn the_first_program_of_the_pages_is_the_one_that_runs_as_a_test() {
+fn the_first_program_of_the_readme_is_the_one_that_runs_as_a_test() {
     let program = include_str!("../guide/greeter.rs");
     let readme = include_str!("../../README.md");
-    for page in [readme, include_str!("../../docs/guide/src/first_steps.md")] {
-        let (_, first) = page.split_once("```rust").expect("the page has code");
-        assert!(first.starts_with(&format!(",no_run\n{program}```")), "{first}");
-    }
+    let (_, first) = readme.split_once("```rust").expect("the page has code");
+    assert!(first.starts_with(&format!(",no_run\n{program}```")), "{first}");
 }
 
 #[test]
