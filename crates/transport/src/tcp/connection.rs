@@ -17,6 +17,7 @@ use quorate_streams::{Dialer, Socket};
 use super::line::{RawSocket, TIMEOUT_MIN};
 use super::pace::WaitBudget;
 use super::security::{PeerClaim, Side};
+use super::shortcut::DirectWriter;
 use super::tls::{CertSource, Session};
 use crate::TlsFault;
 use crate::stop::StopFlag;
@@ -26,7 +27,7 @@ pub(super) struct Connection {
     stream: Arc<Socket>,
     registry: Arc<SocketSet>,
     id: u64,
-    session: Option<Session>,
+    session: Option<Arc<Session>>,
     /// The other end's address, for messages to people.
     pub(super) address: String,
 }
@@ -100,6 +101,10 @@ impl Connection {
         self.session.is_none().then(|| Arc::clone(&self.stream))
     }
 
+    pub(super) fn direct_writer(&self) -> DirectWriter {
+        DirectWriter::to(Arc::clone(&self.stream), self.session.clone())
+    }
+
     /// Returns the socket, which stays open. No byte of it may have passed through TLS.
     pub(super) fn into_socket(self) -> io::Result<Socket> {
         let socket = self.stream.try_clone()?;
@@ -161,7 +166,8 @@ impl Connection {
         deadline: Instant,
     ) -> io::Result<()> {
         let line = RawSocket::new(&self.stream, Some(deadline));
-        self.session = source.map(|source| source.establish(side, pace, line)).transpose()?;
+        self.session =
+            source.map(|source| source.establish(side, pace, line)).transpose()?.map(Arc::new);
         Ok(())
     }
 

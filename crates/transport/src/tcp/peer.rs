@@ -251,7 +251,7 @@ impl Peer {
         let config = &shared.config;
         link.connection.set_write_timeout(config.tuning.write_timeout)?;
         let mut writer = FrameWriter::new(PacedStream::new(&link.connection, config.pace()));
-        *self.shortcut.lock() = DirectWriter::to(link.connection.plain_stream());
+        *self.shortcut.lock() = link.connection.direct_writer();
         let mut batch = MailBatch::default();
         let mut keep_alive = Instant::now() + config.tuning.keep_alive_interval;
         loop {

@@ -5,28 +5,39 @@ use std::sync::Arc;
 
 use quorate_streams::Socket;
 
+use super::tls::Session;
 use super::wire::{FrameKind, frame_header};
 
 /// Direct access to the socket of a connection; by default to none.
 #[derive(Default)]
 pub(super) struct DirectWriter {
     stream: Option<Arc<Socket>>,
+    session: Option<Arc<Session>>,
     /// The end of a frame that did not fit into the socket. It must be written before any other.
     rest: Vec<u8>,
 }
 
 impl DirectWriter {
-    pub(super) fn to(stream: Option<Arc<Socket>>) -> Self {
-        Self { stream, rest: Vec::new() }
+    pub(super) fn to(stream: Arc<Socket>, session: Option<Arc<Session>>) -> Self {
+        Self { stream: Some(stream), session, rest: Vec::new() }
     }
 
     /// Writes a message without waiting, or its beginning. Returns false if nothing was written.
     pub(super) fn send(&mut self, message: &[u8]) -> bool {
-        let is_possible = message.len() <= MESSAGE_SIZE_MAX && !self.has_rest();
+        let is_possible =
+            cfg!(target_os = "linux") && message.len() <= MESSAGE_SIZE_MAX && !self.has_rest();
         let Some(stream) = self.stream.as_ref().filter(|_| is_possible) else { return false };
         let frame = [&frame_header(FrameKind::Message, message)[..], message].concat();
-        let Some(written) = write_now(stream, &frame) else { return false };
-        self.rest.extend_from_slice(&frame[written..]);
+        let written = match &self.session {
+            Some(session) => session.write_now(&frame, &|records| write_now(stream, records)),
+            None => write_now(stream, &frame).map(|count| (count, true)),
+        };
+        let Some((count, is_sent)) = written else { return false };
+        self.rest.extend_from_slice(&frame[count..]);
+        if !is_sent {
+            // The session sends its waiting records with the next write.
+            self.rest.extend_from_slice(&frame_header(FrameKind::KeepAlive, &[]));
+        }
         true
     }
 
@@ -52,7 +63,7 @@ fn write_now(_stream: &Socket, _bytes: &[u8]) -> Option<usize> {
 }
 
 /// Longer messages are left to the writer thread, so that they do not delay consensus.
-const MESSAGE_SIZE_MAX: usize = 4 << 10;
+const MESSAGE_SIZE_MAX: usize = 15 << 10;
 
 #[cfg(test)]
 #[cfg(target_os = "linux")]
@@ -68,7 +79,7 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let stream = Arc::new(Socket::from(stream));
         let (mut peer, _) = listener.accept().unwrap();
-        let mut shortcut = DirectWriter::to(Some(Arc::clone(&stream)));
+        let mut shortcut = DirectWriter::to(Arc::clone(&stream), None);
         assert!(!shortcut.send(&[0; MESSAGE_SIZE_MAX + 1]));
         let message = [7; MESSAGE_SIZE_MAX - 1];
         let sent = std::iter::repeat_with(|| shortcut.send(&message)).take_while(|it| *it).count();

@@ -45,6 +45,14 @@ impl Session {
         match *self {}
     }
 
+    pub(super) fn write_now(
+        &self,
+        _bytes: &[u8],
+        _send: &dyn Fn(&[u8]) -> Option<usize>,
+    ) -> Option<(usize, bool)> {
+        match *self {}
+    }
+
     pub(super) fn take_leave(&self, _line: RawSocket<'_>) {
         match *self {}
     }

@@ -54,6 +54,31 @@ fn members_with_certificates_of_one_authority_connect() {
 }
 
 #[test]
+fn short_messages_stay_whole_and_in_order_when_they_fill_the_socket() {
+    let second = second(secret());
+    let first = first(secret(), &second);
+    first.send_until_arrived(&second, "connected");
+    let message = |number: u16| Bytes::from(number.to_be_bytes().repeat(7_001));
+    second.recorder.seen().stalled = true;
+    for number in 0..600 {
+        first.transport.send(second.id, message(number));
+        thread::yield_now();
+    }
+    second.recorder.open_gate();
+    second
+        .recorder
+        .wait("the last", |seen| seen.messages.last().is_some_and(|it| it.1 == message(599)));
+    let seen = second.recorder.seen();
+    assert!(
+        seen.messages
+            .iter()
+            .map(|it| it.1.clone())
+            .filter(|it| it != "connected")
+            .eq((0..600).map(message))
+    );
+}
+
+#[test]
 fn a_certificate_may_be_limited_to_named_members() {
     let authority = Authority::new("the operator");
     let cluster = crate::tcp::cluster();

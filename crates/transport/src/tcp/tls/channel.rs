@@ -104,6 +104,25 @@ impl TlsChannel {
         Ok(count)
     }
 
+    /// Does the same with a `send` that never waits, unless another thread is sending. Returns
+    /// the number of encrypted bytes, and whether nothing is left for the next [`Self::write`].
+    pub(super) fn write_now(
+        &self,
+        bytes: &[u8],
+        send: &dyn Fn(&[u8]) -> Option<usize>,
+    ) -> Option<(usize, bool)> {
+        let mut outgoing = self.outgoing.try_lock().filter(|it| it.bytes.is_empty())?;
+        let mut tls = self.tls.lock();
+        let count = tls.writer().write(bytes).ok()?;
+        outgoing.gather(&mut tls).expect("a vector takes all bytes");
+        drop(tls);
+        let sent = send(&outgoing.bytes).unwrap_or(0);
+        outgoing.bytes.drain(..sent);
+        let is_sent = outgoing.bytes.is_empty();
+        drop(outgoing);
+        Some((count, is_sent && !self.tls.lock().wants_write()))
+    }
+
     /// Sends what TLS itself has to send, such as alerts. If another thread is sending, it does
     /// this instead, since it checks again when it is done.
     fn settle(&self, line: RawSocket<'_>) -> io::Result<()> {

@@ -60,6 +60,15 @@ impl Session {
         self.channel.write(line, bytes)
     }
 
+    /// Calls [`TlsChannel::write_now`].
+    pub(in crate::tcp) fn write_now(
+        &self,
+        bytes: &[u8],
+        send: &dyn Fn(&[u8]) -> Option<usize>,
+    ) -> Option<(usize, bool)> {
+        self.channel.write_now(bytes, send)
+    }
+
     /// Sends the notification that nothing more follows.
     pub(in crate::tcp) fn take_leave(&self, line: RawSocket<'_>) {
         self.channel.take_leave(line);
