@@ -67,6 +67,7 @@ pub mod work_report;
 mod work_stop;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
@@ -316,6 +317,11 @@ impl Client {
 
     /// Sends a command, and repeats it while the members of a new cluster announce their versions.
     fn once_supported(&self, command: Command) -> Pending<Response> {
+        let since = command.since();
+        let accepted = self.local.version_accepted.load(Ordering::Relaxed);
+        if since <= accepted.min(self.backend.cluster_version()) {
+            return self.backend.submit(command, self.timeout);
+        }
         let send = move |client: &Self| client.backend.submit(command.clone(), client.timeout);
         let first = send(self);
         let client = self.clone();
@@ -327,6 +333,9 @@ impl Client {
             {
                 client.after(RETRY_INTERVAL).await?;
                 response = send(&client).await;
+            }
+            if response.is_ok() {
+                client.local.version_accepted.fetch_max(since, Ordering::Relaxed);
             }
             response
         })

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -14,6 +15,9 @@ use crate::client::Client;
 #[derive(Default)]
 pub(super) struct LocalState {
     pub(super) owner: quorate_types::threads::HandleOwner,
+    /// The highest cluster version of a successful command. A backend that has not connected only
+    /// guesses the version.
+    pub(super) version_accepted: AtomicU32,
     first: PartList,
 }
 

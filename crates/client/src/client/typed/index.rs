@@ -8,6 +8,7 @@ pub(super) mod state;
 pub(super) mod view;
 pub(super) mod writing;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -64,9 +65,11 @@ impl IndexKeys {
         let folder = escaped(name);
         let kind = if is_unique { "unique" } else { "index" };
         // No escaped name has "%i" or "%%".
-        let own = |part: &str| format!("{prefix}%index/{part}/{folder}/{kind}-{shape}/").into();
+        let own = |part| {
+            [prefix, "%index/", part, "/", &folder, "/", kind, "-", shape, "/"].concat().into()
+        };
         let entries =
-            format!("{prefix}{folder}{}{shape}/", if shape.is_empty() { "" } else { "%%" });
+            [prefix, &folder, if shape.is_empty() { "" } else { "%%" }, shape, "/"].concat();
         Self {
             name: name.to_owned(),
             is_unique,
@@ -83,7 +86,7 @@ impl IndexKeys {
     }
 
     pub(super) fn states(prefix: &str) -> Bytes {
-        format!("{prefix}%index/state/").into()
+        joined(prefix.as_bytes(), "%index/state/")
     }
 
     /// Returns the index to which a record or a flag belongs.
@@ -118,12 +121,15 @@ impl OpenIndex {
 
 /// Returns a term of an index that is not sorted.
 pub(super) fn plain_term(text: &str) -> Vec<u8> {
-    (escaped(text) + "/").into_bytes()
+    [escaped(text).as_bytes(), b"/"].concat()
 }
 
 /// Returns a text without slashes, so that no term is the start of another one's keys.
-fn escaped(text: &str) -> String {
-    text.replace('%', "%25").replace('/', "%2F")
+fn escaped(text: &str) -> Cow<'_, str> {
+    match text.contains(['%', '/']) {
+        true => text.replace('%', "%25").replace('/', "%2F").into(),
+        false => text.into(),
+    }
 }
 
 impl<T> Clone for Index<T> {

@@ -128,10 +128,12 @@ impl AsyncTransaction {
 
     /// Queues in the lane of the first key that the closure reads, which saves a futile attempt.
     pub(super) async fn queue_for(&self, key: &Bytes) {
-        if self.state.lock().begin_read() {
-            let seat = LaneSeat::if_contended(&self.client, key);
-            let _runs_on_its_own =
-                self.await_turn(seat, vec![key.clone()], Some(FIRST_WAIT_MAX)).await;
+        if self.state.lock().begin_read()
+            && let seat @ Some(_) = LaneSeat::if_contended(&self.client, key)
+        {
+            let turn = self.await_turn(seat, vec![key.clone()], Some(FIRST_WAIT_MAX));
+            // Boxed, because the future of each read would have its size.
+            let _runs_on_its_own = Box::pin(turn).await;
         }
     }
 
@@ -156,7 +158,7 @@ impl AsyncTransaction {
         let (view, confirmed) = match seat.turn(request, expected).await? {
             TurnStart::Continued(view) => (Some(view), None),
             TurnStart::First { keys, confirmed } if keys.len() > 1 && !is_alone => {
-                (self.prefetch(keys).await, confirmed)
+                (Box::pin(self.prefetch(keys)).await, confirmed)
             }
             TurnStart::First { confirmed, .. } => (None, confirmed),
         };

@@ -150,8 +150,7 @@ pub(super) async fn send_one(
     turn: Option<Turn>,
 ) -> (CommitVerdict, Option<TurnWait>) {
     assert!(txn.grouped.sources.is_empty(), "only a group has sources");
-    let request = ExtendedRequest { turn, ..txn.grouped.request.clone() };
-    match submit(client, &request, txn.first_required).await {
+    match submit(client, txn, turn).await {
         Ok(response) => (verdict_of(txn, &response), response.yielded),
         Err(error) => (CommitVerdict::Failed(error), None),
     }
@@ -186,16 +185,17 @@ pub(super) fn leave_turn(client: &Client, waiter: u64) {
 /// Sends a request; as an ordinary transaction if that suffices and some members know no other.
 async fn submit(
     client: &Client,
-    request: &ExtendedRequest,
-    first_required: usize,
+    txn: &PreparedTxn,
+    turn: Option<Turn>,
 ) -> Result<ExtendedResponse, Error> {
+    let request = ExtendedRequest { turn, ..txn.grouped.request.clone() };
     let is_ordinary = request.options.is_empty() && request.receipt.is_none();
     let response = if !is_ordinary {
-        client.write(request.clone()).await
+        client.write(request).await
     } else if client.backend.cluster_version() < ExtendedRequest::SINCE {
         Err(KvError::NotKnownToAll.into())
     } else {
-        let command = Command::from(request.clone());
+        let command = Command::from(request);
         command.validate(client.backend.limits())?;
         let response = client.backend.submit(command, client.timeout).await;
         response.map(|response| response.into_command().expect(IN_KIND))
@@ -204,7 +204,7 @@ async fn submit(
         Ok(CommandResponse::Extended(response)) => Ok(*response),
         Ok(_) => unreachable!("{IN_KIND}"),
         Err(Error::Refused(KvError::NotKnownToAll)) if is_ordinary => {
-            submit_ordinary(client, &request.txn, first_required).await
+            Box::pin(submit_ordinary(client, &txn.grouped.request.txn, txn.first_required)).await
         }
         Err(error) => Err(error),
     }

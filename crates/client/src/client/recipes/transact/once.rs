@@ -229,16 +229,21 @@ fn receipt_of(
     key: &IdempotencyKey,
     request: &impl Serialize,
 ) -> Result<ReceiptKey, Error> {
-    let text = match serde_json::to_value(request) {
+    let value = serde_json::to_value(request);
+    let is_sorted = value.is_ok();
+    let text = match value {
         // The first digest is that of release 0.1.2.
         Ok(mut request) => {
             request.sort_all_objects();
-            serde_json::to_vec(&request)
+            serde_json::to_string(&request)
         }
-        Err(_) => serde_json::to_vec(request),
+        Err(_) => serde_json::to_string(request),
     };
     match text {
-        Ok(text) => Ok(key.receipt(client, &text, canonical_json(&text))?),
+        Ok(text) if is_sorted && !text.contains(":null") => {
+            Ok(key.receipt(client, text.as_bytes(), None)?)
+        }
+        Ok(text) => Ok(key.receipt(client, text.as_bytes(), canonical_json(text.as_bytes()))?),
         Err(cause) => Err(malformed(key.receipt(client, b"", None)?.key, 0, cause.into())),
     }
 }

@@ -52,6 +52,8 @@ impl TxnDraft {
         let reads = self.read_count + self.requirements.len() as u32;
         let mut details = TxnDetails { reads, writes: self.write_count, ..TxnDetails::default() };
         let mut txn = client.txn();
+        txn.request.compare.reserve_exact(self.reads.len().min(LISTED_MAX) + self.guards.len());
+        txn.request.success.reserve_exact(self.writes.len() + self.computed.len());
         let mut sources = Vec::new();
         for (key, read) in &self.reads {
             let Some(source) = read.source else { continue };

@@ -75,15 +75,15 @@ impl IndexState {
     ) -> Result<Self, Error> {
         let mut state = Self { is_hidden: stored.is_none(), ..Self::default() };
         for kv in stored.unwrap_or_default() {
-            let value = bookkeeping::unmarked(&kv.value);
+            let value = || kv.value.slice_ref(bookkeeping::unmarked(&kv.value));
             match kv.key.strip_prefix(&keys.record[..]).and_then(|it| str::from_utf8(it).ok()) {
                 Some("") => {
-                    state.record = IndexRecord::decode(value).unwrap_or_default();
+                    state.record = IndexRecord::decode(value()).unwrap_or_default();
                     state.created = kv.create_revision;
                     state.changed = kv.mod_revision;
                 }
                 Some(CURSOR) => {
-                    state.cursor = Some(BuildCursor::decode(value).unwrap_or_default());
+                    state.cursor = Some(BuildCursor::decode(value()).unwrap_or_default());
                     state.cursor_changed = kv.mod_revision;
                 }
                 Some(MARKED) => state.is_marked = true,

@@ -126,7 +126,7 @@ impl OpenIndex {
         }
         let (view, mut state) = self.state_in(tx).await?;
         if state.created == 0 && !state.is_hidden {
-            match self.begin_or_disown(&view, state.clone()).await {
+            match Box::pin(self.begin_or_disown(&view, state.clone())).await {
                 Ok(begun) => state = begun,
                 Err(Error::OutcomeUnknown | Error::AnswerLost) => return Err(Error::TimedOut),
                 Err(error) => return Err(error),
@@ -193,7 +193,7 @@ impl OpenIndex {
 
     /// Waits for the index, and ends the attempt.
     async fn run_again<T>(&self, tx: &AsyncTransaction) -> Result<T, Error> {
-        self.covered(self.client.timeout).await?;
+        Box::pin(self.covered(self.client.timeout)).await?;
         tx.outdate();
         Err(self.not_ready("the transaction runs again".to_owned()))
     }
@@ -241,6 +241,9 @@ impl OpenIndex {
     ) -> Result<BTreeSet<Bytes>, Error> {
         let mut names = BTreeSet::new();
         let (view, state) = self.state_in(tx).await?;
+        if state.is_built(&self.client) && !state.has_work() {
+            return Ok(names);
+        }
         if let Some(coverage) = self.coverage_in(tx).await? {
             let found = coverage
                 .values
@@ -280,8 +283,7 @@ impl OpenIndex {
             return Ok(known.clone());
         }
         let (view, state) = self.state_in(tx).await?;
-        let coverage = self
-            .coverage(&view, &state)
+        let coverage = Box::pin(self.coverage(&view, &state))
             .await
             .inspect_err(|it| tx.note_failed_read(it))?
             .map(Arc::new);
