@@ -58,6 +58,11 @@ fn parts_of_command(bytes: &[u8]) -> Option<usize> {
     Some(parts)
 }
 
+/// Returns whether a nested command is a transaction or a group, of which the state keeps no part.
+pub(crate) fn is_transient(mut nested: &[u8]) -> bool {
+    matches!(decode_key(&mut nested), Ok((EXTENDED | GROUP, _)))
+}
+
 /// Counts the operations and options of a nested command.
 fn parts_of_nested(bytes: &[u8]) -> Option<usize> {
     let mut parts = 0;

@@ -4,6 +4,7 @@
 //! For the crates of this workspace; applications must not use this module.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
 use bytes::Bytes;
 
@@ -267,7 +268,7 @@ impl ExtendedRequest {
 
     /// Returns the puts that have an entry in [`Self::options`], with that entry.
     pub fn puts(&self) -> impl Iterator<Item = (&PutRequest, &PutOptions)> {
-        let mut puts = Vec::new();
+        let mut puts = Vec::with_capacity(self.options.len());
         if !self.options.is_empty() {
             visit_puts(&self.txn.success, &mut |put| puts.push(put));
             visit_puts(&self.txn.failure, &mut |put| puts.push(put));
@@ -355,7 +356,9 @@ impl CommandRequest for ExtendedRequest {
 
 /// Returns the end of a next key.
 pub fn sequence(revision: i64, number: u32) -> String {
-    format!("{revision:0REVISION_DIGITS$}-{number:0NUMBER_DIGITS$}")
+    let mut text = String::with_capacity(SEQUENCE_SIZE);
+    write!(text, "{revision:0REVISION_DIGITS$}-{number:0NUMBER_DIGITS$}").expect("a string grows");
+    text
 }
 
 /// Returns a next key with its revision.
@@ -364,9 +367,14 @@ pub fn sequence(revision: i64, number: u32) -> String {
 ///
 /// If the key is shorter than a [`sequence`].
 pub fn key_at_revision(key: &[u8], revision: i64) -> Bytes {
-    let (prefix, end) = key.split_at(key.len() - SEQUENCE_SIZE);
-    let revision = format!("{revision:0REVISION_DIGITS$}");
-    [prefix, revision.as_bytes(), &end[REVISION_DIGITS..]].concat().into()
+    let start = key.len() - SEQUENCE_SIZE;
+    let mut key = key.to_vec();
+    let mut rest = revision.unsigned_abs();
+    for digit in key[start..][..REVISION_DIGITS].iter_mut().rev() {
+        *digit = b'0' + (rest % 10) as u8;
+        rest /= 10;
+    }
+    key.into()
 }
 
 /// Reads a decimal number, which may have a sign and white space around it.

@@ -8,7 +8,7 @@ use prost::encoding::{
 };
 
 use crate::command::{Command, CommandField, NESTING};
-use crate::decode::{check_parts, for_each_message};
+use crate::decode::{check_parts, for_each_message, is_transient};
 use crate::receipts::WriteTag;
 use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits, PutRequest};
 
@@ -122,7 +122,7 @@ impl Proposal {
         let mut caller = Caller::default();
         let mut later = None;
         let mut tag = None;
-        // These fields are copied, because the state keeps parts of them in memory.
+        // Most of these fields are copied, because the state keeps parts of them in memory.
         for_each_message(payload, |number, field| {
             match number {
                 AUTH | CALLER if field.len() > Limits::AUTH_CHANGE_SIZE_MAX as usize => {
@@ -131,7 +131,11 @@ impl Proposal {
                 AUTH if first.is_some() || since < AUTH_VERSION => return None,
                 AUTH => later = Some(AuthChange::decode(field).ok()?.into()),
                 NESTING if !matches!(later, Some(Command::Auth(_))) => {
-                    later = read_fields(field, CommandField::Nested).and_then(|it| it.0);
+                    let fields = match is_transient(field) {
+                        true => read_fields(payload.slice_ref(field), CommandField::Nested),
+                        false => read_fields(field, CommandField::Nested),
+                    };
+                    later = fields.and_then(|it| it.0);
                 }
                 CALLER => caller = Caller::decode(field).ok().filter(Caller::is_known)?,
                 TAG => tag = WriteTag::decode(field).ok(),

@@ -16,7 +16,7 @@ pub use self::records::ExpiryClock;
 use self::records::{CLOCK_KEY, decode, decode_slot, slot_key, timer_key};
 pub(crate) use self::records::{EXPIRY_PREFIX, KeyTimer, check_record};
 use crate::keys::record::KeyTtl;
-use crate::keys::rows::RowChanges;
+use crate::keys::rows::{KEPT_ROWS_MAX, RowChanges};
 use crate::tables::meta::Head;
 use crate::{META, StoreError};
 
@@ -154,7 +154,7 @@ impl ExpiryTable {
         last: (u64, u64),
     ) -> Result<TimerBatch, StoreError> {
         let end = if last.0 == 0 { (1, 0) } else { (u64::MAX, u64::MAX) };
-        let range = KeyRange::new(slot_key(first), slot_key(end));
+        let range = KeyRange::new(slot_key(first).to_vec(), slot_key(end).to_vec());
         let view = engine.view()?;
         let mut batch = TimerBatch::default();
         let mut orphans = Vec::new();
@@ -188,15 +188,15 @@ impl ExpiryTable {
     /// Ends the running command: keeps its changes if it was applied, and undoes them otherwise.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M431))]
     pub(crate) fn end_command(&mut self, is_applied: bool) {
-        let undo = std::mem::take(&mut self.undo);
-        if is_applied {
-            self.clock_before = self.clock;
-            return;
+        if !is_applied {
+            self.clock = self.clock_before;
+            for (row, content) in self.undo.drain(..).rev() {
+                self.rows.set(row, content);
+            }
         }
-        self.clock = self.clock_before;
-        for (row, content) in undo.into_iter().rev() {
-            self.rows.set(row, content);
-        }
+        self.clock_before = self.clock;
+        self.undo.clear();
+        self.undo.shrink_to(KEPT_ROWS_MAX);
     }
 
     /// Appends the changed records to `batch`.

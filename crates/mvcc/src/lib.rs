@@ -162,9 +162,13 @@ pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 pub const TABLES: &[Table] =
     &[LIVE, HISTORY, VERSIONS, SESSIONS, LEASES, LEASE_KEYS, NODES, NODE_EVENTS, NODE_TTLS, META];
 
-/// The tables that get a row for each change, in no order, and that only reads of the past need.
+/// The tables that get many new rows in no order.
 #[doc(hidden)]
-pub const SELDOM_READ_TABLES: &[Table] = &[VERSIONS];
+pub const SCATTERED_TABLES: &[Table] = &[LIVE, META, VERSIONS];
+
+/// The tables in which many lookups find nothing. Not for applications.
+#[doc(hidden)]
+pub const FILTERED_TABLES: &[Table] = &[LIVE, META];
 
 pub(crate) const LIVE: Table = Table("live");
 pub(crate) const HISTORY: Table = Table("history");

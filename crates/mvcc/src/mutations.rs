@@ -254,7 +254,7 @@ seed! { in check_compacted:
 
 // expiry.rs
 seed! { in tick: let deadline_ms = mutant!(M430, tick.time_ms, tick.previous_ms).saturating_add }
-seed! { in end_command: if mutant!(M431, is_applied, true) }
+seed! { in end_command: if mutant!(M431, !is_applied, false) }
 
 // keys/turns.rs
 seed! { in wait: mutant!(M432, wait_behind(ahead, key), None) }
@@ -280,3 +280,6 @@ seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }
 
 // apply/follow_up.rs
 seed! { in settle: mutant!(M484, self.follow_up(marks), Ok(())) }
+
+// keys/fronts.rs
+seed! { in note: mutant!(M488, front.insert(key, KEYS_MAX), ()) }

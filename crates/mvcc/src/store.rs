@@ -59,7 +59,6 @@ pub struct Store {
     /// Caches the headers of recently used keys. It is cleared when a snapshot replaces the content
     /// of the engine.
     headers: MetadataCache,
-    /// The memory of a run; empty between runs.
     buffers: ChangeBuffers,
     batch: WriteBatch,
     /// The size of a run's changes at which a part of them is written.
@@ -468,6 +467,7 @@ impl Store {
         self.shared.lessor().replace(derived.leases.iter());
         self.leases = derived.leases;
         self.headers.clear();
+        self.buffers = ChangeBuffers::default();
         self.publish_incarnation();
         self.shared.begin(self.head.revision);
         self.shared.key_counts.clear(self.head.revision);

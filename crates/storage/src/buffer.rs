@@ -14,6 +14,7 @@
 
 mod arena;
 mod engine;
+mod filter;
 mod layer;
 mod order;
 mod rows;

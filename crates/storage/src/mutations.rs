@@ -9,6 +9,9 @@ seed! { in commit:
         mutant!(M215, buffer.current().active.successor(), buffer.current().active.clone());
 }
 
+// buffer/filter.rs
+seed! { in complete: mutant!(M487, self.unread.is_empty(), true) }
+
 // memory/engine.rs
 seed! { in shown:
     Ok(mutant!(

@@ -33,4 +33,4 @@ mod view;
 pub use engine::RocksEngine;
 pub use options::RocksOptions;
 #[doc(hidden)]
-pub use view::skipped_rows;
+pub use view::{reads, skipped_rows};

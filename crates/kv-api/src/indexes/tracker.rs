@@ -24,8 +24,8 @@ pub struct IndexTracker {
 /// All by the keys of records.
 #[derive(Debug, Default)]
 struct CommandNotes {
-    /// The keys whose writer knows the index; `None` for all.
-    kept: BTreeMap<Bytes, Option<BTreeSet<Bytes>>>,
+    /// The keys whose writer knows the index, sorted; `None` for all.
+    kept: BTreeMap<Bytes, Option<Vec<Bytes>>>,
     offered: BTreeMap<Bytes, IndexLayout>,
     layouts: BTreeMap<Bytes, Option<IndexLayout>>,
     indexes: BTreeMap<Bytes, IndexNotes>,
@@ -79,9 +79,9 @@ impl IndexTracker {
         };
         for index in request.indexes() {
             let running = self.running.get_or_insert_default();
-            let keys =
-                (!index.ops.is_empty()).then(|| index.ops.iter().filter_map(key_at).collect());
-            running.kept.insert(index.record.clone(), keys);
+            let mut keys = Vec::from_iter(index.ops.iter().filter_map(key_at));
+            keys.sort_unstable();
+            running.kept.insert(index.record.clone(), (!index.ops.is_empty()).then_some(keys));
             let Some(layout) = &index.layout else { continue };
             if self.layouts.len() + running.offered.len() >= TRACKED_MAX
                 && !self.layouts.contains_key(&index.record)
@@ -110,10 +110,14 @@ impl IndexTracker {
             self.running.get_or_insert_default().layouts.insert(key.clone(), layout);
         }
         for record in covering(&self.records, key) {
-            let layout = &self.layouts[record];
             let running = self.running.get_or_insert_default();
             let kept = running.kept.get(record);
-            let is_kept = kept.is_some_and(|keys| keys.as_ref().is_none_or(|it| it.contains(key)));
+            let is_kept = kept
+                .is_some_and(|keys| keys.as_ref().is_none_or(|it| it.binary_search(key).is_ok()));
+            if is_kept && new.is_some() {
+                continue;
+            }
+            let layout = &self.layouts[record];
             let notes = running.indexes.entry(record.clone()).or_default();
             if notes.is_lost {
                 continue;
@@ -209,20 +213,19 @@ impl IndexNotes {
 }
 
 /// Returns the records under all prefixes of a key.
-fn covering<'a>(records: &'a BTreeMap<Bytes, Vec<Bytes>>, mut key: &[u8]) -> Vec<&'a Bytes> {
-    let mut found = Vec::new();
-    while !key.is_empty()
-        && let Some((prefix, own)) =
-            records.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()
-    {
-        let mut common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
-        if common == prefix.len() {
-            found.extend(own);
-            common = common.saturating_sub(1);
-        }
-        key = &key[..common];
-    }
-    found
+fn covering<'a>(
+    records: &'a BTreeMap<Bytes, Vec<Bytes>>,
+    mut key: &[u8],
+) -> impl Iterator<Item = &'a Bytes> {
+    let next = move || {
+        let up_to = (!key.is_empty()).then_some((Bound::Unbounded, Bound::Included(key)))?;
+        let (prefix, own) = records.range::<[u8], _>(up_to).next_back()?;
+        let common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
+        let covers = common == prefix.len();
+        key = &key[..common.saturating_sub(covers.into())];
+        Some(if covers { &own[..] } else { &[] })
+    };
+    std::iter::from_fn(next).flatten()
 }
 
 /// A command that would need more memory for its marks, about 40,000, loses the index instead.

@@ -26,10 +26,11 @@ use crate::lease::{LeaseSet, attached_key};
 use crate::read::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
 
-/// The memory of a [`Changeset`], which serves one run after the other.
+/// What a [`Changeset`] keeps from one run to the next. Another state needs new ones.
 #[derive(Default)]
 pub(crate) struct ChangeBuffers {
     live: RowChanges<LiveRecord>,
+    fronts: RangeFronts,
     history: Vec<(Revision, HistoryRecord)>,
     versions: RowChanges<VersionRow>,
     block: BytesMut,
@@ -45,7 +46,7 @@ pub(crate) struct Changeset<'a> {
     /// Created by the first scan.
     view: OnceCell<Arc<dyn View>>,
     live: &'a mut RowChanges<LiveRecord>,
-    fronts: RefCell<RangeFronts>,
+    fronts: RefCell<&'a mut RangeFronts>,
     /// The changes with their values. In ascending order, because revisions only increase.
     history: &'a mut Vec<(Revision, HistoryRecord)>,
     /// Written first puts that were superseded or have become current again, with their values.
@@ -78,7 +79,7 @@ impl<'a> Changeset<'a> {
         buffers: &'a mut ChangeBuffers,
         size_max: u64,
     ) -> Self {
-        let ChangeBuffers { live, history, versions, block, lease_keys } = buffers;
+        let ChangeBuffers { live, fronts, history, versions, block, lease_keys } = buffers;
         let _is_reused = block.try_reclaim(block.capacity() + 1);
         Self {
             is_watched: shared.announcer().is_watched(),
@@ -86,7 +87,7 @@ impl<'a> Changeset<'a> {
             headers: RefCell::new(headers),
             view: OnceCell::new(),
             live,
-            fronts: RefCell::default(),
+            fronts: RefCell::new(fronts),
             history,
             rewritten: BTreeMap::new(),
             erased: Vec::new(),
@@ -105,9 +106,7 @@ impl<'a> Changeset<'a> {
     /// Sets or deletes the current version of a key.
     pub(crate) fn set_live(&mut self, key: &Bytes, record: Option<LiveRecord>) {
         self.count(key.len() + record.as_ref().map_or(0, LiveRecord::len));
-        if record.is_some() {
-            self.fronts.get_mut().note_put(key);
-        }
+        self.fronts.get_mut().note(key, record.is_some());
         self.live.set(key.clone(), record);
     }
 
@@ -115,8 +114,11 @@ impl<'a> Changeset<'a> {
     pub(crate) fn first_live(
         &self,
         range: &KeyRange,
-    ) -> Result<Option<(Bytes, Bytes)>, StorageError> {
-        self.fronts.borrow_mut().first(self.view()?, self.live, range)
+    ) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        let Some(key) = self.fronts.borrow_mut().first(self, range)? else { return Ok(None) };
+        let record =
+            self.live(&key)?.ok_or_else(|| StoreError::corrupt(LIVE, &key, "record is missing"))?;
+        Ok(Some((key, record)))
     }
 
     /// Adds the change made at `revision`.
@@ -313,7 +315,6 @@ impl<'a> Changeset<'a> {
         (self.rows, self.bytes, self.copied_bytes) = (0, 0, 0);
         // The view is outdated once the batch is written.
         self.view = OnceCell::new();
-        self.fronts.take();
     }
 
     /// Removes the changes in order, after [`Self::drain`].

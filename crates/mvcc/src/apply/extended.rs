@@ -135,6 +135,9 @@ impl Execution<'_, '_> {
         } else if options.is_label {
             put.value = key_at_revision(&put.value, self.head.revision + 1);
         }
+        if options.addition.is_none() && !options.keeps_expiry {
+            return Ok(None);
+        }
         let (old, record) = self.old(&put.key, options.addition.is_some())?;
         if let Some(addition) = &options.addition {
             let value = old.map(|old| old.value(&record));
@@ -176,6 +179,9 @@ impl Execution<'_, '_> {
         options: &PutOptions,
         kept: Option<KeyTimer>,
     ) -> Result<Option<RangeResponse>, RequestError> {
+        if *options == PutOptions::default() {
+            return Ok(None);
+        }
         // A deletion without an end may follow the put.
         let Some(current) = self.changeset.live_header(&put.key)? else { return Ok(None) };
         let revision = current.revision.main;

@@ -1,6 +1,6 @@
 //! The records of timers and of their clock.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 
 use crate::keys::record::KeyTtl;
@@ -12,6 +12,7 @@ pub(crate) const EXPIRY_PREFIX: &[u8] = b"@ttl/";
 pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
 const TIMERS: &[u8] = b"@ttl/key/";
 const SLOTS: &[u8] = b"@ttl/due/";
+const SLOT_SIZE: usize = SLOTS.len() + 16;
 
 /// The clock by which keys expire. It counts only time that a leader has measured. Not for
 /// applications.
@@ -71,9 +72,17 @@ impl KeyTimer {
 
     /// Returns the rows by which the timer is found: by its key, and by its deadline.
     pub(super) fn rows(&self, key: &[u8]) -> [(Bytes, Bytes); 2] {
-        let row = timer_key(key);
+        let mut all =
+            BytesMut::with_capacity(TIMERS.len() + key.len() + self.encoded_len() + SLOT_SIZE);
+        all.extend_from_slice(&slot_key(self.slot()));
+        all.extend_from_slice(TIMERS);
+        all.extend_from_slice(key);
+        self.encode_raw(&mut all);
+        let mut rest = all.freeze();
+        let slot = rest.split_to(SLOT_SIZE);
+        let row = rest.split_to(TIMERS.len() + key.len());
         let key = row.slice(TIMERS.len()..);
-        [(row, self.encode_to_vec().into()), (slot_key(self.slot()), key)]
+        [(row, rest), (slot, key)]
     }
 }
 
@@ -81,8 +90,11 @@ pub(super) fn timer_key(key: &[u8]) -> Bytes {
     [TIMERS, key].concat().into()
 }
 
-pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> Bytes {
-    [SLOTS, &deadline_ms.to_be_bytes(), &serial.to_be_bytes()].concat().into()
+pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> [u8; SLOT_SIZE] {
+    let mut key = [0; SLOT_SIZE];
+    key[..SLOTS.len()].copy_from_slice(SLOTS);
+    key[SLOTS.len()..].copy_from_slice([deadline_ms, serial].map(u64::to_be_bytes).as_flattened());
+    key
 }
 
 pub(super) fn decode_slot(row: &[u8]) -> Result<(u64, u64), StoreError> {

@@ -12,9 +12,9 @@ use crate::keys::record::LiveHeader;
 /// changes a result.
 ///
 /// The table is set-associative: the checksum of a key selects a row of [`WAYS`] slots, and a new
-/// key replaces the oldest one of a full row. Lookup and eviction therefore cost the same at any
-/// size. Ordered maps with eviction by generation were measured and cost more than the lookups they
-/// saved.
+/// key replaces the last one of a full row. Only a key that was overwritten goes to the front, so
+/// that a stream of new keys does not displace counters. Lookup and eviction cost the same at any
+/// size. Ordered maps with eviction by generation cost more than the lookups that they save.
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     /// Empty, or a power-of-two number of rows. The filled slots of a row come first.
@@ -35,7 +35,9 @@ pub(crate) struct HeadersMemory {
 #[derive(Debug)]
 struct CacheEntry {
     checksum: u32,
-    key: Box<[u8]>,
+    /// The key is its first `key_len` bytes. It passes to the entry that evicts this one.
+    room: Box<[u8]>,
+    key_len: u8,
     /// `None` if the key does not exist.
     header: Option<LiveHeader>,
 }
@@ -89,7 +91,7 @@ impl MetadataCache {
         }
         for checksum in &checksums[..count] {
             let entry = row(*checksum).flatten().find(|entry| entry.checksum == *checksum);
-            black_box(entry.and_then(|entry| entry.key.last().copied()));
+            black_box(entry.and_then(|entry| entry.key().last().copied()));
         }
     }
 
@@ -108,7 +110,11 @@ impl MetadataCache {
         if self.entries_count >= self.slots.len() / 2 && self.slots.len() < self.slots_max {
             self.grow();
         }
-        self.insert(CacheEntry { checksum, key: key.into(), header });
+        let last = self.row(checksum) + WAYS - 1;
+        let evicted = self.slots[last].as_mut().map(|entry| std::mem::take(&mut entry.room));
+        let mut room = evicted.filter(|it| it.len() >= key.len()).unwrap_or_else(|| key.into());
+        room[..key.len()].copy_from_slice(key);
+        self.insert(CacheEntry { checksum, room, key_len: key.len() as u8, header });
     }
 
     /// Takes a new limit, and reports the size with keys of a usual length.
@@ -132,14 +138,13 @@ impl MetadataCache {
         (checksum as usize & rows.saturating_sub(1)) * WAYS
     }
 
-    /// Inserts a new key at the front of its row.
     fn insert(&mut self, entry: CacheEntry) {
         let start = self.row(entry.checksum);
         let row = &mut self.slots[start..start + WAYS];
-        row.rotate_right(1);
-        if row[0].replace(entry).is_none() {
-            self.entries_count += 1;
-        }
+        let is_overwritten = entry.header.is_some_and(|it| it.attributes.version > 1);
+        let slot = row.iter().position(Option::is_none).unwrap_or(WAYS - 1);
+        self.entries_count += usize::from(row[slot].replace(entry).is_none());
+        row[..=slot].rotate_right(is_overwritten.into());
     }
 
     /// Doubles the number of rows.
@@ -148,7 +153,7 @@ impl MetadataCache {
         let old = std::mem::take(&mut self.slots);
         self.slots.resize_with(slots_count, || None);
         self.entries_count = 0;
-        // In reverse, because each insertion goes to the front of its row.
+        // In reverse, because insertions go to the front of their row.
         for entry in old.into_iter().rev().flatten() {
             self.insert(entry);
         }
@@ -157,7 +162,11 @@ impl MetadataCache {
 
 impl CacheEntry {
     fn is_of(&self, checksum: u32, key: &[u8]) -> bool {
-        self.checksum == checksum && *self.key == *key
+        self.checksum == checksum && self.key() == key
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.room[..self.key_len.into()]
     }
 }
 
@@ -167,7 +176,10 @@ mod tests {
     use crate::keys::record::{Attributes, Revision};
 
     fn header(main: i64) -> Option<LiveHeader> {
-        Some(LiveHeader::new(Revision::new(main, 0), Attributes::default()))
+        Some(LiveHeader::new(
+            Revision::new(main, 0),
+            Attributes { version: 2, ..Attributes::default() },
+        ))
     }
 
     fn headers(rows: usize) -> MetadataCache {
@@ -210,6 +222,17 @@ mod tests {
             assert_eq!(known, (first..=key).collect::<Vec<u8>>());
         }
         assert_eq!((headers.slots.len(), headers.entries_count), (WAYS, WAYS));
+    }
+
+    #[test]
+    fn absent_keys_displace_only_each_other() {
+        let mut headers = headers(1);
+        headers.set(b"counter", header(2));
+        for length in (1..50).chain((1..50).rev()) {
+            headers.set(&vec![7; length], None);
+            assert_eq!(headers.get(&vec![7; length]), Some(None));
+        }
+        assert_eq!(headers.get(b"counter"), Some(header(2)));
     }
 
     #[test]

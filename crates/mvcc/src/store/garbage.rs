@@ -90,9 +90,9 @@ impl GarbageCollector {
         let next = step.walk(&*view, &gc.index, start, records_max)?;
         if next.is_none() {
             gc.index = GarbageIndex::default();
-        } else if step.batch.ops().len() < CHANGES_MAX {
-            // Garbage is sparse. Both tables are read at the same pace, so the shorter one decides
-            // the cost.
+        } else if step.batch.ops().len() < CHANGES_MAX.min(3 + 2 * records_max / SEEK_COST) {
+            // Garbage is so sparse that seeks could save reads. Both tables are read at the same
+            // pace, so the shorter one decides the cost.
             gc.index.extend(&*view, target, records_max)?;
         }
         // An engine may have to copy what a view still shows.

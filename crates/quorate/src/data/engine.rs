@@ -99,12 +99,14 @@ fn open_rocksdb(
         data_id: Some(data_id),
         ..RocksOptions::default()
     };
+    let cache = options.block_cache_size;
     let rocksdb = match config.is_shadow {
         true => RocksEngine::open_shadow(state, TABLES, options)?,
-        false => RocksEngine::open_tuned(state, TABLES, quorate_mvcc::SELDOM_READ_TABLES, options)?,
+        false => RocksEngine::open_tuned(state, TABLES, quorate_mvcc::SCATTERED_TABLES, options)?,
     };
     let rocksdb = Arc::new(rocksdb.on_disk(disk.clone()));
     let layer_size = ByteSize::new(write_buffer_size.bytes() / 2);
     let options = BufferOptions { layer_size, ..BufferOptions::default() };
-    Ok(Arc::new(BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk)))
+    let buffered = BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk);
+    Ok(Arc::new(buffered.with_filter(quorate_mvcc::FILTERED_TABLES, cache)))
 }

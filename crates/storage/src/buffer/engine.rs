@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_types::ByteSize;
 
+use super::filter::FilterBuilder;
 use super::layer::Layer;
 use super::spiller::Spiller;
 use super::view::Layers;
@@ -77,12 +78,34 @@ struct WriteBuffer {
     /// Held while the active layer is changed or replaced.
     writer: Mutex<Option<Spiller>>,
     /// Held while the engine below is changed.
-    spilling: Mutex<()>,
+    spilling: Mutex<Option<FilterBuilder>>,
+    filtering: Mutex<FilterSettings>,
     layers: RwLock<Arc<Layers>>,
     /// An empty layer with the memory of the last spilled one, and the size of that memory.
     spare: Mutex<Option<(Layer, u64)>>,
     below: Arc<dyn Engine>,
     latch: FailureLatch,
+}
+
+/// The tables that get a filter, and the memory that it shares with the engine below.
+#[derive(Default)]
+struct FilterSettings {
+    tables: &'static [Table],
+    cache: ByteSize,
+    write_buffer: ByteSize,
+    /// The bytes of the cache that a filter has now.
+    taken: u64,
+}
+
+impl FilterSettings {
+    fn filter_size(&self) -> u64 {
+        (self.cache.bytes() / 4).min(FILTER_SIZE_MAX) / 8 * 8
+    }
+
+    fn resize(&self, below: &dyn Engine) {
+        let rest = self.cache.bytes() - self.taken.min(self.filter_size());
+        below.resize(ByteSize::new(rest), self.write_buffer);
+    }
 }
 
 impl BufferedEngine {
@@ -98,10 +121,11 @@ impl BufferedEngine {
         options: BufferOptions,
     ) -> Result<Self, StorageError> {
         let active = Layer::new(tables.iter().copied());
-        let layers = Layers { active, frozen: None, base: below.view()? };
+        let layers = Layers { active, frozen: None, base: below.view()?, filter: None };
         let buffer = WriteBuffer {
             writer: Mutex::default(),
             spilling: Mutex::default(),
+            filtering: Mutex::default(),
             layers: RwLock::new(Arc::new(layers)),
             spare: Mutex::default(),
             below,
@@ -121,6 +145,16 @@ impl BufferedEngine {
     #[must_use]
     pub fn on_disk(mut self, disk: Option<Arc<dyn Disk>>) -> Self {
         self.disk = disk;
+        self
+    }
+
+    /// Lets a busy engine prove keys of some tables absent without the engine below, which gives a
+    /// quarter of its `cache` for that. Not for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_filter(self, tables: &'static [Table], cache: ByteSize) -> Self {
+        let write_buffer = ByteSize::new(2 * self.layer_size.load(Ordering::Relaxed));
+        *self.shared.filtering.lock() = FilterSettings { tables, cache, write_buffer, taken: 0 };
         self
     }
 
@@ -211,14 +245,39 @@ impl WriteBuffer {
         });
     }
 
+    /// Begins a filter if `frozen` shows that the engine is busy, and takes a step in building it.
+    fn prepare_filter(&self, builder: &mut Option<FilterBuilder>, frozen: &Layer) {
+        let mut settings = self.filtering.lock();
+        let size = settings.filter_size();
+        if builder.take_if(|it| it.size() != size || it.is_outdated()).is_some() {
+            self.publish(|layers| layers.filter = None);
+        }
+        let is_busy = frozen.memory_bytes() >= settings.write_buffer.bytes() / 8;
+        if builder.is_none() && is_busy && size > 0 && !settings.tables.is_empty() {
+            *builder = Some(FilterBuilder::new(settings.tables, size));
+        }
+        let taken = builder.as_ref().map_or(0, FilterBuilder::size);
+        if std::mem::replace(&mut settings.taken, taken) != taken {
+            settings.resize(&*self.below);
+        }
+        drop(settings);
+        builder.iter_mut().for_each(|it| it.read(&*self.current().base, frozen.bound()));
+    }
+
     /// Returns once the layer that is frozen now is in the engine below.
     fn spill(&self) -> Result<(), StorageError> {
-        let _spilling = self.spilling.lock();
+        let mut builder = self.spilling.lock();
         self.latch.check()?;
         let Some(frozen) = self.layers.read().frozen.clone() else { return Ok(()) };
-        let written = frozen.write_to(&*self.below);
+        self.prepare_filter(&mut builder, &frozen);
+        let written = frozen.write_to(&*self.below, builder.as_mut());
         let base = written.and_then(|()| self.below.view()).map_err(|it| self.latch.stop(it))?;
-        self.publish(|layers| (layers.frozen, layers.base) = (None, base));
+        let filter = builder.as_ref().and_then(FilterBuilder::complete);
+        self.publish(|layers| {
+            layers.frozen = None;
+            layers.base = base;
+            layers.filter = filter;
+        });
         // Fresh memory costs page faults, but an idle engine should not keep any.
         let size = frozen.memory_bytes();
         if self.layers.read().active.memory_bytes() > size / BUSY_SHARE {
@@ -287,7 +346,8 @@ impl Engine for BufferedEngine {
     fn memory_bytes(&self) -> u64 {
         let buffered: u64 = self.shared.layers.read().all().map(Layer::memory_bytes).sum();
         let spare = self.shared.spare.lock().as_ref().map_or(0, |(_, size)| *size);
-        buffered + spare + self.shared.below.memory_bytes()
+        let filter = self.shared.filtering.lock().taken;
+        buffered + spare + filter + self.shared.below.memory_bytes()
     }
 
     fn is_reclaiming(&self) -> bool {
@@ -302,7 +362,9 @@ impl Engine for BufferedEngine {
 
     fn resize(&self, cache: ByteSize, write_buffer: ByteSize) {
         self.layer_size.store(write_buffer.bytes() / 2, Ordering::Relaxed);
-        self.shared.below.resize(cache, write_buffer);
+        let mut settings = self.shared.filtering.lock();
+        *settings = FilterSettings { cache, write_buffer, ..*settings };
+        settings.resize(&*self.shared.below);
     }
 
     fn reclaim(&self) {
@@ -333,16 +395,20 @@ impl Restore for BufferedRestore {
     fn commit(self: Box<Self>) -> Result<(), StorageError> {
         let Self { below, buffer } = *self;
         let _writer = buffer.writer.lock();
-        let _spilling = buffer.spilling.lock();
+        let mut builder = buffer.spilling.lock();
         buffer.latch.check_restorable()?;
+        *builder = None;
         let base = below.commit().and_then(|()| buffer.below.view());
         let base = base.map_err(|cause| buffer.latch.stop(cause))?;
         let active = buffer.current().active.successor();
-        buffer.publish(|layers| *layers = Layers { active, frozen: None, base });
+        buffer.publish(|layers| *layers = Layers { active, frozen: None, base, filter: None });
         buffer.latch.clear_damage();
         Ok(())
     }
 }
+
+/// Enough for 64 million keys. A filter takes all its memory at once.
+const FILTER_SIZE_MAX: u64 = 64 << 20;
 
 /// An engine is busy if it gets this fraction of a layer while it spills one.
 const BUSY_SHARE: u64 = 64;

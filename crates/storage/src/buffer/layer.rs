@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use super::filter::FilterBuilder;
 use super::order::{Cursor, KeyOrder};
 use super::rows::{BatchNumber, GROUP_MAX, RowStore};
 use super::scan::LayerScan;
@@ -184,7 +185,11 @@ impl Layer {
     }
 
     /// Writes the net effect of the layer to `engine`. The layer must be frozen.
-    pub(super) fn write_to(&self, engine: &dyn Engine) -> Result<(), StorageError> {
+    pub(super) fn write_to(
+        &self,
+        engine: &dyn Engine,
+        filter: Option<&mut FilterBuilder>,
+    ) -> Result<(), StorageError> {
         let all = KeyRange::all();
         let cursors: Vec<Cursor> =
             (0..self.tables.len()).map(|it| self.cursor(it, &all, Direction::Forward)).collect();
@@ -201,6 +206,9 @@ impl Layer {
                     None => WriteOp::Delete { table, key },
                 })
             }));
+        }
+        if let Some(filter) = filter {
+            ops.retain(|op| filter.admit(op));
         }
         engine.write_sorted(&ops)
     }

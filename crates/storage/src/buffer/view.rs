@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::filter::KeyFilter;
 use super::layer::Layer;
 use super::order::Cursor;
 use super::scan::ChangedRow;
@@ -21,6 +22,8 @@ pub(super) struct Layers {
     pub(super) frozen: Option<Layer>,
     /// The engine below, with all earlier layers and nothing of these two.
     pub(super) base: Arc<dyn View>,
+    /// It has all keys of `base`.
+    pub(super) filter: Option<Arc<KeyFilter>>,
 }
 
 /// How a scan reads the engine below.
@@ -108,7 +111,11 @@ impl Layers {
 
 impl View for Layers {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.buffered(table, key).map_or_else(|| self.base.get(table, key), Ok)
+        match self.buffered(table, key) {
+            Some(change) => Ok(change),
+            None if self.filter.as_ref().is_some_and(|it| it.lacks(table, key)) => Ok(None),
+            None => self.base.get(table, key),
+        }
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {

@@ -93,7 +93,7 @@ impl RocksEngine {
         Self::open_tuned(path.as_ref(), tables, &[], options)
     }
 
-    /// Does the same, but merges the files of the tables `seldom_read` less often. Applications
+    /// Does the same, but merges the files of the tables `scattered` less often. Applications
     /// must not use it.
     ///
     /// # Errors
@@ -103,15 +103,15 @@ impl RocksEngine {
     pub fn open_tuned(
         path: &Path,
         tables: &[Table],
-        seldom_read: &[Table],
+        scattered: &[Table],
         options: RocksOptions,
     ) -> Result<Self, StorageError> {
-        match Self::open_folder(path, tables, seldom_read, options.clone(), false) {
+        match Self::open_folder(path, tables, scattered, options.clone(), false) {
             // RocksDB locks the folder before it writes, so no other process uses it.
             Err(StorageError::Io { cause, .. })
                 if cause.kind() == io::ErrorKind::StorageFull && remove_leftovers(path)? =>
             {
-                Self::open_folder(path, tables, seldom_read, options, false)
+                Self::open_folder(path, tables, scattered, options, false)
             }
             opened => opened,
         }
@@ -136,7 +136,7 @@ impl RocksEngine {
     fn open_folder(
         path: &Path,
         tables: &[Table],
-        seldom_read: &[Table],
+        scattered: &[Table],
         options: RocksOptions,
         has_links: bool,
     ) -> Result<Self, StorageError> {
@@ -146,8 +146,8 @@ impl RocksEngine {
         let data_id = options.data_id.or(pointer.and_then(|pointer| pointer.data_id));
         try_threads(path, options.background_jobs_max + OTHER_THREADS)?;
         let capacity = free_space(path).map_or(u64::MAX, |(_, capacity)| capacity);
-        let seldom_read = seldom_read.to_vec();
-        let options = DbOptions { has_links, seldom_read, ..DbOptions::new(&options, capacity) };
+        let scattered = scattered.to_vec();
+        let options = DbOptions { has_links, scattered, ..DbOptions::new(&options, capacity) };
         let number = pointer.map_or(FIRST_GENERATION, |pointer| pointer.generation);
         let folder = generation_path(path, number);
         let (generation, repair) = match pointer {

@@ -93,8 +93,8 @@ pub(super) struct DbOptions {
     pub(super) may_merge: bool,
     pub(super) waits: WaitPolicy,
     pub(super) memory: Arc<EngineMemory>,
-    /// Tables that are written far more than read.
-    pub(super) seldom_read: Vec<Table>,
+    /// Tables whose new rows come in no order, so that a young file overlaps all others.
+    pub(super) scattered: Vec<Table>,
 }
 
 impl DbOptions {
@@ -155,7 +155,7 @@ impl DbOptions {
             may_merge: !options.is_disk_full,
             waits: WaitPolicy::default(),
             memory,
-            seldom_read: Vec::new(),
+            scattered: Vec::new(),
         }
     }
 
@@ -167,11 +167,13 @@ impl DbOptions {
     /// Returns the options of the table with this name.
     pub(super) fn of_table(&self, name: &str) -> Options {
         let mut options = self.table.clone();
-        if self.seldom_read.iter().any(|table| table.0 == name) {
-            options.set_level_zero_file_num_compaction_trigger(SELDOM_READ_FILES);
-            options.set_max_bytes_for_level_base(SELDOM_READ_LEVEL_SIZE.min(4 * self.file_size));
-            options.set_max_bytes_for_level_multiplier(SELDOM_READ_LEVEL_GROWTH);
-            options.set_target_file_size_base(SELDOM_READ_LEVEL_SIZE.min(self.file_size));
+        if self.scattered.iter().any(|table| table.0 == name) {
+            options.set_level_zero_file_num_compaction_trigger(SCATTERED_FILES);
+            options.set_max_bytes_for_level_base(SCATTERED_LEVEL_SIZE.min(4 * self.file_size));
+            options.set_max_bytes_for_level_multiplier(SCATTERED_LEVEL_GROWTH);
+            options.set_target_file_size_base((SCATTERED_LEVEL_SIZE / 2).min(self.file_size));
+            // A large table must not need more files than can stay open.
+            options.set_target_file_size_multiplier(1 + i32::from(self.file_size == FILE_SIZE_MAX));
         }
         options
     }
@@ -227,12 +229,12 @@ const RANGE_DELETIONS_MAX: u32 = 500;
 
 /// The most files in level 0. Every read examines each of them; compaction starts at four.
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
-/// Compaction starts at so many for a table that is seldom read. Each rewrites the next level.
-const SELDOM_READ_FILES: i32 = 10;
+/// Compaction starts at so many for a scattered table. Each rewrites the next level.
+const SCATTERED_FILES: i32 = 8;
 /// The size of the level below those files. One of the usual size would hold a whole table of short
 /// rows, and each compaction would rewrite them all.
-const SELDOM_READ_LEVEL_SIZE: u64 = ByteSize::mib(8).bytes();
-const SELDOM_READ_LEVEL_GROWTH: f64 = 5.0;
+const SCATTERED_LEVEL_SIZE: u64 = ByteSize::mib(16).bytes();
+const SCATTERED_LEVEL_GROWTH: f64 = 5.0;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
 /// the ratio is one half.
 pub(super) const REMOVALS_RATIO: f64 = 0.75;

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use quorate_types::SplitMix64;
 
 use super::memory::{CacheRoom, CacheVerdict};
 use crate::ranges::{Ranges, following, is_empty};
@@ -17,6 +19,8 @@ type Row = (Bytes, Bytes);
 
 pub(super) struct ScanCache {
     content: RwLock<CachedPages>,
+    /// The number of gaps that scans have entered.
+    gap_count: AtomicU64,
 }
 
 struct CachedPages {
@@ -40,7 +44,10 @@ struct RowPage {
 
 impl ScanCache {
     pub(super) fn new(room: CacheRoom) -> Self {
-        Self { content: RwLock::new(CachedPages { tables: BTreeMap::new(), room }) }
+        Self {
+            content: RwLock::new(CachedPages { tables: BTreeMap::new(), room }),
+            gap_count: AtomicU64::new(0),
+        }
     }
 
     /// Scans `range`, and reads with `open` what no page has.
@@ -54,7 +61,13 @@ impl ScanCache {
         CachedScan { cache: self, table, open, rest, page: None, gap: None, count: 0 }
     }
 
-    /// Takes a range that a long scan has read, with its rows if it has kept them.
+    /// Picks some gaps, without a period that a caller could share. A range that is read all the
+    /// time is soon among them.
+    fn samples_gap(&self) -> bool {
+        SplitMix64::new(self.gap_count.fetch_add(1, Ordering::Relaxed)).below(GAPS_PER_SAMPLE) == 0
+    }
+
+    /// Takes a range that a scan has read, with its rows if it has kept them.
     fn offer(&self, table: Table, range: &KeyRange, rows: Option<Vec<Row>>) {
         // Copied, so that the keys do not keep the buffer of their request in memory.
         let end = range.end.as_deref().map(Bytes::copy_from_slice);
@@ -115,11 +128,18 @@ struct PageGap<Rows> {
     last: Option<Bytes>,
     /// The rows that were read in it and their memory, unless this is its first scan.
     kept: Option<(Vec<Row>, usize)>,
+    /// All rows of a sampled gap, while they are few and short.
+    sample: Option<Vec<Row>>,
 }
 
 impl<Open, Rows> CachedScan<'_, Open, Rows> {
     /// Offers what was read in the gap, which is all of it if `is_complete` is set.
     fn offer(&mut self, is_complete: bool) {
+        if let Some(gap) = &mut self.gap
+            && let Some(rows) = gap.sample.take().filter(|_| is_complete)
+        {
+            return self.cache.offer(self.table, &gap.range, Some(rows));
+        }
         let Some(gap) = self.gap.as_mut().filter(|_| self.count >= LONG_SCAN_ROWS) else { return };
         let mut range = gap.range.clone();
         if !is_complete {
@@ -136,6 +156,9 @@ impl<Open, Rows> CachedScan<'_, Open, Rows> {
     fn note(&mut self, row: &Row) {
         self.count += 1;
         let Some(gap) = &mut self.gap else { return };
+        gap.sample
+            .take_if(|_| self.count >= LONG_SCAN_ROWS || row_size(row) > SAMPLED_ROW_SIZE_MAX);
+        gap.sample.iter_mut().for_each(|rows| rows.push(row.clone()));
         if self.count >= LONG_SCAN_ROWS {
             gap.last = Some(row.0.clone());
         }
@@ -166,7 +189,8 @@ impl<Open: Fn(&KeyRange) -> Rows, Rows> CachedScan<'_, Open, Rows> {
             let kept = known.filter(|it| it.scanned.contains(&rest.start)).map(|_| (Vec::new(), 0));
             drop(content);
             let range = KeyRange { start: rest.start, end: next.clone().or(rest.end.clone()) };
-            self.gap = Some(PageGap { rows: (self.open)(&range), range, last: None, kept });
+            let sample = self.cache.samples_gap().then(Vec::new);
+            self.gap = Some(PageGap { rows: (self.open)(&range), range, last: None, kept, sample });
             next
         };
         self.rest = next.map(|start| KeyRange { start, end: rest.end });
@@ -216,6 +240,10 @@ fn row_size(row: &Row) -> usize {
 /// Shorter scans would leave many small pages, and each gap between them costs a seek.
 const LONG_SCAN_ROWS: usize = 16;
 
+/// So only one of so many short scans leaves a page.
+const GAPS_PER_SAMPLE: u64 = 64;
+const SAMPLED_ROW_SIZE_MAX: usize = 1 << 10;
+
 const PAGE_SIZE: usize = 64 << 10;
 
 /// The first and last rows of a page keep blocks that they share with other rows.
@@ -244,7 +272,7 @@ mod tests {
 
     fn stored(table: Table, range: &KeyRange) -> impl Iterator<Item = Row> + use<> {
         let range = range.clone();
-        let value = Bytes::from(table.0.repeat(if table == TABLES[0] { 1_000 } else { 10_000 }));
+        let value = Bytes::from(table.0.repeat(if table == TABLES[0] { 950 } else { 10_000 }));
         let keys = (0..1_000).filter(|it| it % 100 < 80).map(key);
         keys.filter(move |key| range.contains(key)).map(move |key| (key, value.clone()))
     }
@@ -264,6 +292,21 @@ mod tests {
         let limits = [10, 10, 10, 100, 100, 100, 200, 200, 200];
         let found = limits.map(|limit| reads(&cache, &KeyRange::all(), limit));
         assert_eq!(found, [10, 10, 10, 100, 100, 0, 100, 100, 0]);
+    }
+
+    #[test]
+    fn short_and_empty_ranges_that_are_read_all_the_time_are_kept() {
+        let cache = ScanCache::new(CacheRoom::new(1 << 20, Default::default()));
+        let seeks = Cell::new(0);
+        let short = |range: &KeyRange| stored(TABLES[0], range).map(|(key, _)| (key, Bytes::new()));
+        let open = |gap: &KeyRange| {
+            seeks.set(seeks.get() + 1);
+            short(gap).map(Ok)
+        };
+        for range in [range(0, 3), range(85, 90), range(2, 5)].iter().cycle().take(3_000) {
+            assert!(cache.scan(TABLES[0], range, open).map(Result::unwrap).eq(short(range)));
+        }
+        assert!(seeks.get() < 600, "{seeks:?}");
     }
 
     #[test]

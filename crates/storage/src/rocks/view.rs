@@ -5,6 +5,7 @@
 //! therefore remembers the long stretches without rows that its forward scans have found. Its
 //! content never changes, and a write buffer uses one view for all reads between two spills.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,6 +47,16 @@ pub(super) struct RocksView {
 pub fn skipped_rows() -> u64 {
     set_perf_stats(PerfStatsLevel::EnableCount);
     PerfContext::default().metric(PerfMetric::InternalDeleteSkippedCount)
+}
+
+/// Returns how many lookups and seeks of this thread's views have reached RocksDB. Not for
+/// applications.
+pub fn reads() -> u64 {
+    READS.get()
+}
+
+thread_local! {
+    static READS: Cell<u64> = const { Cell::new(0) };
 }
 
 impl RocksView {
@@ -91,6 +102,7 @@ impl View for RocksView {
         if !self.ends.covers(table.0, key) {
             return Ok(None);
         }
+        READS.set(READS.get() + 1);
         let snapshot = self.snapshot.borrow_dependent();
         let value = generation.read(|| snapshot.get_pinned_cf(family, key))?;
         let value = value.inspect(|value| self.found.offer(table, key, value));
@@ -230,6 +242,7 @@ impl<'a> RocksCursor<'a> {
 
     /// Seeks the first row of a range that is not empty.
     fn open(&self, range: KeyRange, is_for_one_row: bool) -> ScanPart<'a> {
+        READS.set(READS.get() + 1);
         let mut options = range_options(&range);
         options.fill_cache(self.fills_cache);
         if self.direction == Direction::Forward && !is_for_one_row {

@@ -31,7 +31,8 @@ impl BufferHarness {
 
 impl EngineUnderTest for BufferHarness {
     fn open(&mut self) -> Arc<dyn Engine> {
-        Arc::new(BufferedEngine::new(self.below.open(), &TABLES, self.options).unwrap())
+        let engine = BufferedEngine::new(self.below.open(), &TABLES, self.options).unwrap();
+        Arc::new(engine.with_filter(&TABLES, ByteSize::new(64)))
     }
 
     fn close_and_reopen(&mut self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
@@ -138,6 +139,42 @@ fn overwritten_rows_do_not_reach_the_engine_below() {
     (0..9).try_for_each(|number| put(&engine, number % 3)).unwrap();
     engine.flush().unwrap();
     assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [3]);
+}
+
+#[test]
+fn rows_that_come_and_go_within_a_layer_leave_no_tombstones() {
+    let (engine, sizes, permit) = gated();
+    drop(permit);
+    let engine = engine.with_filter(&TABLES, ByteSize::kib(4));
+    for (put_keys, deleted) in [(0..5, 1..5), (5..9, 0..8_u32)] {
+        put_keys.into_iter().try_for_each(|key| put(&engine, key)).unwrap();
+        let mut batch = WriteBatch::new();
+        deleted.for_each(|key| batch.delete(TABLES[0], key.to_be_bytes()));
+        engine.write(&batch).and_then(|()| engine.flush()).unwrap();
+    }
+    assert_eq!((sizes.try_iter().collect::<Vec<_>>(), count(&engine)), (vec![1, 2], 1));
+}
+
+#[test]
+fn a_filter_is_built_over_stored_keys_and_again_when_they_have_changed() {
+    let below = MemoryEngine::new(&TABLES);
+    (0..100).try_for_each(|key| put(&below, key)).unwrap();
+    let options = BufferOptions { layer_size: LAYER_SIZE, spills_in_background: false };
+    let engine = BufferedEngine::new(Arc::new(below.clone()), &TABLES, options).unwrap();
+    let engine = engine.with_filter(&TABLES, ByteSize::kib(2));
+    let get = |key: u32| engine.get(TABLES[0], &key.to_be_bytes());
+    let mut lookups = 0;
+    for oldest in 0..5_000_u32 {
+        let mut batch = WriteBatch::new();
+        batch.delete(TABLES[0], oldest.to_be_bytes());
+        put(&engine, oldest + 100).and_then(|()| engine.write(&batch)).unwrap();
+        assert!([1, 30, 60].iter().all(|age| get(oldest + age).unwrap().is_some()));
+        below.corrupt_next_read();
+        lookups += usize::from(get(u32::MAX - oldest).is_err());
+        let _ends_the_fault = below.get(TABLES[0], b"");
+    }
+    assert!(lookups < 1_000, "{lookups} absent keys were looked up");
+    assert_eq!(count(&engine), 100);
 }
 
 #[test]

@@ -131,12 +131,11 @@ fn an_interrupted_ingestion_without_one_of_its_files_is_corruption() {
 }
 
 #[test]
-fn a_table_that_is_seldom_read_is_merged_later() {
-    let files_count = |seldom_read: &[Table], ingestions: usize| {
+fn a_scattered_table_is_merged_later() {
+    let files_count = |scattered: &[Table], ingestions: usize| {
         let folder = tempfile::tempdir().unwrap();
         let options = RocksOptions::default();
-        let engine =
-            RocksEngine::open_tuned(folder.path(), &[FIRST], seldom_read, options).unwrap();
+        let engine = RocksEngine::open_tuned(folder.path(), &[FIRST], scattered, options).unwrap();
         let begun = Instant::now();
         for _ in 0..ingestions {
             engine.write_sorted(&OPS[1..2]).unwrap();

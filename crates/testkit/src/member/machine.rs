@@ -32,7 +32,10 @@ fn as_opened(engine: &MemoryEngine, limits: &Limits) -> Result<Arc<dyn Engine>, 
     }
     let layer_size = ByteSize::new(limits.recent_events_size);
     let options = BufferOptions { layer_size, spills_in_background: false };
-    Ok(Arc::new(BufferedEngine::new(engine, TABLES, options)?))
+    Ok(Arc::new(
+        BufferedEngine::new(engine, TABLES, options)?
+            .with_filter(quorate_mvcc::FILTERED_TABLES, layer_size),
+    ))
 }
 
 /// The state machine of one incarnation of a member.

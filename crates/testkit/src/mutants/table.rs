@@ -307,6 +307,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M484, M, "", "mvcc/src/apply/follow_up.rs", Platform),
     recipe(Mutant::M485, M, "", "client/src/client/typed/index/writing.rs", Platform),
     recipe(Mutant::M486, M, "", "client/src/client/typed/fields.rs", Platform),
+    row(Mutant::M487, M, "", "storage/src/buffer/filter.rs"),
+    recipe(Mutant::M488, M, "", "mvcc/src/keys/fronts.rs", Together),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

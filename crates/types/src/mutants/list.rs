@@ -589,10 +589,14 @@ mutants! {
     M482,
     /// A runner that is dropped keeps its claims.
     M483,
-/// A value that is put without its index gets no mark.
-M484,
-/// A find in a transaction does not conflict with a put that lacks its index.
-M485,
-/// A put erases the fields that its type lacks.
-M486,
+    /// A value that is put without its index gets no mark.
+    M484,
+    /// A find in a transaction does not conflict with a put that lacks its index.
+    M485,
+    /// A put erases the fields that its type lacks.
+    M486,
+    /// The filter of a write buffer is used before it has all stored keys.
+    M487,
+    /// The remembered first keys of a queue miss a new job.
+    M488,
 }
