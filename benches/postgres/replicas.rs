@@ -1,0 +1,71 @@
+//! Three default replicas over TCP with a shared secret, with callers at all of them.
+
+use std::time::{Duration, Instant};
+
+use quorate::recipes::Jobs;
+use quorate::{Config, Error, Replica, Replicas, Security};
+use quorate_benches::error::Outcome;
+use quorate_benches::folder::data_folder;
+use quorate_benches::process::cpu_time;
+use quorate_types::SplitMix64;
+use tempfile::TempDir;
+use tokio::task::JoinSet;
+
+use crate::Load;
+use crate::distance::Distance;
+use crate::ports::free_port;
+
+pub(crate) struct ReplicaSet {
+    replicas: Vec<Replica>,
+    seeds: SplitMix64,
+    _folder: TempDir,
+}
+
+impl ReplicaSet {
+    pub(crate) fn start(distance: Distance) -> Outcome<Self> {
+        let folder = data_folder(&std::env::temp_dir())?;
+        let ports = [free_port(), free_port(), free_port()];
+        let address = |port: u16| format!("127.0.0.1:{port}");
+        let outer = ports.iter().map(|port| distance.to(*port).map(address));
+        let outer: Vec<String> = outer.collect::<Result<_, _>>()?;
+        let mut replicas = Vec::new();
+        for (port, at) in ports.into_iter().zip(&outer) {
+            let config =
+                Config::new(folder.path().join(port.to_string())).at(at).listen(address(port));
+            let config = config.over_tcp(Security::shared_secret(SECRET));
+            replicas.push(Replica::start(config, Replicas::list(outer.clone()))?);
+        }
+        replicas.iter().try_for_each(|replica| replica.on_ready().wait())?;
+        Ok(Self { replicas, seeds: SplitMix64::new(1), _folder: folder })
+    }
+
+    /// Returns the calls a second, and the processor time of one. A failed call is an error.
+    pub(crate) fn run(
+        &mut self,
+        Load { workload, callers, time }: Load,
+    ) -> Outcome<(f64, Duration)> {
+        let runtime = tokio::runtime::Runtime::new()?;
+        let used = || cpu_time(None).ok_or("the processor time is unknown");
+        let used_before = used()?;
+        let begun = Instant::now();
+        let mut tasks = JoinSet::new();
+        for replica in self.replicas.iter().cycle().take(callers as usize) {
+            let db = replica.client();
+            let mut random = SplitMix64::new(self.seeds.draw());
+            let caller = async move {
+                let jobs = Jobs::json(&db, "jobs");
+                let mut count = 0;
+                while begun.elapsed() < time {
+                    workload.call(&db, &jobs, random.draw()).await?;
+                    count += 1;
+                }
+                Ok::<u32, Error>(count)
+            };
+            tasks.spawn_on(caller, runtime.handle());
+        }
+        let count: u32 = runtime.block_on(tasks.join_all()).into_iter().sum::<Result<_, _>>()?;
+        Ok((f64::from(count) / begun.elapsed().as_secs_f64(), (used()? - used_before) / count))
+    }
+}
+
+const SECRET: &str = "the secret of this benchmark alone";
