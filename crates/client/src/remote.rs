@@ -106,6 +106,19 @@ impl Connector {
     /// Starts the client, and completes when a member has accepted it. Its threads end when all its
     /// handles are dropped.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{ClientCredentials, Connector, Error};
+    /// # async fn example(secret: String) -> Result<(), Error> {
+    /// let db = Connector::new(["shop-peers:2380"], ClientCredentials::secret(secret))
+    ///     .zone("eu-west-1a")
+    ///     .timeout(Duration::from_secs(3))
+    ///     .connect()
+    ///     .await?;
+    /// db.put("greeting", "hello").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Error::Remote`](crate::Error::Remote) if the credentials are invalid, if all addresses

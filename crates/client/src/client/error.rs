@@ -126,6 +126,9 @@ impl Error {
     /// Returns whether the same request may succeed later, without reopening the member. If
     /// [`Self::is_outcome_unknown`] holds for a write, a retry may carry it out twice.
     ///
+    /// It is false for [`RecipeError::TooManyConflicts`], although a later call may succeed: the
+    /// transaction has used all its attempts, and repeating it at once adds to the contention.
+    ///
     /// ```
     /// use quorate::Error;
     /// assert!(Error::Overloaded.is_retryable());

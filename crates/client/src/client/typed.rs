@@ -200,6 +200,15 @@ impl<T: Serialize, E: Encoding> Typed<T, E> {
 
     /// Stores a value that is deleted after `ttl`; see [`put_with_ttl`](crate::put_with_ttl).
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # async fn example(db: &Client, token: &str, user_id: u64) -> Result<(), Error> {
+    /// let logins = db.typed::<u64>("logins/");
+    /// logins.put_with_ttl(token, &user_id, Duration::from_secs(30 * 60)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::put`] and [`Client::put_with_ttl`].

@@ -23,6 +23,18 @@ impl Replica {
     /// [`Self::shutdown`]. Handlers, and then responses, have a third of the
     /// [grace period](crate::Replicas::grace_period). Needs the feature `axum`.
     ///
+    /// ```
+    /// # use quorate::{Config, Replica, Replicas};
+    /// # async fn example(config: Config) -> Result<(), Box<dyn std::error::Error>> {
+    /// # let (routes, sigterm) = (axum::Router::new(), async {});
+    /// let listener = tokio::net::TcpListener::bind("0.0.0.0:8080").await?;
+    /// let replica = Replica::start(config, Replicas::dns("http://shop-peers:8080/quorate"))?;
+    /// let app = routes.with_state(replica.client());
+    /// // Do not await `on_ready` first: the replicas reach each other through this server.
+    /// replica.serve(listener, app, sigterm).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Those of [`Self::on_stop`].

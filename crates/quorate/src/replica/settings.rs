@@ -47,18 +47,48 @@ impl Replicas {
     /// Finds the replicas by a DNS name with a record for each, such as that of a headless service
     /// or of a Compose service. `address` is `name:port`, or `http://name:port/quorate` on the
     /// application's port. A replica is reached at its IP address.
+    ///
+    /// ```
+    /// # use quorate::{Config, Replica, Replicas};
+    /// # async fn example(config: Config) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Replica::start(config, Replicas::dns("shop-peers:2380"))?;
+    /// replica.on_ready().await?;
+    /// replica.client().put("greeting", "hello").await?;
+    /// replica.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn dns(address: impl Into<String>) -> Self {
         Self::of(Source::Dns(address.into()))
     }
 
     /// Finds the pods of the StatefulSet that this process runs in. `service` is the address of its
     /// headless service, in the forms of [`Self::dns`]. A replica is reached at its pod's name.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Config, Replica, Replicas};
+    /// # async fn example(config: Config) -> Result<(), Box<dyn std::error::Error>> {
+    /// // The pods have `terminationGracePeriodSeconds: 60`.
+    /// let pods = Replicas::stateful_set("shop-peers:2380").grace_period(Duration::from_secs(60));
+    /// let replica = Replica::start(config, pods)?;
+    /// replica.on_ready().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn stateful_set(service: impl Into<String>) -> Self {
         Self::of(Source::StatefulSet(service.into()))
     }
 
     /// Finds the replicas at fixed addresses, which every replica gets in the same order. A replica
     /// has the one that belongs to its machine, unless [`Config::at`] names another.
+    ///
+    /// ```
+    /// # use quorate::{Config, Replica, Replicas};
+    /// # async fn example(config: Config) -> Result<(), Box<dyn std::error::Error>> {
+    /// let machines = Replicas::list(["10.0.0.1:2380", "10.0.0.2:2380", "10.0.0.3:2380"]);
+    /// let replica = Replica::start(config, machines.name("shop"))?;
+    /// replica.on_ready().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn list(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::of(Source::List(addresses.into_iter().map(Into::into).collect()))
     }

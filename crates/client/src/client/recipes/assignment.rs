@@ -86,6 +86,19 @@ impl Assignment {
     /// Joins under the name that [`Shards::owner_of`] returns, such as an address. The shards
     /// arrive moments later.
     ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Assignment;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # fn spawn_poller(_: quorate::recipes::Shard) {}
+    /// let shards = Assignment::new(db, "feeds", 64).join("10.0.0.1:8080").await?;
+    /// while let Some(shard) = shards.next().await? {
+    ///     // The task works until `shard.revoked()` completes, and then drops the shard.
+    ///     spawn_poller(shard);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::InvalidSetting`] or [`RecipeError::CountsDiffer`] for the count, and the
@@ -115,6 +128,19 @@ impl Shards {
 
     /// Returns where a key belongs, and waits while its shard moves. It mostly reads from memory,
     /// and also works after this replica has left.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::{ShardRoute, Shards};
+    /// # async fn example(shards: &Shards) -> Result<(), Error> {
+    /// # async fn refresh(_: &quorate::recipes::Shard, _: &str) -> Result<(), Error> { Ok(()) }
+    /// # async fn forward(_: &str, _: &str) -> Result<(), Error> { Ok(()) }
+    /// match shards.route("feed-7").await? {
+    ///     ShardRoute::Here(shard) => refresh(&shard, "feed-7").await?,
+    ///     ShardRoute::There(address) => forward(&address, "feed-7").await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -197,6 +197,20 @@ impl Delivery {
 
     /// Does the same as [`Self::run`] with a handler that returns a future.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # async fn publish(_: &[u8], _: i64) -> std::io::Result<()> { Ok(()) }
+    /// // A change may arrive twice. The receiver recognizes it by its key and revision.
+    /// Delivery::new(db, "deliveries/broker", "orders/")
+    ///     .timeout(Duration::from_secs(10))
+    ///     .run_async(|event| async move { publish(&event.kv.key, event.kv.mod_revision).await })
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::run`].
@@ -218,6 +232,19 @@ impl Delivery {
     }
 
     /// Returns how far the stored position is behind the store. Any member can ask.
+    ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # use quorate::recipes::Delivery;
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let delivery = Delivery::new(&db, "deliveries/broker", "orders/");
+    /// delivery.create().await?;
+    /// db.put("orders/17", "paid").await?;
+    /// assert_eq!(delivery.lag().await?.changes, 1);
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -250,6 +277,17 @@ impl Delivery {
     }
 
     /// Returns the oldest 100 changes that were moved aside. They stay until [`Self::discard`].
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(delivery: &Delivery) -> Result<(), Error> {
+    /// for change in delivery.failed().await? {
+    ///     eprintln!("{:?} was not delivered: {}", change.event.kv.key, change.error);
+    ///     delivery.discard(&change).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -164,6 +164,21 @@ impl<T> Jobs<T> {
 
     /// Removes a job in any state; its worker loses the claim. Returns whether it existed.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # use quorate::recipes::Jobs;
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let reminders = Jobs::new(&db, "jobs/reminders");
+    /// let id = reminders.enqueue_after(&"invoice-17".into(), Duration::from_secs(86_400)).await?;
+    /// // The invoice is paid before the day is over.
+    /// assert!(reminders.cancel(&id).await?);
+    /// assert!(reminders.status(&id).await?.is_none());
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
@@ -175,6 +190,15 @@ impl<T> Jobs<T> {
     }
 
     /// Counts the jobs in each state.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// let counts = mails.counts().await?;
+    /// println!("{} mails wait, and {} have failed for good", counts.ready, counts.dead);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -97,6 +97,18 @@ impl<I: Send + Unpin + 'static> Runner<I> {
 
     /// Also stops when `signal` completes. A [worker](crate::Connector) needs that, because it has
     /// no shutdown of its own. Await the runner before the process ends.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// # async fn send(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// # let sigterm = async {};
+    /// let runner = mails.runner().until(sigterm).grace_period(Duration::from_secs(10));
+    /// runner.run(async |job| send(job.payload()).await).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn until(self, signal: impl Future + Send + 'static) -> Self {
         Self { signal: Some(Box::pin(async { drop(signal.await) })), ..self }
     }
@@ -116,6 +128,17 @@ impl<I: Send + Unpin + 'static> Runner<I> {
     ///
     /// After the signal it returns when all work is given back. After a shutdown it returns when
     /// the replica has stopped. Dropping the call gives all work back at once.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// # async fn send(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// let runner = mails.runner().concurrency(8).timeout(Duration::from_secs(60));
+    /// runner.run(async |job| send(job.payload()).await).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -73,6 +73,16 @@ impl Schedule {
     /// repeated ticks once. A time is fixed unless its seconds, minutes or hours have
     /// a `*` or a `/`.
     ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Schedule;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # async fn send_report(_: std::time::SystemTime) -> std::io::Result<()> { Ok(()) }
+    /// let weekdays = Schedule::cron(db, "schedules/report", "30 6 * * MON-FRI", "Europe/Berlin")?;
+    /// weekdays.runner().run(async |tick| send_report(tick.time()).await).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::InvalidSetting`] if the expression or the zone is invalid, or never matches.
@@ -132,6 +142,18 @@ impl Schedule {
     ///
     /// A tick that has failed runs again after the [claim timeout](Self::claim_timeout). That wait
     /// doubles up to an hour. It does not delay the next tick, except with [`MissedTicks::RunAll`].
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Schedule;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # async fn remove_old_carts() -> std::io::Result<()> { Ok(()) }
+    /// // Every replica runs this code, and one of them gets each tick.
+    /// let hourly = Schedule::every(db, "schedules/cleanup", Duration::from_secs(3_600));
+    /// hourly.runner().run(async |_tick| remove_old_carts().await).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn runner(&self) -> Runner<Tick> {
         Runner::new(&self.client, self.clone())
     }

@@ -69,6 +69,21 @@ impl AsyncTransaction {
 
     /// Stores a value, and updates the indexes of the collection. It counts as one write.
     ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let stock = db.typed::<u32>("stock/");
+    /// db.transact(async |tx| {
+    ///     let count = tx.get(&stock, "boots").await?.unwrap_or(0);
+    ///     tx.put(&stock, "boots", &(count + 12)).await
+    /// })
+    /// .await?;
+    /// assert_eq!(stock.get("boots").await?.map(|entry| entry.value), Some(12));
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::NotUnique`], [`Error::Malformed`] if the value could not be read back, and

@@ -56,6 +56,20 @@ impl<T, E> Typed<T, E> {
 impl<T, E> Indexed<T, E> {
     /// Adds an index, or replaces that with the same name. `term` returns a `String`, or an
     /// `Option` if some values have no entry. It must depend on the value alone.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Order {
+    ///     state: String,
+    /// }
+    ///
+    /// let orders = db.typed::<Order>("orders/all/").indexed("orders/by/")?;
+    /// let orders = orders.index("state", |order| order.state.clone());
+    /// orders.put("17", &Order { state: "paid".to_owned() }).await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn index<R: Into<Option<String>>>(
         self,

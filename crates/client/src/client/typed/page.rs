@@ -150,6 +150,16 @@ impl PageQuery {
 impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     /// Reads a page of the values.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::typed::{PageQuery, Typed};
+    /// # async fn example(stock: &Typed<u32>, cursor: &str) -> Result<(), Error> {
+    /// // The cursor comes from the response to the previous request.
+    /// let page = stock.page(PageQuery::first(50).after(cursor)).await?;
+    /// println!("{:?}, continued after {:?}", page.entries, page.cursor());
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::list`].

@@ -26,6 +26,17 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     /// Reads a page of the values that have `term` in an index. The result is complete: while the
     /// index is built, the call waits up to its timeout.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::typed::{Indexed, PageQuery};
+    /// # async fn example(orders: &Indexed<String>) -> Result<(), Error> {
+    /// let page = orders.find("state", "paid", PageQuery::first(100)).await?;
+    /// for order in page.entries {
+    ///     println!("order {} can be shipped", order.name);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::IndexNotReady`], [`RecipeError::InvalidSetting`] for an unknown index or one
@@ -52,6 +63,22 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
 
     /// Reads a page of the values that have some terms in a [sorted index](Self::sorted_index), in
     /// the order of these. A value with several of them comes once, at its first one.
+    ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # use quorate::typed::PageQuery;
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let stock = db.typed::<u32>("stock/all/").indexed("stock/by/")?;
+    /// let stock = stock.sorted_index("count", |count| *count);
+    /// stock.put("boots", &3).await?;
+    /// stock.put("socks", &80).await?;
+    /// let scarce = stock.find_range("count", ..10, PageQuery::first(100)).await?;
+    /// assert_eq!(scarce.entries.len(), 1);
+    /// assert_eq!(scarce.entries[0].name, "boots");
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
     ///

@@ -86,6 +86,19 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     ///
     /// If the call is dropped, a job that it has just got is released.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// # async fn send(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// let job = mails.claim().await?;
+    /// match send(job.payload()).await {
+    ///     Ok(()) => job.acknowledge().await?,
+    ///     Err(error) => job.fail(error).await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`RecipeError::ZeroCount`] or [`KvError::InvalidTtl`](crate::error::KvError::InvalidTtl) for

@@ -52,6 +52,17 @@ impl<T> Jobs<T> {
 
     /// Makes a dead job ready, with all its attempts. Returns whether it was dead.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// // The mail server works again, so the oldest 100 dead jobs get new attempts.
+    /// for dead in mails.dead("", 100).await? {
+    ///     mails.revive(&dead.id).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Client::put`](crate::Client::put).

@@ -120,6 +120,18 @@ impl<'de> serde::Deserialize<'de> for JobTicket {
 impl<T> Jobs<T> {
     /// Adds a job, and returns its id.
     ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # use quorate::recipes::Jobs;
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let mails = Jobs::new(&db, "jobs/mails");
+    /// let id = mails.enqueue(&"welcome".into()).await?;
+    /// assert_eq!(mails.claim().await?.id(), id);
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::enqueue_after`].
@@ -138,6 +150,17 @@ impl<T> Jobs<T> {
     }
 
     /// Adds a job with a group, a unique key or a delay.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::{JobOptions, Jobs};
+    /// # async fn example(hooks: &Jobs) -> Result<(), Error> {
+    /// // The webhooks of one customer are sent one at a time, in order.
+    /// let options = JobOptions::default().group("customer-7", 1);
+    /// hooks.enqueue_with(&"paid".into(), &options).await?;
+    /// hooks.enqueue_with(&"shipped".into(), &options).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -215,6 +238,19 @@ impl<T> Jobs<T> {
 
 impl AsyncTransaction {
     /// Adds a job if the transaction commits.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(db: &Client, receipts: &Jobs) -> Result<(), Error> {
+    /// // The order and its job are stored together, or not at all.
+    /// db.transact(async |tx| {
+    ///     tx.write(quorate::put("orders/17", "paid"));
+    ///     tx.enqueue(receipts, &"orders/17".into())
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -89,6 +89,20 @@ impl<T> Job<T> {
 
     /// Lets the claim last for `timeout` from now.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// # async fn upload(_: &[u8]) -> Result<(), Error> { Ok(()) }
+    /// for part in job.payload().chunks(64 * 1024) {
+    ///     job.extend(Duration::from_secs(60)).await?;
+    ///     upload(part).await?;
+    /// }
+    /// job.acknowledge().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`KvError::InvalidTtl`]; see also [`Job`].
@@ -107,6 +121,17 @@ impl<T> Job<T> {
 
     /// Lets the job return after `delay`. The attempt does not count. While other jobs are ready,
     /// postponed ones get a quarter of the claims.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Job;
+    /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
+    /// if db.get("mails/paused").await?.is_some() {
+    ///     return job.postpone(Duration::from_secs(60)).await;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -157,6 +182,20 @@ impl<T> Job<T> {
 impl AsyncTransaction {
     /// [Requires](Self::require) that the claim is still valid, and removes the job. So the
     /// transaction takes effect once for the job.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Job;
+    /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
+    /// // The sale counts once, even if the job runs twice.
+    /// db.transact(async |tx| {
+    ///     tx.write(quorate::add("sales", 1));
+    ///     tx.acknowledge(job);
+    ///     Ok::<_, Error>(())
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn acknowledge<T>(&mut self, job: &Job<T>) {
         self.require(job.held());
         self.unsent.push(job.claim.claim.prepare_ending());

@@ -44,6 +44,17 @@ pub enum JobState {
 impl<T> Jobs<T> {
     /// Reads the state of a job; `None` if it is done, was cancelled, or has never existed.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(exports: &Jobs, id: &str) -> Result<(), Error> {
+    /// match exports.status(id).await? {
+    ///     Some(status) => println!("{:?} after {} attempts", status.state, status.attempts),
+    ///     None => println!("the export is not in the queue"),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).

@@ -108,6 +108,18 @@ impl Tick {
 
     /// Returns a transaction that completes the tick if the claim is still valid. Operations that
     /// the caller adds to it take effect once for the tick.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Schedule;
+    /// # async fn example(daily: &Schedule) -> Result<(), Error> {
+    /// let tick = daily.next().await?;
+    /// let response = tick.completing().then(quorate::add("credits", 100)).commit().await?;
+    /// if !response.succeeded {
+    ///     println!("the claim was lost, so this attempt has added nothing");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn completing(&self) -> Txn {
         self.claimed.completing().carrying(self.claimed.claim.prepare_ending())
     }

@@ -34,6 +34,22 @@ pub struct AsyncTransaction {
 impl AsyncTransaction {
     /// Reads the value of `key`; `None` if it does not exist.
     ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let reserve = db.transact(async |tx| {
+    ///     let is_free = tx.read("seats/12a").await?.is_none();
+    ///     if is_free {
+    ///         tx.write(quorate::put("seats/12a", "booking-17"));
+    ///     }
+    ///     Ok::<_, Error>(is_free)
+    /// });
+    /// assert!(reserve.await?.value);
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
@@ -63,6 +79,20 @@ impl AsyncTransaction {
     /// Reads all keys that start with `prefix`, in ascending order, with their values. A key that
     /// is created or deleted in the meantime is a conflict, just as a changed one.
     /// It counts as one read.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// // An account gets at most five devices, even if several register at once.
+    /// db.transact(async |tx| {
+    ///     if tx.read_prefix("devices/account-7/").await?.len() < 5 {
+    ///         tx.write(quorate::put("devices/account-7/tablet", "active"));
+    ///     }
+    ///     Ok::<_, Error>(())
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -176,6 +206,20 @@ impl AsyncTransaction {
     /// Commits only if a comparison holds for the state before this transaction, such as the fence
     /// [`Guard::held`](crate::recipes::Guard::held). Otherwise the transaction fails with
     /// [`RecipeError::RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Shard;
+    /// # async fn example(db: &Client, shard: &Shard) -> Result<(), Error> {
+    /// // A replica that has lost the shard cannot overwrite the position of the next owner.
+    /// db.transact(async |tx| {
+    ///     tx.require(shard.held());
+    ///     tx.write(quorate::put(format!("positions/{}", shard.number()), "4711"));
+    ///     Ok::<_, Error>(())
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn require(&mut self, compare: Compare) {
         self.state.get_mut().draft.requirements.push(compare);
     }
