@@ -2,7 +2,10 @@
 
 mod counting;
 mod properties;
+mod services;
 mod subject;
+#[path = "../../../benches/postgres/workloads.rs"]
+mod workloads;
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::CommandResponse;

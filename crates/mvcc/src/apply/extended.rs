@@ -198,7 +198,9 @@ impl Execution<'_, '_> {
         let is_computed = options.is_next || options.addition.is_some();
         Ok((is_computed && self.room.is_wanted()).then(|| {
             let value = options.addition.map(|_| put.value.clone()).unwrap_or_default();
-            let kvs = vec![KeyValue { key: put.key.clone(), value, ..current.without_value() }];
+            // Copied, so that a response does not keep its log entry in memory.
+            let kvs =
+                vec![KeyValue { key: put.key.to_vec().into(), value, ..current.without_value() }];
             RangeResponse { header: self.header(), kvs, more: false, count: 1 }
         }))
     }

@@ -75,7 +75,7 @@ impl Execution<'_, '_> {
                 value = old.value(&record);
             }
             if request.prev_kv {
-                prev_kv = self.reserve(old.key_value(key.clone(), &record))?;
+                prev_kv = self.reserve(old.key_value(key.to_vec().into(), &record))?;
             }
             let end = VersionRow(revision.main, self.end_timer(key, old)?);
             self.changeset.add_version(key, old.revision, end);
@@ -152,7 +152,8 @@ impl Execution<'_, '_> {
             (doomed, rest) = self.doomed(span, request.prev_kv)?;
             for KeyToDelete { key, header, record } in doomed {
                 if request.prev_kv
-                    && let Some(kv) = self.reserve(header.key_value(key.clone(), &record))?
+                    && let Some(kv) =
+                        self.reserve(header.key_value(key.to_vec().into(), &record))?
                     && !self.room.is_futile(listed_size)
                 {
                     listed_size += kv.key.len() + kv.value.len();
@@ -264,7 +265,12 @@ impl Execution<'_, '_> {
         let response = match &op.request {
             Some(OpRequest::Range(request)) => {
                 let head = Head { revision: self.revision(), ..*self.head };
-                OpResponse::Range(range(&*self.changeset, &head, request, &mut self.room)?)
+                let mut found = range(&*self.changeset, &head, request, &mut self.room)?;
+                // Copied, so that a response does not keep its log entry in memory.
+                if let [only] = &mut found.kvs[..] {
+                    only.key = only.key.to_vec().into();
+                }
+                OpResponse::Range(found)
             }
             Some(OpRequest::Put(request)) => OpResponse::Put(self.put(request)?),
             Some(OpRequest::DeleteRange(request)) => {

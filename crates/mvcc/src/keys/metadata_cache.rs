@@ -21,6 +21,8 @@ pub(crate) struct MetadataCache {
     slots: Vec<Option<CacheEntry>>,
     entries_count: usize,
     slots_max: usize,
+    /// The insertions of keys that were written once.
+    first_versions: u64,
 }
 
 /// What other threads know and want of the writer's cache, in bytes.
@@ -55,6 +57,7 @@ const KEY_SIZE_USUAL: usize = 48;
 
 /// The number of slots in a row. With four, few keys are evicted before the table is full.
 const WAYS: usize = 4;
+const FIRST_VERSIONS_PER_PICK: u64 = 7;
 
 /// The largest memory of an entry: its slot, its key and the overhead of the allocator.
 const ENTRY_SIZE_MAX: usize = size_of::<Option<CacheEntry>>() + KEY_LEN_MAX + 16;
@@ -64,7 +67,7 @@ impl MetadataCache {
     pub(crate) fn new(size: ByteSize) -> Self {
         let entries = usize::try_from(size.bytes()).unwrap_or(usize::MAX) / ENTRY_SIZE_MAX;
         let rows_max = (entries / WAYS).checked_ilog2().map_or(0, |bits| 1 << bits);
-        Self { slots: Vec::new(), entries_count: 0, slots_max: rows_max * WAYS }
+        Self { slots: Vec::new(), entries_count: 0, slots_max: rows_max * WAYS, first_versions: 0 }
     }
 
     /// Returns the cached version of a key: `Some(None)` if the key does not exist, `None` if it is
@@ -141,10 +144,14 @@ impl MetadataCache {
     fn insert(&mut self, entry: CacheEntry) {
         let start = self.row(entry.checksum);
         let row = &mut self.slots[start..start + WAYS];
-        let is_overwritten = entry.header.is_some_and(|it| it.attributes.version > 1);
+        let version = entry.header.map_or(0, |it| it.attributes.version);
+        self.first_versions += u64::from(version == 1);
+        // A key that is only compared returns after each eviction, until it is picked.
+        let stays = version > 1
+            || version == 1 && self.first_versions.is_multiple_of(FIRST_VERSIONS_PER_PICK);
         let slot = row.iter().position(Option::is_none).unwrap_or(WAYS - 1);
         self.entries_count += usize::from(row[slot].replace(entry).is_none());
-        row[..=slot].rotate_right(is_overwritten.into());
+        row[..=slot].rotate_right(stays.into());
     }
 
     /// Doubles the number of rows.
@@ -222,6 +229,18 @@ mod tests {
             assert_eq!(known, (first..=key).collect::<Vec<u8>>());
         }
         assert_eq!((headers.slots.len(), headers.entries_count), (WAYS, WAYS));
+    }
+
+    #[test]
+    fn keys_that_are_written_once_and_read_often_get_all_slots() {
+        let mut headers = headers(1);
+        (0..4).for_each(|key| headers.set(&[key], header(2)));
+        let first = LiveHeader::new(
+            Revision::new(3, 0),
+            Attributes { version: 1, ..Attributes::default() },
+        );
+        (4..8).cycle().take(200).for_each(|key| headers.set(&[key], Some(first)));
+        assert!((4..8).all(|key| headers.get(&[key]).is_some()));
     }
 
     #[test]

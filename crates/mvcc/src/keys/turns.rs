@@ -143,7 +143,7 @@ fn wait_behind(waiters: &[TurnWaiter], key: &Bytes) -> Option<TurnWait> {
         ahead += 1;
         wait_ms = TURN_MS_MAX.min(waiter.needs_ms.saturating_add(wait_ms));
     }
-    (ahead > 0).then(|| TurnWait { key: key.clone(), ahead, wait_ms })
+    (ahead > 0).then(|| TurnWait { key: Bytes::copy_from_slice(key), ahead, wait_ms })
 }
 
 /// Returns the keys for which a transaction takes turns.

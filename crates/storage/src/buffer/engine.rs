@@ -245,6 +245,15 @@ impl WriteBuffer {
         });
     }
 
+    fn drop_filter(&self, builder: &mut Option<FilterBuilder>) {
+        if builder.take().is_some() {
+            let mut settings = self.filtering.lock();
+            self.publish(|layers| layers.filter = None);
+            settings.taken = 0;
+            settings.resize(&*self.below);
+        }
+    }
+
     /// Begins a filter if `frozen` shows that the engine is busy, and takes a step in building it.
     fn prepare_filter(&self, builder: &mut Option<FilterBuilder>, frozen: &Layer) {
         let mut settings = self.filtering.lock();
@@ -365,6 +374,12 @@ impl Engine for BufferedEngine {
         let mut settings = self.shared.filtering.lock();
         *settings = FilterSettings { cache, write_buffer, ..*settings };
         settings.resize(&*self.shared.below);
+        let is_too_large = settings.taken > settings.filter_size();
+        drop(settings);
+        // A spill may wait for the disk. The next one checks the size, too.
+        if is_too_large && let Some(mut builder) = self.shared.spilling.try_lock() {
+            self.shared.drop_filter(&mut builder);
+        }
     }
 
     fn reclaim(&self) {
@@ -397,7 +412,7 @@ impl Restore for BufferedRestore {
         let _writer = buffer.writer.lock();
         let mut builder = buffer.spilling.lock();
         buffer.latch.check_restorable()?;
-        *builder = None;
+        buffer.drop_filter(&mut builder);
         let base = below.commit().and_then(|()| buffer.below.view());
         let base = base.map_err(|cause| buffer.latch.stop(cause))?;
         let active = buffer.current().active.successor();

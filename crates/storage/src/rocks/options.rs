@@ -109,6 +109,8 @@ impl DbOptions {
         database.set_atomic_flush(true);
         database.set_paranoid_checks(true);
         database.create_missing_column_families(true);
+        // With 64 shards, a few files in the same one would close each other all the time.
+        database.set_table_cache_num_shard_bits(1);
         database.set_max_open_files(count(options.open_files_max));
         database.set_max_background_jobs(count(options.background_jobs_max));
         // By default, RocksDB opens table files on 16 threads, and aborts the process if it cannot
@@ -171,9 +173,12 @@ impl DbOptions {
             options.set_level_zero_file_num_compaction_trigger(SCATTERED_FILES);
             options.set_max_bytes_for_level_base(SCATTERED_LEVEL_SIZE.min(4 * self.file_size));
             options.set_max_bytes_for_level_multiplier(SCATTERED_LEVEL_GROWTH);
-            options.set_target_file_size_base((SCATTERED_LEVEL_SIZE / 2).min(self.file_size));
-            // A large table must not need more files than can stay open.
-            options.set_target_file_size_multiplier(1 + i32::from(self.file_size == FILE_SIZE_MAX));
+            // Small files must grow with the levels, or too many are open. A small disk has no room
+            // for that.
+            if self.file_size == FILE_SIZE_MAX {
+                options.set_target_file_size_base(SCATTERED_LEVEL_SIZE / 2);
+                options.set_target_file_size_multiplier(2);
+            }
         }
         options
     }

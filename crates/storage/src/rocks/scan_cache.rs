@@ -21,6 +21,7 @@ pub(super) struct ScanCache {
     content: RwLock<CachedPages>,
     /// The number of gaps that scans have entered.
     gap_count: AtomicU64,
+    sample_count: AtomicU64,
 }
 
 struct CachedPages {
@@ -47,6 +48,7 @@ impl ScanCache {
         Self {
             content: RwLock::new(CachedPages { tables: BTreeMap::new(), room }),
             gap_count: AtomicU64::new(0),
+            sample_count: AtomicU64::new(0),
         }
     }
 
@@ -137,6 +139,7 @@ impl<Open, Rows> CachedScan<'_, Open, Rows> {
     fn offer(&mut self, is_complete: bool) {
         if let Some(gap) = &mut self.gap
             && let Some(rows) = gap.sample.take().filter(|_| is_complete)
+            && self.cache.sample_count.fetch_add(1, Ordering::Relaxed) < SAMPLES_MAX
         {
             return self.cache.offer(self.table, &gap.range, Some(rows));
         }
@@ -242,6 +245,8 @@ const LONG_SCAN_ROWS: usize = 16;
 
 /// So only one of so many short scans leaves a page.
 const GAPS_PER_SAMPLE: u64 = 64;
+/// Scans that are never repeated must not fill the cache.
+const SAMPLES_MAX: u64 = 64;
 const SAMPLED_ROW_SIZE_MAX: usize = 1 << 10;
 
 const PAGE_SIZE: usize = 64 << 10;

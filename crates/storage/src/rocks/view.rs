@@ -202,7 +202,7 @@ impl<'a> RocksCursor<'a> {
             if gave_up(&part.rows)? {
                 part = self.open(part.range, true);
                 part.rows.status()?;
-                let end = part.rows.key().map(Bytes::copy_from_slice).or(part.range.end.clone());
+                let end = part.rows.key().or(part.range.end.as_deref()).map(Bytes::copy_from_slice);
                 // Copied, so that the key does not keep the buffer of its request in memory.
                 let empty = KeyRange { start: Bytes::copy_from_slice(&part.range.start), end };
                 self.view.empty.write().entry(self.table).or_default().remember(&empty);

@@ -149,7 +149,7 @@ fn a_scattered_table_is_merged_later() {
         files.filter(|it| it.as_ref().unwrap().path().extension() == Some("sst".as_ref())).count()
     };
     assert_eq!(
-        [files_count(&[], 9), files_count(&[FIRST], 9), files_count(&[FIRST], 11)],
-        [1, 9, 1]
+        [files_count(&[], 9), files_count(&[FIRST], 7), files_count(&[FIRST], 9)],
+        [1, 7, 1]
     );
 }

@@ -10,7 +10,7 @@ use quorate_kv_api::{
     COMMANDS_VERSION, CompactionRequest, DeleteRangeRequest, KeySpan, Member, MembersFoundRequest,
     PutRequest, RangeRequest, RangeResponse, TxnRequest, prefix_end,
 };
-use quorate_mvcc::{ReadLimits, Store, TABLES};
+use quorate_mvcc::{FILTERED_TABLES, ReadLimits, Store, TABLES};
 use quorate_storage::Engine;
 use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
@@ -57,7 +57,8 @@ fn open(kind: Kind, path: &Path) -> Store {
         let below = RocksEngine::open(path, TABLES, RocksOptions::default());
         let below = Arc::new(below.expect("the folder is intact"));
         let options = BufferOptions { spills_in_background: false, ..BufferOptions::default() };
-        Arc::new(BufferedEngine::new(below, TABLES, options).expect("RocksDB has views"))
+        let buffered = BufferedEngine::new(below, TABLES, options).expect("RocksDB has views");
+        Arc::new(buffered.with_filter(FILTERED_TABLES, RocksOptions::default().block_cache_size))
     } else {
         let engine = CheckpointEngine::open(path, TABLES, CheckpointOptions::default());
         Arc::new(engine.expect("the folder is intact"))
