@@ -35,8 +35,7 @@ fn main() -> Result<(), Failure> {
     add_tenant(&db)?;
     start_work(&db)?;
 
-    let operator = replicas[0].operator().ok_or("the first replica holds no data")?;
-    let gateway = Gateway::builder_for(operator).listen("http://127.0.0.1:0");
+    let gateway = Gateway::for_replica(&replicas[0]).listen("http://127.0.0.1:0");
     let gateway = gateway.with_console(ConsoleSettings::default().writable()).serve()?;
     println!("open {}/console", gateway.urls()[0]);
     for line in std::io::stdin().lines() {

@@ -25,7 +25,8 @@ pub(crate) fn draw(rows: &[Comparison]) -> String {
     }
     format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='780' height='{}' font-size='13' \
-         font-family='sans-serif'>\n<rect width='100%' height='100%' fill='white'/>\n{body}</svg>\n",
+         font-family='sans-serif'>\n<rect width='100%' height='100%' fill='white'/>\n\
+         {body}</svg>\n",
         y + 10
     )
 }

@@ -1,4 +1,4 @@
-//! The calls of a service. The tests `allocations` and `storage_tier` count what the same calls cost.
+//! The calls of a service. The tests `allocations` and `storage_tier` count what they cost.
 
 use std::fmt;
 

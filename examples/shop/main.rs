@@ -251,12 +251,9 @@ async fn ready(State(shop): State<Shop>) -> (StatusCode, String) {
     (status, format!("{readiness}\n"))
 }
 
-/// Returns the metrics of the jobs, and those of the member if this replica has one.
+/// Returns the metrics of the jobs, and those of the replica.
 async fn metrics(State(shop): State<Shop>) -> String {
-    let mut text = match shop.replica.operator() {
-        Some(member) => member.metrics().render_prometheus(),
-        None => shop.db.work_report().render_prometheus(),
-    };
+    let mut text = shop.replica.metrics().render_prometheus();
     if shop.replica.readiness().is_ready()
         && let Ok(jobs) = shop.shipping.counts().await
     {

@@ -63,6 +63,7 @@ mod guide {
         permissions: "permissions.md",
         limits: "limits.md",
         sizing: "sizing.md",
+        monitoring: "monitoring.md",
         operations: "../../operations.md",
         security: "../../security.md",
         dead_members: "dead_members.md",

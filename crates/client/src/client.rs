@@ -60,6 +60,7 @@ pub mod observer;
 pub mod pending;
 mod refusals;
 pub mod request;
+pub(crate) mod request_counts;
 mod staleness;
 pub mod streamed;
 mod wait_line;
@@ -80,14 +81,15 @@ use crate::client::pending::Pending;
 use crate::client::staleness::LastQuorumRead;
 use crate::client::status::Status;
 
-/// A handle to one member. It is cheap to clone and can be used from any thread. Every member
-/// accepts every call: a follower forwards requests to the leader.
+/// A handle to the store, from a `Replica`, a `Node` or [`connect`](crate::connect). It is cheap to
+/// clone and can be used from any thread. Every member accepts every call: a follower forwards
+/// requests to the leader.
 ///
 /// `Node` dereferences to `Client`, so it has all of these methods. Most of them
 /// send a request and immediately return a [`Pending`]. A write is durable on a quorum before it is
 /// acknowledged. A read sees every write that was acknowledged before it, on any member, unless
-/// [`Range::local`](crate::Range::local) or [`Range::at_least`](crate::Range::at_least) relaxes
-/// that.
+/// [`Range::local`](crate::Range::local), [`Range::at_least`](crate::Range::at_least) or
+/// [`Range::max_staleness`](crate::Range::max_staleness) relaxes that.
 ///
 /// ```
 /// use quorate::{Config, MemoryData, Node, Range, put, value};

@@ -154,7 +154,12 @@ impl Dispatcher {
         let caller = user.map(|user| application.narrowed(Constraint::User(user)));
         let backend = RemoteBackend::new(self.handle(), caller);
         let backend = observer::wrap(Arc::new(backend), self.runtime.clone());
-        Client::over(backend, self.runtime.clone(), self.timeout)
+        let dispatcher = Arc::downgrade(self);
+        Client::over(backend, self.runtime.clone(), self.timeout).measured_by(move |set| {
+            let Some(dispatcher) = dispatcher.upgrade() else { return };
+            dispatcher.session.lock().requests.counts.add_to(set);
+            set.add_role(dispatcher.check_path().is_ok().then_some("worker"), &["worker"]);
+        })
     }
 
     /// Returns a handle once a member has welcomed the client.

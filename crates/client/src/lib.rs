@@ -21,6 +21,7 @@ pub mod client;
 mod compat;
 #[doc(hidden)]
 pub mod dispatch;
+mod metrics;
 #[cfg(feature = "mutants")]
 mod mutations;
 #[doc(hidden)]
@@ -142,4 +143,7 @@ pub mod monitoring {
 
     pub use crate::client::known::Known;
     pub use crate::client::status::{Consensus, Progress, Status};
+    #[cfg(feature = "metrics")]
+    pub use crate::metrics::bridge::MetricsBridge;
+    pub use crate::metrics::{MetricSample, MetricSet};
 }

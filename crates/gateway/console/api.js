@@ -1,5 +1,8 @@
 // Calls the member. `types.d.ts` lists the calls.
 
+/** The path of the console, with a slash at its end. */
+export const BASE = new URL(".", import.meta.url).pathname;
+
 /** Longer than the member lets any call wait. */
 const TIMEOUT_MS = 30_000;
 
@@ -39,7 +42,7 @@ export async function call(name, request, signal) {
   let response;
   let body;
   try {
-    response = await fetch(`/console/api/${name}`, {
+    response = await fetch(`${BASE}api/${name}`, {
       method: "POST",
       headers: { "content-type": "application/json", "x-quorate-console": "1" },
       body: JSON.stringify(request),

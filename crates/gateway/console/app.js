@@ -1,6 +1,6 @@
 // The start of the console: the frame around the pages, and the choice of the page.
 
-import { call, pause } from "./api.js";
+import { BASE, call, pause } from "./api.js";
 import { showCharts } from "./charts.js";
 import { showCluster } from "./cluster.js";
 import { supervise } from "./connection.js";
@@ -85,7 +85,7 @@ function showFrame(session) {
 
 /** @param {Session} session */
 function brand(session) {
-  const logo = h("img", { src: "/console/icon.svg", alt: "", width: 30, height: 30 });
+  const logo = h("img", { src: `${BASE}icon.svg`, alt: "", width: 30, height: 30 });
   const member = h("span", "muted", `Member ${session.member}`);
   return h("div", "brand", logo, h("div", {}, h("strong", {}, "Quorate"), member));
 }

@@ -1,6 +1,6 @@
 // The page about the cluster: its problems, its members, and the store.
 
-import { call } from "./api.js";
+import { BASE, call } from "./api.js";
 import { h } from "./dom.js";
 import { counted, duration, latency, number, sentence, size } from "./format.js";
 import { addMember, memberActions, nameOf } from "./members.js";
@@ -10,8 +10,8 @@ import { badge, button, dash, heading, notice, poll, table } from "./widgets.js"
 /** @param {Page} page */
 export function showCluster({ root, session, signal }) {
   const isOperator = session.isWritable && session.isRoot;
-  const download = { class: "button", href: "/console/backup", download: true };
-  const backup = isOperator && h("a", download, "Download backup");
+  const download = { class: "button", href: `${BASE}backup`, download: true };
+  const backup = isOperator && session.hasData && h("a", download, "Download backup");
   root.append(heading("Cluster", "Members, their health, and what needs attention.", backup));
   poll(root, { signal, intervalMs: 1000 }, () => call("cluster", {}, signal), (cluster) => {
     const mayChange = isOperator && cluster.tolerance !== null;
@@ -19,6 +19,8 @@ export function showCluster({ root, session, signal }) {
     const mayAdd = mayChange && !cluster.isOfReplicas;
     return [
       verdict(cluster),
+      !cluster.hasData && notice("plain", "This replica holds no data.",
+        "It shows the member that serves it. Backups and charts are at the replicas with data."),
       ...cluster.problems.map((it) => finding(it, cluster, mayChange)),
       ...(cluster.replicas?.plans ?? []).map((plan) => notice("plain", sentence(plan))),
       h("div", "bar", h("h2", {}, "Members"), mayAdd && button("Add member", addMember, "small")),
@@ -73,7 +75,7 @@ function members(cluster, mayChange) {
   const isMixed = new Set(cluster.members.map((it) => it.version).filter(Boolean)).size > 1;
   /** @type {[string, (member: Member) => Child][]} */
   const all = [
-    ["Member", (it) => memberName(it, it.id === cluster.memberId)],
+    ["Member", (it) => memberName(it, cluster.hasData && it.id === cluster.memberId)],
     ["Role", (it) => role(it, cluster)],
     ["Zone", (it) => it.zone],
     ["Health", health],

@@ -1,6 +1,6 @@
 // The form for the name and password of a user.
 
-import { call } from "./api.js";
+import { BASE, call } from "./api.js";
 import { fill, h } from "./dom.js";
 import { errorNotice, field, form, input } from "./widgets.js";
 
@@ -20,7 +20,7 @@ export function loginForm(done = () => location.reload()) {
   };
   user.autofocus = true;
   return h("main", "login", form("card padded stack", submit,
-    h("img", { src: "/console/icon.svg", alt: "", width: 40, height: 40 }),
+    h("img", { src: `${BASE}icon.svg`, alt: "", width: 40, height: 40 }),
     h("div", {}, h("h1", {}, "Log in to Quorate"), h("p", "muted", "This cluster needs a user.")),
     field("User", user),
     field("Password", password),

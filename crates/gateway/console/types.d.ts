@@ -16,6 +16,8 @@ interface Session {
   user: string | null;
   isRoot: boolean;
   isWritable: boolean;
+  /** False at a replica without data, where `member` is the one that serves it. */
+  hasData: boolean;
   member: string;
   version: string;
   neighbors: { name: string; origin: string }[];
@@ -57,6 +59,7 @@ interface Cluster {
   tolerance: number | null;
   verdict: Finding;
   isOfReplicas: boolean;
+  hasData: boolean;
   /** What the leader's replica says. `clients` has the zones of some replicas without data. */
   replicas: { plans: string[]; clients: Record<string, string>; clientCount: number } | null;
   clusterId: string;

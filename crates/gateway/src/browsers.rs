@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::header::{HOST, HeaderName, ORIGIN, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use quorate_kv_api::Api;
 
 use crate::settings::TlsMarker;
@@ -55,7 +55,7 @@ pub(crate) async fn admit(
 /// Keeps web pages away from etcd's APIs while those have no users. A console brings a browser to
 /// the member, and with it all other pages that are open there.
 pub(crate) async fn refuse_pages(
-    State((browsers, operator)): State<(BrowserPolicy, Operator)>,
+    State((browsers, host)): State<(BrowserPolicy, GatewayHost)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -68,7 +68,7 @@ pub(crate) async fn refuse_pages(
             let origin = request.headers().get(ORIGIN);
             is_own && browsers.accepts_host(&request, false)
                 || !browsers.origins.is_empty() && browsers.allowed(origin).is_some()
-                || operator.logins().state().realm(api).is_enabled()
+                || host.users().await.is_ok_and(|it| it.realm(api).is_enabled())
         }
         _ => true,
     };

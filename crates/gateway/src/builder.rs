@@ -5,7 +5,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::any;
-use quorate::{ByteSize, Operator};
+use http::{Request, Response};
+use quorate::ByteSize;
+use quorate::gateway::GatewayHost;
+use tonic::body::Body;
+use tower::util::BoxCloneSyncService;
+use tower::{BoxError, ServiceExt};
 
 use crate::browsers::{self, BrowserPolicy};
 use crate::calls::large_body::count_http;
@@ -30,7 +35,7 @@ use crate::{console, pages, v2};
 #[must_use = "a gateway does nothing until it serves"]
 #[derive(Debug)]
 pub struct Builder {
-    operator: Operator,
+    host: GatewayHost,
     addresses: Vec<(String, ServiceSet)>,
     tls: Option<Tls>,
     browsers: BrowserPolicy,
@@ -43,10 +48,13 @@ pub struct Builder {
     console: Option<ConsoleSettings>,
 }
 
+/// etcd's gRPC services as a tower service; see [`Builder::into_channel`].
+pub type GrpcChannel = BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>;
+
 impl Builder {
-    pub(crate) fn new(operator: Operator) -> Self {
+    pub(crate) fn new(host: GatewayHost) -> Self {
         Self {
-            operator,
+            host,
             addresses: Vec::new(),
             tls: None,
             browsers: BrowserPolicy::default(),
@@ -179,25 +187,56 @@ impl Builder {
         self.routers(ShutdownSignal::never()).of(ServiceSet::Everything).http
     }
 
+    /// Returns the gRPC services for a client in this process, without a socket. Any client that
+    /// `tonic` has generated takes it, and `etcd-client` does with its feature `raw-channel`:
+    ///
+    /// ```text
+    /// let channel = Gateway::for_replica(&replica).into_channel();
+    /// let etcd = Client::from_channel(Channel::Custom(channel), None).await?;
+    /// ```
+    ///
+    /// Calls run in the tasks of their callers, which need tokio's timers.
+    pub fn into_channel(mut self) -> GrpcChannel {
+        self.console = None;
+        let grpc = self.routers(ShutdownSignal::never()).grpc;
+        let grpc =
+            ServiceExt::<Request<Body>>::map_response(grpc, |response| response.map(Body::new));
+        BoxCloneSyncService::new(ServiceExt::<Request<Body>>::map_err(grpc, |never| match never {}))
+    }
+
+    /// Returns only the routes of the [console](Self::with_console), below `/console`. Merge or
+    /// nest them into the application's router, and put its middleware around them.
+    ///
+    /// ```
+    /// # use quorate_gateway::{ConsoleSettings, Gateway};
+    /// # fn app(replica: &quorate::Replica) -> axum::Router {
+    /// let console = Gateway::for_replica(replica).into_console(ConsoleSettings::default());
+    /// axum::Router::new().nest("/admin", console) // at /admin/console
+    /// # }
+    /// ```
+    pub fn into_console<S: Clone + Send + Sync + 'static>(
+        self,
+        settings: ConsoleSettings,
+    ) -> Router<S> {
+        self.with_console(settings).routers(ShutdownSignal::never()).console.with_state(())
+    }
+
     fn routers(self, closing: ShutdownSignal) -> Routers {
-        let Self { operator, limits, browsers, ping_interval_min, .. } = self;
-        operator.serve_peer_pages(pages::for_peers);
-        let authenticator = Arc::new(Authenticator::new(operator.clone(), self.auth));
+        let Self { host, limits, browsers, ping_interval_min, .. } = self;
+        host.serve_peer_pages(pages::for_peers);
+        let authenticator = Arc::new(Authenticator::new(host.clone(), self.auth));
         let access =
-            MemberAccess::new(operator.clone(), authenticator.clone(), limits, self.learners_max);
+            MemberAccess::new(host.clone(), authenticator.clone(), limits, self.learners_max);
         let counters = Arc::new(GatewayMetrics::new());
-        let supervision = CallLimits {
-            closing: closing.clone(),
-            operator: operator.clone(),
-            metrics: counters.clone(),
-        };
-        let of_member = *operator.backend().limits();
+        let supervision =
+            CallLimits { closing: closing.clone(), host: host.clone(), metrics: counters.clone() };
+        let of_member = *host.backend().limits();
         let size_max = message_size_max(&limits, of_member.request_bytes_max);
-        let operations = Operations::new(operator.clone(), access.clone(), size_max);
+        let operations = Operations::new(host.clone(), access.clone(), size_max);
         let txn_limits = TxnLimits { limits: of_member, size_max };
         let grpc = Services::new(&access, operations.clone(), txn_limits, supervision);
-        let page_guard = self.console.is_some().then(|| (browsers.clone(), operator.clone()));
-        let mut http = pages::all(operator.clone(), counters.clone(), authenticator.clone());
+        let page_guard = self.console.is_some().then(|| (browsers.clone(), host.clone()));
+        let mut http = pages::all(host.clone(), counters.clone(), authenticator.clone());
         if self.has_json {
             let json = Router::new()
                 .route("/v3/{*path}", any(json::serve))
@@ -207,7 +246,7 @@ impl Builder {
         }
         let console = self.console.map(|settings| {
             let context = console::ConsoleContext {
-                operator: operator.clone(),
+                host: host.clone(),
                 authenticator: authenticator.clone(),
                 operations,
                 browsers: browsers.clone(),
@@ -218,16 +257,15 @@ impl Builder {
             console::router(context, settings)
         });
         if self.has_v2 {
-            http =
-                http.merge(v2::router(operator.clone(), authenticator.clone(), closing, size_max));
+            http = http.merge(v2::router(host.clone(), authenticator.clone(), closing, size_max));
         }
-        let http =
-            http.layer(axum::middleware::map_response_with_state(operator.clone(), count_http));
+        let http = http.layer(axum::middleware::map_response_with_state(host.clone(), count_http));
         let admission = axum::middleware::from_fn_with_state(browsers, browsers::admit);
-        let metrics = pages::watched(operator, counters, authenticator).layer(admission.clone());
+        let metrics = pages::watched(host, counters, authenticator).layer(admission.clone());
         // The console has its own guard, which sets no CORS headers.
-        let http = console.unwrap_or_default().merge(http.layer(admission));
-        Routers { grpc, http, metrics, page_guard, ping_interval_min }
+        let console = console.unwrap_or_default();
+        let http = console.clone().merge(http.layer(admission));
+        Routers { grpc, http, console, metrics, page_guard, ping_interval_min }
     }
 }
 
@@ -235,9 +273,10 @@ impl Builder {
 struct Routers {
     grpc: Services,
     http: Router,
+    console: Router,
     metrics: Router,
     /// The state of [`browsers::refuse_pages`], with a console.
-    page_guard: Option<(BrowserPolicy, Operator)>,
+    page_guard: Option<(BrowserPolicy, GatewayHost)>,
     ping_interval_min: Duration,
 }
 

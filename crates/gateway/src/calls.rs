@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body as HttpBody, Frame};
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -66,7 +66,7 @@ impl ShutdownGuard {
 #[derive(Debug)]
 pub(crate) struct CallLimits {
     pub(crate) closing: ShutdownSignal,
-    pub(crate) operator: Operator,
+    pub(crate) host: GatewayHost,
     pub(crate) metrics: Arc<GatewayMetrics>,
 }
 
@@ -129,7 +129,7 @@ impl CallLimits {
                 },
                 None => reply.await,
             };
-            large_body::counted(explained(response, uri.path()), &self.operator)
+            large_body::counted(explained(response, uri.path()), &self.host)
         };
         call.observe(response.headers());
         response.map(|body| CallBody {
@@ -144,8 +144,8 @@ impl CallLimits {
 
     /// Waits until a call may start. Calls about the member itself start immediately.
     async fn begin(&self, path: &str, wants_leader: bool) -> Result<(), Status> {
-        if !self.operator.is_published() && !OF_THE_MEMBER.contains(&path) {
-            publication::published(&self.operator).await;
+        if !self.host.is_published() && !OF_THE_MEMBER.contains(&path) {
+            publication::published(&self.host).await;
         }
         if wants_leader { self.led().await } else { Ok(()) }
     }
@@ -153,18 +153,18 @@ impl CallLimits {
     /// Waits for a leader, for as long as other requests do: etcd's clients give up a watch
     /// permanently if they are notified that there is no leader.
     async fn led(&self) -> Result<(), Status> {
-        let operator = &self.operator;
-        let timeout = operator.timeout();
-        let arrived = operator.now();
-        while let Some(leaderless) = operator.leaderless_for() {
-            if operator.has_been_led() && leaderless >= timeout {
+        let host = &self.host;
+        let timeout = host.timeout();
+        let arrived = host.now();
+        while let Some(leaderless) = host.leaderless_for() {
+            if host.has_been_led() && leaderless >= timeout {
                 return Err(refusal::no_leader());
             }
             // A newly started etcd would not listen yet, and clients would retry.
-            if operator.now().saturating_since(arrived) >= timeout {
+            if host.now().saturating_since(arrived) >= timeout {
                 return Err(refusal::not_ready());
             }
-            operator.after(LEADER_LOOK_INTERVAL).await.map_err(refusal::status)?;
+            host.after(LEADER_LOOK_INTERVAL).await.map_err(refusal::status)?;
         }
         Ok(())
     }
@@ -185,21 +185,13 @@ impl CallLimits {
 
     /// Waits until there has been no leader for some time.
     async fn leaderless(&self) {
-        let timeout = self.operator.election_timeout() * LEADERLESS_TIMEOUTS;
-        let mut changes = self.operator.leader_changes().stream();
-        let mut leader = changes.next().await;
-        while let Some(now) = leader {
-            let next = changes.next();
-            leader = match now.member {
-                Some(_) => next.await,
-                None => match tokio::time::timeout(timeout, next).await {
-                    Ok(next) => next,
-                    Err(_) => return,
-                },
-            };
+        let timeout = self.host.election_timeout() * LEADERLESS_TIMEOUTS;
+        while let Some(left) = timeout.checked_sub(self.host.leaderless_for().unwrap_or_default()) {
+            if self.host.after(left + LEADER_LOOK_INTERVAL).await.is_err() {
+                // The member has stopped, which streams report themselves.
+                return std::future::pending().await;
+            }
         }
-        // The member has stopped, which streams report themselves.
-        std::future::pending().await
     }
 }
 

@@ -37,7 +37,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http::request::Parts;
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use serde_json::Value;
 
 use self::failure::Failure;
@@ -55,7 +55,7 @@ use crate::login::Authenticator;
 /// What the console takes over from its gateway.
 pub(crate) struct ConsoleContext {
     /// It has all rights, so a call uses it only after those of its visitor were checked.
-    pub(crate) operator: Operator,
+    pub(crate) host: GatewayHost,
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) operations: Operations,
     pub(crate) browsers: BrowserPolicy,
@@ -77,7 +77,7 @@ struct Console {
 /// Returns the routes of the console, and starts to sample the metrics for its charts.
 pub(crate) fn router(gateway: ConsoleContext, settings: ConsoleSettings) -> Router {
     let console = Arc::new(Console {
-        samples: Samples::start(gateway.operator.clone()),
+        samples: Samples::start(gateway.host.clone()),
         sessions: LoginSessions::default(),
         neighbors: Neighbors::default(),
         gateway,
@@ -112,7 +112,7 @@ async fn serve(
             let visitor = admission.visitor.as_ref().ok_or_else(Failure::login_needed)?;
             // Base64 makes four bytes of three.
             let body = read(body, console.gateway.size_max.saturating_mul(4) / 3).await?;
-            check_quorum(&console.gateway.operator, call)?;
+            check_quorum(&console.gateway.host, call)?;
             tokio::select! {
                 response = console.call(call, visitor, &body) => response?,
                 () = console.gateway.closing.clone().begun() => return Err(Failure::closing()),
@@ -130,14 +130,14 @@ async fn download(State(console): State<Arc<Console>>, head: Parts) -> Result<Re
     if !console.settings.is_writable {
         return Err(Failure::read_only());
     }
-    repairs::backup(&console.gateway.operator, &visitor.client).await
+    repairs::backup(&console.gateway.host, &visitor.client).await
 }
 
 impl Console {
     /// Runs a call with the rights of its visitor.
     async fn call(&self, call: &str, visitor: &Visitor, body: &[u8]) -> Result<Value, Failure> {
         let client = &visitor.client;
-        let ConsoleContext { operator, operations, .. } = &self.gateway;
+        let ConsoleContext { host, operations, .. } = &self.gateway;
         match call {
             "cluster" | "revisions" | "totals" | "diff" | "plan" => {
                 operations.run(call, visitor, body).await
@@ -146,16 +146,16 @@ impl Console {
             "children" => keys::children(visitor, parse(body)?).await,
             "count" => keys::count(visitor, parse(body)?).await,
             "get" => keys::get(client, parse(body)?).await,
-            "history" => history::history(operator, visitor, parse(body)?).await,
+            "history" => history::history(host, visitor, parse(body)?).await,
             "watch" => watch::watch(visitor, parse(body)?).await,
-            "leases" => leases::leases(operator, visitor, parse(body)?).await,
-            "queues" => leases::queues(operator, visitor, parse(body)?).await,
+            "leases" => leases::leases(host, visitor, parse(body)?).await,
+            "queues" => leases::queues(host, visitor, parse(body)?).await,
             "search" => recipes::search(visitor, parse(body)?).await,
             "jobs" => recipes::describe(visitor, parse(body)?, recipes::queue).await,
             "schedules" => recipes::describe(visitor, parse(body)?, recipes::schedule).await,
             "shards" => recipes::describe(visitor, parse(body)?, recipes::assignment).await,
-            "deliveries" => recipes::deliveries(operator, visitor, parse(body)?).await,
-            "limits" => tenants::limits(operator, visitor, parse(body)?).await,
+            "deliveries" => recipes::deliveries(host, visitor, parse(body)?).await,
+            "limits" => tenants::limits(host, visitor, parse(body)?).await,
             "users" => tenants::users(visitor, parse(body)?).await,
             // Every call below this line changes something.
             _ if !self.settings.is_writable => Err(Failure::read_only()),
@@ -172,9 +172,9 @@ impl Console {
 }
 
 /// Refuses a call that would only wait for its timeout, because more than an election is missing.
-fn check_quorum(operator: &Operator, call: &str) -> Result<(), Failure> {
+fn check_quorum(host: &GatewayHost, call: &str) -> Result<(), Failure> {
     let is_local = matches!(call, "cluster" | "samples" | "children" | "count" | "get");
-    let is_lost = operator.leaderless_for().is_some_and(|it| it > operator.election_timeout() * 3);
+    let is_lost = host.leaderless_for().is_some_and(|it| it > host.election_timeout() * 3);
     match is_lost && !is_local {
         true => Err(Failure::no_quorum()),
         false => Ok(()),

@@ -87,12 +87,8 @@ impl JsonHandler {
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
     async fn frames(self, call: JsonMethod, body: Body, version: Version) -> Result<Body, Status> {
         if !call.takes_stream() {
-            let text = ReceivedRequest::read_all(
-                body,
-                self.body_size_max,
-                version,
-                self.services.operator(),
-            );
+            let text =
+                ReceivedRequest::read_all(body, self.body_size_max, version, self.services.host());
             let text = text.await.map_err(|it| it.status(|_| too_large()))?;
             return self.frame(&call, &text.into_bytes()).map(Body::from);
         }
@@ -109,7 +105,7 @@ impl JsonHandler {
         let (head, body) = request.into_parts();
         let uri = call.uri();
         let read = self.clone().frames(call.clone(), body, head.version).await;
-        let reply = JsonEncoder::to(call, self.services.operator().clone(), &head);
+        let reply = JsonEncoder::to(call, self.services.host().clone(), &head);
         let messages = match read {
             Ok(messages) => messages,
             Err(cause) => return reply.refuse(&cause),

@@ -14,6 +14,8 @@
 //!
 //! The gateway runs in its own threads, so the application needs no async runtime. An application
 //! that already has an HTTP server can serve [`Builder::into_router`] there.
+//! [`Gateway::for_replica`] follows a replica, and [`Builder::into_channel`] serves `etcd-client`
+//! in the same process.
 
 #![warn(missing_debug_implementations)]
 
@@ -36,7 +38,7 @@ mod urls;
 mod v2;
 mod version;
 
-pub use builder::Builder;
+pub use builder::{Builder, GrpcChannel};
 #[expect(deprecated, reason = "its released path")]
 pub use compat::Bounds;
 pub use console::settings::ConsoleSettings;

@@ -11,7 +11,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header::{AUTHORIZATION, ORIGIN};
 use http::{Extensions, HeaderMap};
-use quorate::{Client, Error, Operator};
+use quorate::auth::AuthState;
+use quorate::gateway::GatewayHost;
+use quorate::{Client, Error};
 use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{Api, AuthError, AuthQuery, Constraint, Credentials, Login, ROOT, Secret};
 use quorate_types::Throttle;
@@ -27,7 +29,7 @@ use crate::refusal;
 /// Identifies the clients of one gateway.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
-    operator: Operator,
+    host: GatewayHost,
     settings: AuthSettings,
     /// The handle for clients of the v3 API without credentials.
     anonymous: Client,
@@ -45,11 +47,11 @@ pub(crate) struct ClientLogin {
 }
 
 impl Authenticator {
-    pub(crate) fn new(operator: Operator, settings: AuthSettings) -> Self {
-        let anonymous = operator.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
+    pub(crate) fn new(host: GatewayHost, settings: AuthSettings) -> Self {
+        let anonymous = host.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let hashing = Arc::new(Semaphore::new(cores.div_ceil(2)));
-        Self { operator, settings, anonymous, hashing, warnings: Throttle::new(WARNING_INTERVAL) }
+        Self { host, settings, anonymous, hashing, warnings: Throttle::new(WARNING_INTERVAL) }
     }
 
     /// Identifies a client of the v3 API by its token or certificate.
@@ -60,21 +62,20 @@ impl Authenticator {
     ) -> Result<ClientLogin, Status> {
         let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
         let token = token.map(|token| token.to_str().unwrap_or_default());
-        let read = || match token {
-            Some(token) => self.of_token(token.strip_prefix("Bearer ").unwrap_or(token)),
-            None => self.of_certificate(Api::V3, connection),
-        };
-        let mut credentials = read();
-        let mut is_valid = self.is_valid(&credentials);
-        if !is_valid || (token.is_some() && credentials.user.is_empty() && self.has_root(Api::V3)) {
+        let token = token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token));
+        let read = || self.look_up(token, connection);
+        let (mut users, mut credentials) = read().await?;
+        let is_unknown =
+            token.is_some() && credentials.user.is_empty() && has_root(&users, Api::V3);
+        if is_unknown || !is_valid(&users, &credentials) {
             // This member may not have applied the login or the user yet.
-            self.operator.catch_up().await.map_err(refusal::status)?;
-            credentials = read();
-            is_valid = self.is_valid(&credentials);
+            self.host.catch_up().await.map_err(refusal::status)?;
+            (users, credentials) = read().await?;
         }
+        let is_valid = is_valid(&users, &credentials);
         let client = match credentials == Credentials::anonymous(Api::V3) {
             true => self.anonymous.clone(),
-            false => self.operator.narrowed(Constraint::Client(credentials)),
+            false => self.host.narrowed(Constraint::Client(credentials)),
         };
         Ok(ClientLogin { client, is_valid })
     }
@@ -85,10 +86,11 @@ impl Authenticator {
         headers: &HeaderMap,
         connection: &Extensions,
     ) -> Result<Credentials, Error> {
-        let Some(header) = headers.get(AUTHORIZATION).filter(|_| self.has_root(Api::V2)) else {
+        let users = self.host.users().await?;
+        let Some(header) = headers.get(AUTHORIZATION).filter(|_| has_root(&users, Api::V2)) else {
             let named = self.of_certificate(Api::V2, connection);
             // A browser also presents its certificate for the requests of other sites.
-            let counts = self.is_valid(&named) && !headers.contains_key(ORIGIN);
+            let counts = is_valid(&users, &named) && !headers.contains_key(ORIGIN);
             return Ok(if counts { named } else { Credentials::anonymous(Api::V2) });
         };
         let attempts = connection.get::<LoginQueue>().cloned().unwrap_or_default();
@@ -96,7 +98,7 @@ impl Authenticator {
         let digest = digest(header.as_bytes());
         if let Some((known, credentials)) = &history.accepted
             && *known == digest
-            && self.is_valid(credentials)
+            && is_valid(&users, credentials)
         {
             return Ok(credentials.clone());
         }
@@ -131,7 +133,7 @@ impl Authenticator {
         let ttl = self.settings.token_ttl;
         if let Some(jwt) = &self.settings.jwt {
             let token = jwt.issue(
-                self.operator.cluster_id(),
+                self.host.cluster_id().ok_or_else(refusal::not_ready)?,
                 &user,
                 verified.revision,
                 unix_time().saturating_add(ttl),
@@ -153,9 +155,9 @@ impl Authenticator {
             ttl_ms: millis(ttl),
         };
         // Without a quorum, an operator must still be able to ask this member for its status.
-        self.operator.logins().add_token(login.clone());
+        self.host.add_token(login.clone());
         if verified.has_quorum {
-            self.operator.auth().change(login.into()).await.map_err(refusal::status)?;
+            self.host.auth().change(login.into()).await.map_err(refusal::status)?;
         }
         Ok(token)
     }
@@ -173,8 +175,8 @@ impl Authenticator {
     }
 
     /// Refuses to enable authentication if root could not log in at this gateway.
-    pub(crate) fn check_root_can_log_in(&self) -> Result<(), Status> {
-        let state = self.operator.logins().state();
+    pub(crate) async fn check_root_can_log_in(&self) -> Result<(), Status> {
+        let state = self.host.users().await.map_err(refusal::status)?;
         let root = state.realm(Api::V3).user(ROOT).filter(|root| root.has_role(ROOT));
         let needs_password = !self.settings.uses_certificates && self.settings.jwt.is_none();
         if needs_password && root.is_some_and(|root| root.password.is_none()) {
@@ -185,17 +187,23 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Returns whether another member may have enabled authentication just now.
-    fn has_root(&self, api: Api) -> bool {
-        self.operator.logins().state().realm(api).user(ROOT).is_some()
-    }
-
-    fn of_token(&self, token: &str) -> Credentials {
-        let found = match &self.settings.jwt {
-            Some(jwt) => jwt.verify(self.operator.cluster_id(), token, unix_time()),
-            None => self.operator.logins().use_token(&digest(token.as_bytes())),
+    /// Returns the users, and the credentials of a token or else of a certificate.
+    async fn look_up(
+        &self,
+        token: Option<&str>,
+        connection: &Extensions,
+    ) -> Result<(AuthState, Credentials), Status> {
+        let simple = token.filter(|_| self.settings.jwt.is_none()).map(|it| digest(it.as_bytes()));
+        let (users, of_simple) =
+            self.host.users_and_token(simple.as_ref()).await.map_err(refusal::status)?;
+        let found = match (token, &self.settings.jwt) {
+            (None, _) => Some(self.of_certificate(Api::V3, connection)),
+            (Some(token), Some(jwt)) => {
+                self.host.cluster_id().and_then(|it| jwt.verify(it, token, unix_time()))
+            }
+            (Some(_), None) => of_simple,
         };
-        found.unwrap_or_else(|| Credentials::invalid(Api::V3))
+        Ok((users, found.unwrap_or_else(|| Credentials::invalid(Api::V3))))
     }
 
     fn of_certificate(&self, api: Api, connection: &Extensions) -> Credentials {
@@ -204,13 +212,17 @@ impl Authenticator {
             None => Credentials::anonymous(api),
         }
     }
+}
 
-    fn is_valid(&self, credentials: &Credentials) -> bool {
-        let state = self.operator.logins().state();
-        let realm = state.realm(credentials.api());
-        let verified_at = credentials.verified_at.unwrap_or(u64::MAX);
-        !realm.is_enabled() || realm.verified_user(&credentials.user, verified_at).is_some()
-    }
+/// Returns whether another member may have enabled authentication just now.
+fn has_root(users: &AuthState, api: Api) -> bool {
+    users.realm(api).user(ROOT).is_some()
+}
+
+fn is_valid(users: &AuthState, credentials: &Credentials) -> bool {
+    let realm = users.realm(credentials.api());
+    let verified_at = credentials.verified_at.unwrap_or(u64::MAX);
+    !realm.is_enabled() || realm.verified_user(&credentials.user, verified_at).is_some()
 }
 
 /// Checks a right of a client, for work that is neither a command nor a read of the store.

@@ -14,8 +14,10 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use quorate::api::{AlarmMember, AlarmType};
+use quorate::gateway::GatewayHost;
 use quorate::members::Member;
 use quorate::monitoring::{Page, Problem};
+use quorate::replicas::Readiness;
 use quorate::{Operator, Range};
 use quorate_kv_api::Api;
 use serde::Serialize;
@@ -23,21 +25,21 @@ use serde_json::json;
 
 use crate::login::Authenticator;
 use crate::metrics::GatewayMetrics;
-use crate::services::maintenance::alarms;
+
 use crate::version;
 
 /// Returns all pages of a member.
 pub(crate) fn all(
-    operator: Operator,
+    host: GatewayHost,
     counters: Arc<GatewayMetrics>,
     authenticator: Arc<Authenticator>,
 ) -> Router {
-    watched(operator, counters, authenticator).route("/version", get(version))
+    watched(host, counters, authenticator).route("/version", get(version))
 }
 
 /// Returns the pages for monitoring.
 pub(crate) fn watched(
-    operator: Operator,
+    host: GatewayHost,
     counters: Arc<GatewayMetrics>,
     authenticator: Arc<Authenticator>,
 ) -> Router {
@@ -50,7 +52,7 @@ pub(crate) fn watched(
         .route("/readyz/{check}", get(readyz_one))
         .layer(Extension(counters))
         .layer(Extension(authenticator))
-        .with_state(operator)
+        .with_state(host)
 }
 
 /// Returns a page of the port for members.
@@ -95,18 +97,16 @@ async fn version() -> Response {
 }
 
 async fn metrics(
-    State(operator): State<Operator>,
+    State(host): State<GatewayHost>,
     Extension(counters): Extension<Arc<GatewayMetrics>>,
     Extension(authenticator): Extension<Arc<Authenticator>>,
     request: Parts,
 ) -> Response {
-    let mut all = operator.metrics();
-    let has_keys = !all.prefixes.is_empty() || !all.runners.render_prometheus().is_empty();
-    if has_keys && !may_see_prefixes(&operator, &authenticator, &request).await {
-        all.prefixes.clear();
-        all.runners = Default::default();
+    let mut all = host.metrics();
+    if all.has_keys() && !may_see_prefixes(&host, &authenticator, &request).await {
+        all.hide_keys();
     }
-    let mut page = Page(all.render_prometheus() + &process::metrics());
+    let mut page = Page(all.into_set().render_prometheus() + &process::metrics());
     counters.render(&mut page);
     for (name, label, version) in [
         ("etcd_server_version", "server_version", version::SERVER),
@@ -114,8 +114,10 @@ async fn metrics(
     ] {
         page.labelled(name, "gauge", "version of etcd's API", label, [(version, 1)]);
     }
-    let keys = operator.with_timeout(COUNT_TIMEOUT).range(Range::all().count_only().local());
-    if let Ok(keys) = keys.await {
+    if let Some(member) = host.member()
+        && let Ok(keys) =
+            member.with_timeout(COUNT_TIMEOUT).range(Range::all().count_only().local()).await
+    {
         page.gauge("etcd_debugging_mvcc_keys_total", "number of keys", keys.count);
     }
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
@@ -124,11 +126,14 @@ async fn metrics(
 /// Returns whether a scrape gets the names and the usage of limited prefixes. They are keys, so
 /// with authentication they need a token or a certificate of a user that may read all keys.
 async fn may_see_prefixes(
-    operator: &Operator,
+    host: &GatewayHost,
     authenticator: &Authenticator,
     request: &Parts,
 ) -> bool {
-    if !operator.logins().state().realm(Api::V3).is_enabled() {
+    let Ok(Ok(users)) = tokio::time::timeout(COUNT_TIMEOUT, host.users()).await else {
+        return false;
+    };
+    if !users.realm(Api::V3).is_enabled() {
         return true;
     }
     let Ok(caller) = authenticator.identify(&request.headers, &request.extensions).await else {
@@ -139,13 +144,20 @@ async fn may_see_prefixes(
 }
 
 async fn health(
-    State(operator): State<Operator>,
+    State(host): State<GatewayHost>,
     Extension(counters): Extension<Arc<GatewayMetrics>>,
     RawQuery(query): RawQuery,
 ) -> Response {
     let query = query.unwrap_or_default();
     let is_local = values(&query, "serializable").any(|value| value == "true");
-    let reason = unhealthy(&operator, &query, is_local).await.err();
+    let of_replica = host.unreadiness().map(|it| format!("REPLICA {it}"));
+    let reason = match host.member() {
+        Some(member) => {
+            unhealthy(&member, &query, is_local).await.err().or(of_replica.filter(|_| !is_local))
+        }
+        None if of_replica.is_some() => of_replica,
+        None => remote_alarms(&host).await.and_then(|it| check_alarms(&it, &query)).err(),
+    };
     let (status, is_well, counter) = match reason {
         None => (StatusCode::OK, "true", &counters.health_successes),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "false", &counters.health_failures),
@@ -157,16 +169,7 @@ async fn health(
 
 /// Returns an error with the first reason why the member is unhealthy.
 async fn unhealthy(operator: &Operator, query: &str, is_local: bool) -> Result<(), String> {
-    for alarm in alarms(operator) {
-        let name = match AlarmType::try_from(alarm.alarm) {
-            Ok(AlarmType::NoSpace) => "NOSPACE",
-            Ok(AlarmType::Corrupt) => "CORRUPT",
-            _ => "UNKNOWN",
-        };
-        if !values(query, "exclude").any(|excluded| excluded == name) {
-            return Err(format!("ALARM {name}"));
-        }
-    }
+    check_alarms(&alarms(operator), query)?;
     if let Some(reason) = awaited_snapshot(operator) {
         return Err(format!("RANGE ERROR:{reason}"));
     }
@@ -180,24 +183,57 @@ async fn unhealthy(operator: &Operator, query: &str, is_local: bool) -> Result<(
     read(operator, is_local).await.map_err(|error| format!("RANGE ERROR:{error}"))
 }
 
-async fn livez(State(operator): State<Operator>, RawQuery(query): RawQuery) -> Response {
+fn check_alarms(alarms: &[AlarmMember], query: &str) -> Result<(), String> {
+    for alarm in alarms {
+        let name = match AlarmType::try_from(alarm.alarm) {
+            Ok(AlarmType::NoSpace) => "NOSPACE",
+            Ok(AlarmType::Corrupt) => "CORRUPT",
+            _ => "UNKNOWN",
+        };
+        if !values(query, "exclude").any(|excluded| excluded == name) {
+            return Err(format!("ALARM {name}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_corruption(alarms: &[AlarmMember]) -> Result<(), String> {
+    match alarms.iter().any(|it| it.alarm == i32::from(AlarmType::Corrupt)) {
+        true => Err("alarm activated: CORRUPT".to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// Returns the alarms for a replica without data, which also shows that its calls are served.
+async fn remote_alarms(host: &GatewayHost) -> Result<Vec<AlarmMember>, String> {
+    let figures = host.figures().await;
+    figures
+        .map(|it| it.alarms)
+        .map_err(|error| format!("no member of cluster version 7 or later responds: {error}"))
+}
+
+async fn livez(State(host): State<GatewayHost>, RawQuery(query): RawQuery) -> Response {
     // A restart would only begin the repair again.
-    if awaited_snapshot(&operator).is_some() {
+    if host.member().is_some_and(|it| awaited_snapshot(&it).is_some()) {
         return "ok\n".into_response();
     }
-    report(&operator, &LIVEZ, &query.unwrap_or_default()).await
+    report(&host, &LIVEZ, &query.unwrap_or_default()).await
 }
 
-async fn readyz(State(operator): State<Operator>, RawQuery(query): RawQuery) -> Response {
-    report(&operator, &READYZ, &query.unwrap_or_default()).await
+async fn readyz(State(host): State<GatewayHost>, RawQuery(query): RawQuery) -> Response {
+    report(&host, &READYZ, &query.unwrap_or_default()).await
 }
 
-async fn livez_one(state: State<Operator>, Path(check): Path<String>, query: RawQuery) -> Response {
+async fn livez_one(
+    state: State<GatewayHost>,
+    Path(check): Path<String>,
+    query: RawQuery,
+) -> Response {
     one(state, &LIVEZ, &check, query).await
 }
 
 async fn readyz_one(
-    state: State<Operator>,
+    state: State<GatewayHost>,
     Path(check): Path<String>,
     query: RawQuery,
 ) -> Response {
@@ -205,19 +241,19 @@ async fn readyz_one(
 }
 
 async fn one(
-    State(operator): State<Operator>,
+    State(host): State<GatewayHost>,
     checks: &[&str],
     check: &str,
     RawQuery(query): RawQuery,
 ) -> Response {
     match checks.iter().find(|known| **known == check) {
-        Some(known) => report(&operator, &[*known], &query.unwrap_or_default()).await,
+        Some(known) => report(&host, &[*known], &query.unwrap_or_default()).await,
         None => (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     }
 }
 
 /// Runs checks and reports those that fail, or all of them if the query contains `verbose`.
-async fn report(operator: &Operator, checks: &[&str], query: &str) -> Response {
+async fn report(host: &GatewayHost, checks: &[&str], query: &str) -> Response {
     let mut lines = String::new();
     let mut is_well = true;
     for name in checks {
@@ -225,7 +261,7 @@ async fn report(operator: &Operator, checks: &[&str], query: &str) -> Response {
             lines += &format!("[+]{name} excluded: ok\n");
             continue;
         }
-        match check(operator, name).await {
+        match check(host, name).await {
             Ok(()) => lines += &format!("[+]{name} ok\n"),
             Err(reason) => {
                 is_well = false;
@@ -240,15 +276,21 @@ async fn report(operator: &Operator, checks: &[&str], query: &str) -> Response {
     }
 }
 
-async fn check(operator: &Operator, name: &str) -> Result<(), String> {
-    match name {
-        DATA_CORRUPTION => {
-            let is_corrupt = |alarm: &AlarmMember| alarm.alarm == i32::from(AlarmType::Corrupt);
-            match alarms(operator).iter().any(is_corrupt) {
-                true => Err("alarm activated: CORRUPT".to_owned()),
-                false => Ok(()),
-            }
+/// A replica that waits is alive, because a restart would not help it.
+async fn check(host: &GatewayHost, name: &str) -> Result<(), String> {
+    match (host.unreadiness(), host.member()) {
+        (Some(it), _) if name == LINEARIZABLE_READ || it == Readiness::Stopped => {
+            Err(format!("the replica is {it}"))
         }
+        (_, Some(member)) => check_member(&member, name).await,
+        (None, None) if name == DATA_CORRUPTION => check_corruption(&remote_alarms(host).await?),
+        (_, None) => Ok(()),
+    }
+}
+
+async fn check_member(operator: &Operator, name: &str) -> Result<(), String> {
+    match name {
+        DATA_CORRUPTION => check_corruption(&alarms(operator)),
         LINEARIZABLE_READ => read(operator, false).await,
         NON_LEARNER if operator.is_of_replica() => Ok(()),
         NON_LEARNER => {
@@ -265,6 +307,15 @@ async fn check(operator: &Operator, name: &str) -> Result<(), String> {
         },
         _ => read(operator, true).await,
     }
+}
+
+/// Returns the alarms known to the member, with or without a leader.
+fn alarms(operator: &Operator) -> Vec<AlarmMember> {
+    let alarms = operator.problems().into_iter().filter_map(|problem| match problem {
+        Problem::Alarm(alarm) => Some(alarm),
+        _ => None,
+    });
+    alarms.collect()
 }
 
 /// Returns why the member serves nothing until it has a snapshot, if that is so.

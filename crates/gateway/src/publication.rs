@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use quorate::Instant;
+use quorate::gateway::GatewayHost;
 use quorate::members::MemberHealth;
-use quorate::{Instant, Operator};
 use tonic::Status;
 
 use crate::refusal;
@@ -12,10 +13,10 @@ use crate::refusal;
 /// not listen before that, so its clients always find it in the member list.
 ///
 /// Returns early without a quorum, because nothing can be published then.
-pub(crate) async fn published(operator: &Operator) {
-    let until = operator.now() + PUBLISHED_WITHIN;
-    while !operator.is_published() && operator.now() < until && !is_leaderless(operator) {
-        if operator.after(LOOK_INTERVAL).await.is_err() {
+pub(crate) async fn published(host: &GatewayHost) {
+    let until = host.now() + PUBLISHED_WITHIN;
+    while !host.is_published() && host.now() < until && !is_leaderless(host) {
+        if host.after(LOOK_INTERVAL).await.is_err() {
             // The member has stopped, which the request itself reports.
             return;
         }
@@ -24,32 +25,33 @@ pub(crate) async fn published(operator: &Operator) {
 
 /// Waits until the client addresses of all running members are published, so that the member list
 /// is complete for the first client.
-pub(crate) async fn over(operator: &Operator) -> Result<(), Status> {
-    let until = operator.now() + PUBLISHED_WITHIN;
+pub(crate) async fn over(host: &GatewayHost) -> Result<(), Status> {
+    let until = host.now() + PUBLISHED_WITHIN;
     loop {
-        let members = operator.health().await.map_err(refusal::status)?;
-        let own = members.iter().find(|it| it.member.id == operator.member_id().get());
+        let members = host.own().health().await.map_err(refusal::status)?;
+        let Some(member) = host.member() else { return Ok(()) };
+        let own = members.iter().find(|it| it.member.id == member.member_id().get());
         // All members of a cluster usually serve clients. If some do not, this must not delay
         // requests permanently.
-        let is_beginning = operator.now() < Instant::ZERO + BEGINNING_MAX;
+        let is_beginning = member.now() < Instant::ZERO + BEGINNING_MAX;
         let expects_urls =
             is_beginning && own.is_some_and(|own| !own.member.client_urls.is_empty());
         let is_known = |it: &MemberHealth| {
             let has_urls = !expects_urls || !it.member.client_urls.is_empty();
             !it.is_alive || (it.member.data_id != 0 && has_urls)
         };
-        let are_known = operator.is_published() && own.is_some() && members.iter().all(is_known);
-        if are_known || operator.now() >= until || is_leaderless(operator) {
+        let are_known = host.is_published() && own.is_some() && members.iter().all(is_known);
+        if are_known || host.now() >= until || is_leaderless(host) {
             return Ok(());
         }
-        operator.after(LOOK_INTERVAL).await.map_err(refusal::status)?;
+        host.after(LOOK_INTERVAL).await.map_err(refusal::status)?;
     }
 }
 
 /// Returns whether there has been no leader for longer than elections take.
-fn is_leaderless(operator: &Operator) -> bool {
-    let timeout = operator.election_timeout() * 2;
-    operator.leaderless_for().is_some_and(|leaderless| leaderless >= timeout)
+fn is_leaderless(host: &GatewayHost) -> bool {
+    let timeout = host.election_timeout() * 2;
+    host.leaderless_for().is_some_and(|leaderless| leaderless >= timeout)
 }
 
 /// The timeout for the publication of addresses. Members publish them as soon as there is a leader,

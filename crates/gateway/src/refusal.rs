@@ -24,6 +24,7 @@ pub(crate) fn status(error: Error) -> Status {
         Error::Stopped(_) => stopped(),
         // The member repairs its state, and another one may serve the client.
         error @ Error::Store(_) if error.is_retryable() => Status::unavailable(error.to_string()),
+        error @ Error::Remote(_) => Status::unavailable(error.to_string()),
         Error::NoSuchMember { .. } => bad_transferee(),
         Error::NotTransferred { .. } => Status::unavailable(
             "etcdserver: request timed out, possibly due to previous leader failure",
@@ -47,6 +48,9 @@ pub(crate) fn stopped() -> Status {
 pub(crate) fn not_ready() -> Status {
     Status::unavailable("etcdserver: server is not ready: there has been no leader yet")
 }
+
+/// Says why a call cannot be passed on to a member.
+pub(crate) const NO_DATA: &str = "this replica holds no data; ask one that does";
 
 /// Returns the error for a member that has lost its leader.
 pub(crate) fn no_leader() -> Status {

@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate::descriptors::{self, Share};
-use quorate::{Node, Operator};
+use quorate::{Node, Operator, Replica};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
@@ -47,13 +47,28 @@ pub struct Gateway {
 impl Gateway {
     /// Returns a builder for a gateway to a member.
     pub fn builder(node: &Node) -> Builder {
-        Builder::new(node.operator())
+        Builder::new(node.operator().into())
     }
 
-    /// Begins the description of a gateway to the member of `operator`, such as the present one of
-    /// a [`Replica`](quorate::Replica).
+    /// Returns a builder for a gateway that follows a replica through all its roles. Watches and
+    /// renewals of leases go on when the role changes.
+    ///
+    /// While the replica holds no data, a member serves the calls with the permissions of their
+    /// callers. Only backups, the charts of the console and the statistics of the v2 API need data.
+    ///
+    /// ```
+    /// # use quorate_gateway::{Gateway, ListenError};
+    /// # fn serve(replica: &quorate::Replica) -> Result<Gateway, ListenError> {
+    /// Gateway::for_replica(replica).listen("http://127.0.0.1:2379").serve()
+    /// # }
+    /// ```
+    pub fn for_replica(replica: &Replica) -> Builder {
+        Builder::new(replica.into())
+    }
+
+    /// Returns a builder for a gateway to the member of `operator`.
     pub fn builder_for(operator: Operator) -> Builder {
-        Builder::new(operator)
+        Builder::new(operator.into())
     }
 
     /// Returns the URLs it listens at, in the order in which they were added, with the actual

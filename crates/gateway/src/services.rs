@@ -24,7 +24,7 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame};
 use http_body_util::{BodyExt as _, Full};
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -80,7 +80,7 @@ impl Services {
             .add_service(bounded!(LockServer))
             .add_service(bounded!(ElectionServer))
             .add_service(operations)
-            .add_service(HealthServer::new(HealthService(supervision.operator.clone())))
+            .add_service(HealthServer::new(HealthService(supervision.host.clone())))
             .add_service(descriptions().build_v1().expect("they were written by the build"))
             .add_service(descriptions().build_v1alpha().expect("they were written by the build"))
             .prepare();
@@ -88,21 +88,21 @@ impl Services {
         Self(Arc::new(ServiceTable { kv: bounded!(KvServer), others, txn_limits, supervision }))
     }
 
-    pub(crate) fn operator(&self) -> &Operator {
-        &self.0.supervision.operator
+    pub(crate) fn host(&self) -> &GatewayHost {
+        &self.0.supervision.host
     }
 }
 
 impl ServiceTable {
     /// Passes a put or a transaction on, once it has arrived.
     async fn write(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let operator = &self.supervision.operator;
+        let host = &self.supervision.host;
         let (mut head, mut rest) = request.into_parts();
-        let received = ReceivedRequest::read(&mut rest, head.version, operator, |it| {
+        let received = ReceivedRequest::read(&mut rest, head.version, host, |it| {
             Some(self.txn_limits.wanted_size(it))
         });
         let received = received.await.map_err(|it| it.status(|broken| broken))?;
-        let (bytes, turn) = received.into_write(operator).await.map_err(refusal::status)?;
+        let (bytes, turn) = received.into_write(host).await.map_err(refusal::status)?;
         if head.uri.path().ends_with("/Txn") {
             self.txn_limits.check(&bytes)?;
         }

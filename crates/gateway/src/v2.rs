@@ -23,7 +23,8 @@ use http::header::{ALLOW, HeaderName};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
 use quorate::auth::Constraint;
-use quorate::{Client, Error, Operator};
+use quorate::gateway::GatewayHost;
+use quorate::{Client, Error};
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{V2Request, V2Response};
 
@@ -36,7 +37,7 @@ use stats::TermStart;
 #[derive(Clone)]
 pub(crate) struct V2Handler {
     /// It has all rights. Keys and changes go through [`Self::client`].
-    operator: Operator,
+    host: GatewayHost,
     authenticator: Arc<Authenticator>,
     closing: ShutdownSignal,
     /// The largest size of a request body in bytes.
@@ -46,14 +47,14 @@ pub(crate) struct V2Handler {
 
 /// Returns all paths of the v2 API, and the one that creates discovery tokens.
 pub(crate) fn router(
-    operator: Operator,
+    host: GatewayHost,
     authenticator: Arc<Authenticator>,
     closing: ShutdownSignal,
     message_size_max: usize,
 ) -> Router {
     // In a form, bytes other than letters are encoded with three characters.
     let body_size_max = message_size_max.saturating_mul(3);
-    let v2 = V2Handler { operator, authenticator, closing, body_size_max, terms: Arc::default() };
+    let v2 = V2Handler { host, authenticator, closing, body_size_max, terms: Arc::default() };
     Router::new()
         .route("/v2/keys", any(keys::serve))
         .route("/v2/keys/", any(keys::serve))
@@ -67,14 +68,14 @@ pub(crate) fn router(
         .route("/v2/stats/store", any(stats::store))
         .route("/v2/auth/{*path}", any(auth::serve))
         .route("/new", any(tokens::mint))
-        .layer(axum::middleware::from_fn_with_state(v2.operator.clone(), begin))
+        .layer(axum::middleware::from_fn_with_state(v2.host.clone(), begin))
         .with_state(v2)
 }
 
 /// Delays requests until the member's client addresses are published.
-async fn begin(State(operator): State<Operator>, request: Request, next: Next) -> Response {
-    if !operator.is_published() {
-        publication::published(&operator).await;
+async fn begin(State(host): State<GatewayHost>, request: Request, next: Next) -> Response {
+    if !host.is_published() {
+        publication::published(&host).await;
     }
     next.run(request).await
 }
@@ -84,18 +85,18 @@ impl V2Handler {
     async fn client(&self, head: &Parts) -> Result<Client, Error> {
         let mut client = self.authenticator.identify_v2(&head.headers, &head.extensions).await?;
         client.has_trailing_slash = head.uri.path().ends_with('/');
-        Ok(self.operator.narrowed(Constraint::Client(client)))
+        Ok(self.host.narrowed(Constraint::Client(client)))
     }
 
     /// Changes the v2 store. A client without the permission cannot write to the log.
     async fn write(&self, client: &Client, request: V2Request) -> Result<V2Response, Error> {
-        self.operator.logins().check_command(client, &Command::V2(request.clone())).await?;
+        self.host.check_command(client.backend().caller(), &Command::V2(request.clone())).await?;
         client.v2().change(request).await
     }
 
     /// Returns the header with the cluster id.
     fn cluster_id(&self) -> (HeaderName, HeaderValue) {
-        let id = format!("{:x}", self.operator.cluster_id().get());
+        let id = format!("{:x}", self.host.cluster_id().map_or(0, |id| id.get()));
         let id = HeaderValue::try_from(id).expect("digits are fit for a header");
         (HeaderName::from_static("x-etcd-cluster-id"), id)
     }

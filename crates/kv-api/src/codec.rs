@@ -42,6 +42,7 @@ proto_enum! {
         15 => HealthReport,
         16 => Known(1: query),
         17 => TimeOfDay,
+        18 => Gateway(1: call),
     }
     ViewQuery {
         1 => History(1: query),
@@ -77,6 +78,7 @@ proto_enum! {
         14 => Unconfirmed(1: response),
         15 => Done,
         16 => TimeOfDay(1: time),
+        17 => Gateway(1: result),
     }
     CommandResponse {
         1 => Header(1: header),

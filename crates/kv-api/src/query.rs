@@ -53,6 +53,8 @@ pub enum Query {
     /// Another query, which the member's own state serves if there is no leader. The response is
     /// then [`Response::Unconfirmed`]. Questions about the cluster matter most without a quorum.
     Known(Box<Query>),
+    /// An encoded call of the gateway at a replica without data. Only root may send it.
+    Gateway(Bytes),
 }
 
 /// A read of a bounded page from one view of the member's own state.
@@ -136,6 +138,8 @@ pub enum Response {
     Unconfirmed(Box<Response>),
     /// A time of day.
     TimeOfDay(SystemTime),
+    /// The encoded result of a [`Query::Gateway`].
+    Gateway(Bytes),
     /// The awaited condition holds.
     Done,
 }
@@ -159,6 +163,7 @@ impl Response {
             | Self::Usage(_)
             | Self::Delivery(_)
             | Self::TimeOfDay(_)
+            | Self::Gateway(_)
             | Self::Done => None,
         }
     }
@@ -181,6 +186,7 @@ impl Response {
             | Self::Usage(_)
             | Self::Delivery(_)
             | Self::TimeOfDay(_)
+            | Self::Gateway(_)
             | Self::Done => None,
         }
     }

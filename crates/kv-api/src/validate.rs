@@ -48,6 +48,7 @@ impl Query {
             | Self::GarbageCollection(_)
             | Self::Auth(_)
             | Self::TimeOfDay
+            | Self::Gateway(_)
             | Self::HealthReport => Ok(()),
         }
     }

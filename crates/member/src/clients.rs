@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::Operator;
+use quorate_gateway::Builder;
 use quorate_gateway::{AuthSettings, ClientLimits, ConsoleSettings, Gateway, ServiceSet, Tls};
 use tracing::{info, warn};
 
@@ -56,11 +56,11 @@ impl ClientFlags {
     }
 
     /// Starts the server for clients of the member.
-    pub(crate) fn serve(&self, operator: Operator) -> Result<Gateway, ExitError> {
+    pub(crate) fn serve(&self, gateway: Builder) -> Result<Gateway, ExitError> {
         if let Some(self_signed) = &self.self_signed {
             self_signed.create().map_err(quorate_gateway::ListenError::Certificates)?;
         }
-        let mut gateway = Gateway::builder_for(operator)
+        let mut gateway = gateway
             .limits(self.limits)
             .auth(self.auth.clone())
             .ping_interval_min(self.ping_interval_min)

@@ -214,7 +214,7 @@ pub(crate) const SECTIONS: &[Section] = &[
                 "Where the replicas are: dns=NAME:PORT, stateful-set=SERVICE:PORT or list=URL,URL.",
             ),
             flag("replicas-name", "", "Name of the service. By default its full DNS name."),
-            flag("replicas-former-name", "", "Former name, while the service is being renamed."),
+            flag("replicas-former-name", "", "Former name during a renaming; - for none."),
             flag("replicas-first-ordinal", "0", "Ordinal of the first pod of the StatefulSet."),
             flag("replicas-voters", "3", "Number of replicas that vote. The others stand by."),
             flag("replicas-leader-zone", "", "Zone in which the leader should be."),

@@ -3,9 +3,10 @@
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use quorate::error::RemoteError;
 use quorate::replicas::{Readiness, WaitCause};
 use quorate::settings::Limits;
-use quorate::{Archive, Config, Operator, Replica, Replicas};
+use quorate::{Archive, Config, Error, Replica, Replicas};
 use quorate_gateway::Gateway;
 use sd_notify::NotifyState;
 use tracing::info;
@@ -34,7 +35,7 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
             return Err(given.wrong("replicas", expected));
         }
     };
-    // The gateway needs a member, so every replica holds the data.
+    // Tools for etcd expect each endpoint to be a member, so every replica holds the data.
     let replicas = replicas
         .standbys(Limits::MEMBERS_MAX)
         .voters(given.parse("replicas-voters")?)
@@ -43,7 +44,9 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
         .may_create(given.parse("replicas-may-create")?);
     let replicas = replicas.first_ordinal(given.parse("replicas-first-ordinal")?);
     let replicas = given.some_text("replicas-name").into_iter().fold(replicas, Replicas::name);
-    let former = given.has("replicas-former-name").then(|| given.text("replicas-former-name"));
+    let former = given.some_text("replicas-former-name");
+    // An empty value counts as not given.
+    let former = former.map(|name| if name == "-" { "" } else { name });
     let replicas = former.into_iter().fold(replicas, Replicas::former_name);
     let replicas = archive.into_iter().fold(replicas, Replicas::archive);
     let mut replicas = replicas.grace_period(given.duration("replicas-grace-period")?);
@@ -68,51 +71,60 @@ fn read_archive(given: &FlagValues) -> Result<Option<Archive>, BadValue> {
     Ok(Some(key.map_err(|it| given.wrong(key_file, it))?.into_iter().fold(archive, Archive::key)))
 }
 
-/// Runs the replica until a signal arrives, with a gateway to each member that it opens.
+/// Runs a replica until a signal arrives.
 pub(crate) fn run(
-    config: Config,
-    replicas: Replicas,
-    is_without_volumes: bool,
+    config: &Config,
+    replicas: &Replicas,
     clients: &ClientFlags,
     events: &Receiver<StopEvent>,
 ) -> Result<(), ExitError> {
-    let replica = Replica::start(config, replicas)?;
-    let mut served: Option<(Operator, Gateway)> = None;
+    loop {
+        let replica = Replica::start(config.clone(), replicas.clone())?;
+        let has_signal = serve(&replica, clients, events)?;
+        match replica.shutdown().wait() {
+            // Only the clients knew the former history, and their connections have ended.
+            Err(Error::Remote(RemoteError::HistoryLost)) if !has_signal => {
+                info!("the cluster continues from other data; starting the replica again")
+            }
+            ended => return ended.map_err(ExitError::Replica),
+        }
+    }
+}
+
+/// Serves clients until a signal arrives. Returns false if the replica has stopped before.
+fn serve(
+    replica: &Replica,
+    clients: &ClientFlags,
+    events: &Receiver<StopEvent>,
+) -> Result<bool, ExitError> {
+    let listen = || clients.serve(Gateway::for_replica(replica));
+    let mut gateway = Some(listen()?);
     let mut was_ready = false;
-    while events.recv_timeout(LOOK_INTERVAL).is_err() && replica.readiness() != Readiness::Stopped {
-        let is_split = is_split(&replica.readiness());
-        if let Some((_, gateway)) = served.take_if(|(it, _)| is_split || has_stopped(it)) {
-            info!("no longer serving clients; the replica is {}", replica.readiness());
-            gateway.close();
-        }
-        // The probes of the gateway ask only the member, and a rollout must wait for the votes.
-        let is_early = is_without_volumes && !was_ready && !replica.readiness().is_ready();
-        let operator = replica
-            .operator()
-            .filter(|it| served.is_none() && !is_early && !is_split && !has_stopped(it));
-        if let Some(operator) = operator {
-            served = Some((operator.clone(), clients.serve(operator)?));
-        }
-        if !was_ready && served.is_some() && replica.readiness().is_ready() {
-            was_ready = true;
-            info!("the member is ready");
-            let _result = sd_notify::notify(&[NotifyState::Ready]);
+    while events.recv_timeout(LOOK_INTERVAL).is_err() {
+        match replica.readiness() {
+            Readiness::Stopped => return Ok(false),
+            // The operator will give up one of the two sets of data.
+            Readiness::Waiting(
+                cause @ (WaitCause::Diverged { .. } | WaitCause::TwoClusters { .. }),
+            ) => {
+                if let Some(gateway) = gateway.take() {
+                    gateway.close();
+                    info!("no longer serving clients: {cause}");
+                }
+            }
+            _ if gateway.is_none() => gateway = Some(listen()?),
+            Readiness::Ready(_) if !was_ready => {
+                was_ready = true;
+                info!("the member is ready");
+                let _result = sd_notify::notify(&[NotifyState::Ready]);
+            }
+            _ => {}
         }
     }
     let _result = sd_notify::notify(&[NotifyState::Stopping]);
     info!("shutting the replica down; another signal ends it at once");
-    served.into_iter().for_each(|(_, gateway)| gateway.close());
-    replica.shutdown().wait().map_err(ExitError::Replica)
-}
-
-/// Returns whether there are two sets of data, one of which the operator will give up.
-fn is_split(readiness: &Readiness) -> bool {
-    use WaitCause::{Diverged, TwoClusters};
-    matches!(readiness, Readiness::Waiting(Diverged { .. } | TwoClusters { .. }))
-}
-
-fn has_stopped(operator: &Operator) -> bool {
-    !operator.status().wait().is_ok_and(|status| status.consensus.is_ok())
+    gateway.into_iter().for_each(Gateway::close);
+    Ok(true)
 }
 
 const OF_REPLICAS: [&str; 11] = [

@@ -7,6 +7,7 @@ use std::thread;
 use quorate::discovery::Discovery;
 use quorate::error::StopCause;
 use quorate::{Node, descriptors};
+use quorate_gateway::Gateway;
 use sd_notify::NotifyState;
 use tracing::{info, warn};
 
@@ -38,8 +39,7 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
     let interrupt = move || discovery.iter().for_each(Discovery::cancel);
     signals::notify(sender.clone(), interrupt).map_err(system("cannot wait for signals"))?;
     if let Some(replicas) = &settings.replicas {
-        let waits = given.parse("replicas-without-volumes")?;
-        return replicas::run(settings.config.clone(), replicas.clone(), waits, &clients, &events);
+        return replicas::run(&settings.config, replicas, &clients, &events);
     }
     if let Some(force) = &settings.force
         && let Some(plan) = force.plan()?
@@ -57,7 +57,7 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
         Err(error) => return Err(error.into()),
     };
     info!(member = %node.member_id(), cluster = %node.cluster_id(), "the member is running");
-    let gateway = clients.serve(node.operator())?;
+    let gateway = clients.serve(Gateway::builder(&node))?;
     watch(&node, sender).map_err(system("cannot start a thread"))?;
     let event = events.recv().expect("the threads that send live as long as the member");
     // This notifies the service manager of the process, if there is one.

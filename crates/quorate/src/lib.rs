@@ -1,8 +1,30 @@
 //! etcd as a library: a replicated, strongly consistent key-value store inside your process.
 //!
-//! Open a [`Node`] in each process, describe the members with a [`Cluster`], and use the handle of
-//! any node. Transactions and reads are strictly serializable on every member. An acknowledged
-//! write is durable on a quorum of the members.
+//! Start a [`Replica`] in each process of your service. The replicas find each other, decide which
+//! of them hold the data, and replace those that are lost. Each has a [`Client`], whose reads and
+//! transactions are strictly serializable. An acknowledged write is durable on a quorum.
+//!
+//! ```no_run
+//! use quorate::{Config, Replica, Replicas, Security};
+//!
+//! # #[cfg(feature = "tls-no-provider")]
+//! async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//!     let security = Security::shared_secret(std::env::var("SHOP_SECRET")?);
+//!     let config = Config::new("/data/shop").over_tcp(security);
+//!     let replica = Replica::start(config, Replicas::dns("shop-peers:2380"))?;
+//!     replica.on_ready().await?;
+//!
+//!     let db = replica.client();
+//!     db.put("greeting", "hello").await?;
+//!     println!("{:?}", db.get("greeting").await?);
+//!
+//!     replica.shutdown().await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A [`Node`] is a single member, for one process or for a cluster that you manage yourself. No
+//! call needs an async runtime:
 //!
 //! ```
 //! # let folder = tempfile::tempdir().unwrap();
@@ -14,43 +36,26 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Three members in one process:
-//!
-//! ```
-//! # let folder = tempfile::tempdir().unwrap();
-//! # let folder = folder.path();
-//! use quorate::{Cluster, Config, Node, hub::Hub};
-//!
-//! let (hub, names) = (Hub::new(), ["a", "b", "c"]);
-//! let cluster = Cluster::of_names("orders", names);
-//! let open = |name| {
-//!     let config = Config::new(folder.join(name)).named(name).cluster(cluster.clone());
-//!     Node::open(config.in_process(&hub))
-//! };
-//! let nodes = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
-//! nodes[0].put("from", "any member").wait()?;
-//! assert!(nodes[2].get("from").wait()?.is_some());
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
 //! # Overview
 //!
 //! | task | API |
 //! |---|---|
 //! | write | [`Client::put`], [`Client::delete`]; [`Client::put_with`] and [`put`] for options |
 //! | read | [`Client::get`], [`Client::list`], [`Client::scan`]; [`Range`] selects the keys |
-//! | transactions | [`Client::txn`]; [`recipes::transact()`] to read, decide and write |
+//! | transactions | [`Client::txn`]; [`Client::transact`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
 //! | look back, and undo | [`Client::history`], [`Client::diff`], [`Client::restore`] |
 //! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
 //! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
 //! | keys that expire | [`Client::put_with_ttl`], [`Client::lease`] |
-//! | counters, closures, safe retries | [`add`], [`Client::transact`], [`Txn::run_once`] |
+//! | counters, safe retries | [`add`], [`Txn::run_once`] |
 //! | coordination | [`recipes`]: locks, elections, jobs, schedules, shards, deliveries |
 //! | your own types | [`Client::typed`], with the feature `serde` |
 //! | identical replicas, without an operator | [`Replica`], [`Replicas`] |
+//! | processes without data | [`connect`] |
 //! | fixed clusters | [`Cluster`], [`Config::over_tcp`], [`Config::join`], [`members`] |
-//! | operations | [`Node::problems`], [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
+//! | monitoring | [`Replica::metrics`], [`Replica::problems`], [`Replica::audit`] |
+//! | operations | [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
 //! | data from etcd, and back | [`migration`] |
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
 //!
@@ -71,6 +76,10 @@
 //! - `tls-no-provider`: the same with the provider that the process has installed. All three
 //!   features offer the items that are marked with this one.
 //! - `serde`: [values of your own types](typed), and a [`Config`] that is read from a file.
+//! - `axum`: `Replica::serve` and `Node::serve`, which run an axum service and its member on one
+//!   port, and stop both in order.
+//! - `tokio`: a [`Socket`] from a stream of tokio, for other servers.
+//! - `metrics`: `monitoring::MetricsBridge`, an adapter for the crate `metrics`.
 //! - `object-store`: an [`Archive`] in S3, Google Cloud Storage or Azure.
 //! - `age`: an encrypted [`Archive`].
 //! - `cron`: [schedules](recipes::Schedule) by cron expressions, with time zones.
@@ -156,6 +165,14 @@ pub mod auth {
     pub use crate::member::monitoring::audit::{Audit, Missed};
 }
 
+/// For the crate `quorate-gateway`; applications must not use it.
+#[doc(hidden)]
+pub mod gateway {
+    pub use crate::member::gateway_calls::{MemberFigures, UsedResources};
+    pub use crate::replica::gateway_host::GatewayHost;
+    pub use crate::replica::monitoring::ProcessMetrics;
+}
+
 /// The state and the sources of a [`Replica`].
 pub mod replicas {
     pub use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
@@ -186,8 +203,13 @@ pub mod security {
 
 /// Status, metrics, leadership and problems of a member and its cluster.
 pub mod monitoring {
+    #[cfg(feature = "metrics")]
     #[doc(inline)]
-    pub use quorate_client::monitoring::{Consensus, Known, Progress, Status};
+    pub use quorate_client::monitoring::MetricsBridge;
+    #[doc(inline)]
+    pub use quorate_client::monitoring::{
+        Consensus, Known, MetricSample, MetricSet, Progress, Status,
+    };
     pub use quorate_mvcc::{StoreHash, StoreMetrics, V2Counts};
     pub use quorate_raft_node::core::{
         Counters, HealthReport, MemberReport, MemberResources, Role,

@@ -7,6 +7,7 @@ pub(crate) mod client_server;
 pub(crate) mod damage;
 pub(crate) mod foreign_tasks;
 pub(crate) mod gate;
+pub(crate) mod gateway_calls;
 mod join;
 pub(crate) mod leadership;
 pub(crate) mod logins;

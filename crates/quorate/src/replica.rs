@@ -1,7 +1,9 @@
 //! Identical replicas of a service, which form and keep a cluster without an operator.
 
 pub(crate) mod exchange;
+pub(crate) mod gateway_host;
 pub(crate) mod host;
+pub(crate) mod monitoring;
 mod process;
 pub(crate) mod readiness;
 pub(crate) mod report;
@@ -78,6 +80,13 @@ impl Replica {
     }
 
     /// Returns whether the replica serves requests, and else what it waits for. It does not block.
+    ///
+    /// ```
+    /// # fn probe(replica: &quorate::Replica) -> (u16, String) {
+    /// let readiness = replica.readiness();
+    /// (if readiness.is_ready() { 200 } else { 503 }, readiness.to_string())
+    /// # }
+    /// ```
     pub fn readiness(&self) -> Readiness {
         self.shared().state.lock().readiness.clone()
     }
@@ -127,6 +136,14 @@ impl Replica {
     /// move. It waits for running handlers until 5 s before the end of the grace period, or for
     /// half of a period below 10 s, and then gives their work back.
     ///
+    /// ```
+    /// # use quorate::{Error, Replica};
+    /// # async fn run(replica: Replica, sigterm: impl Future) -> Result<(), Error> {
+    /// sigterm.await;
+    /// replica.shutdown().await
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`Self::on_stop`].
@@ -153,8 +170,8 @@ impl Replica {
         Ok(Pending::steps(client.runtime(), async move { stored.await.map(drop) }))
     }
 
-    /// Returns the administration handle of the replica's present member, with its metrics and
-    /// problems; `None` while it has none. That member stops when the replica gives up its data.
+    /// Returns the administration handle of the replica's present member; `None` while it has none.
+    /// That member stops when the replica gives up its data.
     pub fn operator(&self) -> Option<Operator> {
         self.shared().state.lock().operator.clone()
     }

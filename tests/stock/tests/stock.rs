@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use etcd_client::{Client, Compare, CompareOp, ConnectOptions, LockOptions, Txn, TxnOp};
+use etcd_client::{Channel, Client, Compare, CompareOp, ConnectOptions, LockOptions, Txn, TxnOp};
+use quorate::Replica;
+use quorate::replicas::{Readiness, ReplicaRole};
+use quorate_gateway::Gateway;
 use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{FaultClass, Faults, Level, Sim, millis, secs};
 use tokio::net::TcpListener;
@@ -39,6 +42,46 @@ fn a_lock_of_etcd_client_needs_a_fence() {
     let finding = sim(false).faults(stalls).try_run().unwrap_err();
     println!("{finding}");
     assert!(finding.violation.detail.contains("is drawn twice"));
+}
+
+/// Keeps one watch, one lease and one lock, while the first voter leaves.
+async fn keep_streams(env: Env) -> ServiceResult {
+    let replica = Replica::start(env.replica_config(), env.replicas())?;
+    let channel = Channel::Custom(Gateway::for_replica(&replica).into_channel());
+    let mut etcd = Client::from_channel(channel, None).await?;
+    sleep(secs(15)).await;
+    let first = replica.readiness();
+    let is_voter = first == Readiness::Ready(ReplicaRole::Voter);
+    if is_voter && !env.shared(|has_leaver: &mut bool| std::mem::replace(has_leaver, true)) {
+        sleep(secs(5)).await;
+        replica.shutdown().await?;
+        return std::future::pending().await;
+    }
+    let lease = etcd.lease_grant(10, None).await?.id();
+    let lock = etcd.lock(env.name(), Some(LockOptions::new().with_lease(lease))).await?;
+    let (mut keeper, mut renewals) = etcd.lease_keep_alive(lease).await?;
+    let mut watch = etcd.watch(env.name(), None).await?;
+    assert!(watch.message().await?.is_some_and(|it| it.created()));
+    for version in 1..=60 {
+        keeper.keep_alive().await?;
+        assert!(renewals.message().await?.is_some_and(|it| it.ttl() > 0));
+        etcd.put(env.name(), "", None).await?;
+        let response = watch.message().await?.ok_or("the watch has ended")?;
+        assert_eq!(response.events()[0].kv().map(|it| it.version()), Some(version));
+        sleep(secs(1)).await;
+    }
+    assert_eq!(etcd.get(lock.key(), None).await?.count(), 1);
+    env.reached(format!("{first:?} to {:?}", replica.readiness()));
+    std::future::pending().await
+}
+
+#[test]
+fn etcd_client_in_the_process_keeps_its_streams_through_changes_of_role() {
+    let sim = Sim::new("app").replicas(6, async |env| {
+        panic!("{:?}", keep_streams(env).await);
+    });
+    let sim = sim.must_reach("(Client) to Ready(Standby)").must_reach("(Standby) to Ready(Voter)");
+    sim.faults(Faults::none()).run_for(secs(100)).seeds(0..4).run();
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn a_worker_refuses_writes_beyond_its_memory() {
     let address = operator.members().wait().unwrap().members.remove(0).peer_urls;
     let connector = Connector::new(address, ClientCredentials::insecure()).memory(ByteSize::mib(1));
     let db = connector.timeout(Duration::from_secs(120)).connect().wait().unwrap();
-    let mut other = operator.request_account();
+    let mut other = quorate::gateway::GatewayHost::from(&replica).request_account();
     assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
     let first = db.put("k", vec![0; 1 << 20]);
     assert!(matches!(db.put("k", "v").wait(), Err(Error::Overloaded)));

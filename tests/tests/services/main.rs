@@ -7,6 +7,7 @@ mod contention;
 mod depot;
 mod determinism;
 mod etcd;
+mod gateways;
 mod memory;
 mod network;
 mod planted_bugs;

@@ -102,6 +102,10 @@ impl Backend for RemoteBackend {
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        // An older member would close the connection.
+        if matches!(query, Query::Gateway(_)) && self.cluster_version() <= RECEIPTS_VERSION {
+            return Pending::ready(Err(KvError::NotKnownToAll.into()));
+        }
         let size = match &query {
             Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
             other => codec::encode(other).len(),

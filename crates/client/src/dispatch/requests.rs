@@ -15,6 +15,7 @@ use super::LinkId;
 use super::router::Router;
 use crate::client::backend::{ResponsePromise, is_local_txn};
 use crate::client::error::Error;
+use crate::client::request_counts::RequestCounts;
 use crate::client::status::Status;
 use crate::protocol::{
     ClientMessage, Lane, REQUESTS_MAX, REQUESTS_SIZE_MAX, RequestHead, WriteBody,
@@ -174,6 +175,7 @@ pub(super) struct RequestTable {
     size: usize,
     /// No request expires or resumes before this.
     next_look: Instant,
+    pub(super) counts: RequestCounts,
 }
 
 impl RequestTable {
@@ -196,6 +198,7 @@ impl RequestTable {
             count: 0,
             size: 0,
             next_look: Instant::MAX,
+            counts: RequestCounts::default(),
         }
     }
 
@@ -205,7 +208,7 @@ impl RequestTable {
         let id = self.id_last;
         let is_overloaded = !self.has_room_for(&request.body);
         if let Some(error) = self.failure.clone().or(is_overloaded.then_some(Error::Overloaded)) {
-            self.ended.push((request.promise, Err(error)));
+            self.complete(request, Err(error));
             return id;
         }
         request.revision_before = self.revision_seen;
@@ -247,6 +250,15 @@ impl RequestTable {
         }
         if self.ended.is_empty() {
             self.ended.reserve(self.count.min(ENDED_COUNT_USUAL));
+        }
+        self.complete(request, result);
+    }
+
+    fn complete(&mut self, request: Request, result: Result<Response, Error>) {
+        match &request.body {
+            Body::Query(query) => self.counts.note(Some(query), &result),
+            Body::Write(_) | Body::Renewal(_) => self.counts.note(None, &result),
+            Body::Status(_) | Body::Reservation(_) => {}
         }
         self.ended.push((request.promise, result));
     }

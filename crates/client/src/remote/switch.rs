@@ -23,6 +23,7 @@ use crate::client::error::Error;
 use crate::client::observer;
 use crate::client::pending::Pending;
 use crate::client::remote_error::RemoteError;
+use crate::client::request_counts::RequestCounts;
 
 /// The owner's end of a client that outlives its routes. It has its own clock and tasks.
 ///
@@ -36,6 +37,7 @@ pub struct Switch {
     state: Mutex<SwitchState>,
     /// The highest revision of any response. Local reads do not go back behind it.
     revision_seen: AtomicI64,
+    counts: Arc<RequestCounts>,
 }
 
 #[derive(Default)]
@@ -87,13 +89,16 @@ impl Switch {
             limits,
             state: Mutex::default(),
             revision_seen: AtomicI64::new(0),
+            counts: Arc::default(),
         }))
     }
 
     /// Returns a handle. Its requests wait for a route until their timeout.
     pub fn client(self: &Arc<Self>, timeout: Duration) -> Client {
         let backend = Arc::new(SwitchBackend::new(self.clone()));
+        let counts = self.counts.clone();
         Client::over(observer::wrap(backend, self.runtime.clone()), self.runtime.clone(), timeout)
+            .measured_by(move |set| counts.add_to(set))
     }
 
     /// Sends further requests on `route`. Returns the former one: once the caller has its only

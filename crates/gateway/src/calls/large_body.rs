@@ -11,7 +11,8 @@ use futures_util::stream::{self, BoxStream};
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
-use quorate::Operator;
+use quorate::Client;
+use quorate::gateway::GatewayHost;
 use quorate::simulation::UnsentResponses;
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -37,7 +38,7 @@ struct UnsentChunk {
 struct LargeBody {
     /// `None` once it was dropped for others.
     content: Arc<Mutex<Option<UnsentBody>>>,
-    operator: Operator,
+    clock: Client,
 }
 
 struct UnsentBody {
@@ -74,22 +75,21 @@ pub(crate) fn streamed<T: prost::Message + 'static>(
 /// there it only stops counting.
 pub(crate) fn counted_chunk(
     text: String,
-    operator: &Operator,
+    host: &GatewayHost,
     outlet: Option<Arc<Outlet>>,
 ) -> Bytes {
     if text.len() < UnsentResponses::SIZE_MIN {
         return text.into();
     }
-    let mut account = operator.unsent_responses();
-    account.set_size(text.capacity(), operator.now());
+    let (mut account, clock) = host.unsent_responses();
+    account.set_size(text.capacity(), clock.now());
     let (_sending, mut sent) = oneshot::channel();
-    let operator = operator.clone();
     tokio::spawn(async move {
         while tokio::time::timeout(UnsentResponses::CHECK_INTERVAL, &mut sent).await.is_err() {
             if outlet.as_ref().is_some_and(|it| it.take_progress()) {
-                account.note_progress(operator.now());
+                account.note_progress(clock.now());
             }
-            if account.is_in_the_way(operator.now()) {
+            if account.is_in_the_way(clock.now()) {
                 outlet.iter().for_each(|it| it.cut());
                 break;
             }
@@ -105,14 +105,14 @@ impl AsRef<[u8]> for UnsentChunk {
 }
 
 /// Counts a marked response until it is sent.
-pub(super) fn counted(mut response: Response<Body>, operator: &Operator) -> Response<Body> {
+pub(super) fn counted(mut response: Response<Body>, host: &GatewayHost) -> Response<Body> {
     let Some(&MessageSize(size)) = response.extensions().get() else { return response };
     if let Some(StreamedBody(body)) = response.extensions_mut().remove() {
         *response.body_mut() = std::mem::take(&mut body.lock());
     }
-    let account = operator.unsent_responses();
+    let (account, clock) = host.unsent_responses();
     response.map(|body| {
-        let large = LargeBody { content: Arc::default(), operator: operator.clone() };
+        let large = LargeBody { content: Arc::default(), clock };
         let unsent = UnsentBody { is_observed: false, body, rest: Bytes::new(), account };
         large.count(large.content.lock().insert(unsent), size);
         Body::new(large)
@@ -121,7 +121,7 @@ pub(super) fn counted(mut response: Response<Body>, operator: &Operator) -> Resp
 
 /// Counts a large response of JSON or of the v2 API until it is sent.
 pub(crate) async fn count_http(
-    State(operator): State<Operator>,
+    State(host): State<GatewayHost>,
     mut response: axum::response::Response,
 ) -> axum::response::Response {
     let size = response.body().size_hint().exact().unwrap_or(0) as usize;
@@ -129,26 +129,26 @@ pub(crate) async fn count_http(
         return response;
     }
     response.headers_mut().insert(http::header::CONTENT_LENGTH, size.into());
-    counted_in_parts(response, size, &operator)
+    counted_in_parts(response, size, &host)
 }
 
 /// Counts a response whose chunks may be divided. A stream has the `size` 0.
 pub(crate) fn counted_in_parts(
     mut response: axum::response::Response,
     size: usize,
-    operator: &Operator,
+    host: &GatewayHost,
 ) -> axum::response::Response {
     response.extensions_mut().insert(MessageSize(size));
-    counted(response.map(Body::new), operator).map(axum::body::Body::new)
+    counted(response.map(Body::new), host).map(axum::body::Body::new)
 }
 
 /// The server does not poll the body of a client that reads nothing.
-async fn drop_if_in_the_way(content: Weak<Mutex<Option<UnsentBody>>>, operator: Operator) {
+async fn drop_if_in_the_way(content: Weak<Mutex<Option<UnsentBody>>>, clock: Client) {
     loop {
         tokio::time::sleep(UnsentResponses::CHECK_INTERVAL).await;
         let Some(content) = content.upgrade() else { return };
         let mut content = content.lock();
-        content.take_if(|it| it.account.is_in_the_way(operator.now()));
+        content.take_if(|it| it.account.is_in_the_way(clock.now()));
         let Some(unsent) = &mut *content else { return };
         if unsent.account.is_empty() {
             return unsent.is_observed = false;
@@ -158,9 +158,9 @@ async fn drop_if_in_the_way(content: Weak<Mutex<Option<UnsentBody>>>, operator: 
 
 impl LargeBody {
     fn count(&self, unsent: &mut UnsentBody, size: usize) {
-        unsent.account.set_size(size, self.operator.now());
+        unsent.account.set_size(size, self.clock.now());
         if !unsent.account.is_empty() && !std::mem::replace(&mut unsent.is_observed, true) {
-            tokio::spawn(drop_if_in_the_way(Arc::downgrade(&self.content), self.operator.clone()));
+            tokio::spawn(drop_if_in_the_way(Arc::downgrade(&self.content), self.clock.clone()));
         }
     }
 }
@@ -188,7 +188,7 @@ impl HttpBody for LargeBody {
             }
             self.count(unsent, unsent.rest.len());
         }
-        unsent.account.note_progress(self.operator.now());
+        unsent.account.note_progress(self.clock.now());
         // A slice would keep the whole message in the server's buffer.
         let part = Bytes::copy_from_slice(&unsent.rest.split_to(unsent.rest.len().min(PART_SIZE)));
         if unsent.rest.is_empty() {

@@ -14,8 +14,9 @@ use http::{Extensions, Version};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Limited};
 use parking_lot::Mutex;
+use quorate::gateway::GatewayHost;
 use quorate::simulation::RequestAccount;
-use quorate::{Client, Error, Operator};
+use quorate::{Client, Error};
 use quorate_types::Instant;
 use tonic::Status;
 
@@ -52,26 +53,26 @@ impl ReceivedRequest {
     pub(crate) async fn read<B: Body<Data = Bytes> + Unpin>(
         body: &mut B,
         version: Version,
-        operator: &Operator,
+        host: &GatewayHost,
         wanted: impl Fn(&[u8]) -> Option<usize>,
     ) -> Result<Self, ReceiveFailure<B::Error>> {
         let mut bytes = RequestBlocks::default();
         let mut account: Option<RequestAccount> = None;
-        let deadline = operator.now() + operator.timeout();
+        let deadline = host.now() + host.timeout();
         while wanted(bytes.beginning()).is_none_or(|size| bytes.size() < size) {
             let size = wanted(bytes.beginning()).unwrap_or(bytes.size());
             let frame = if size < COUNTED_SIZE_MIN {
                 body.frame().await
             } else {
-                let account = account.get_or_insert_with(|| operator.request_account());
+                let account = account.get_or_insert_with(|| host.request_account());
                 while !account.receive(size) {
-                    if version >= Version::HTTP_2 || operator.now() >= deadline {
+                    if version >= Version::HTTP_2 || host.now() >= deadline {
                         return Err(ReceiveFailure::Overloaded);
                     }
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
                 let frame = tokio::time::timeout(STALLED_AFTER, body.frame()).await;
-                if (frame.is_err() || operator.now() >= deadline) && account.is_in_the_way() {
+                if (frame.is_err() || host.now() >= deadline) && account.is_in_the_way() {
                     return Err(ReceiveFailure::Overloaded);
                 }
                 let Ok(frame) = frame else { continue };
@@ -81,7 +82,7 @@ impl ReceivedRequest {
             let Some(data) = frame.and_then(|frame| frame.into_data().ok()) else { break };
             bytes.extend(&data);
         }
-        Self::whole(bytes, account, version, operator)
+        Self::whole(bytes, account, version, host)
     }
 
     /// Reads a whole body of at most `size_max` bytes.
@@ -89,11 +90,11 @@ impl ReceivedRequest {
         body: axum::body::Body,
         size_max: usize,
         version: Version,
-        operator: &Operator,
+        host: &GatewayHost,
     ) -> Result<Self, ReceiveFailure<axum::BoxError>> {
         let stated =
             body.size_hint().exact().map(|size| size as usize).filter(|size| *size <= size_max);
-        Self::read(&mut Limited::new(body, size_max), version, operator, |_| stated).await
+        Self::read(&mut Limited::new(body, size_max), version, host, |_| stated).await
     }
 
     /// Counts a request that has arrived. One of HTTP/1 has had its wait, and is not refused now.
@@ -101,12 +102,12 @@ impl ReceivedRequest {
         bytes: RequestBlocks,
         mut account: Option<RequestAccount>,
         version: Version,
-        operator: &Operator,
+        host: &GatewayHost,
     ) -> Result<Self, ReceiveFailure<E>> {
         let size = bytes.size();
         if account.is_none()
             && size >= COUNTED_SIZE_MIN
-            && !account.insert(operator.request_account()).receive(size)
+            && !account.insert(host.request_account()).receive(size)
             && version >= Version::HTTP_2
         {
             return Err(ReceiveFailure::Overloaded);
@@ -121,13 +122,13 @@ impl ReceivedRequest {
     /// Returns the bytes of a write. One of several blocks waits for its turn first.
     pub(crate) async fn into_write(
         mut self,
-        operator: &Operator,
+        host: &GatewayHost,
     ) -> Result<(Bytes, WriteTurn), Error> {
         let wanted = Some(self.bytes.size());
-        let large = |it| LargeWrite { account: Some(it), wanted, arrived: operator.now() };
+        let large = |it| LargeWrite { account: Some(it), wanted, arrived: host.now() };
         let turn = WriteTurn(self.account.take().map(|it| Arc::new(large(it).into())));
         if self.bytes.size() > BLOCK_SIZE {
-            turn.take(Client::clone(operator)).await?;
+            turn.take(Client::clone(host)).await?;
         }
         Ok((self.into_bytes(), turn))
     }

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Response};
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
-use http::{HeaderName, StatusCode};
+use http::{HeaderName, StatusCode, Uri};
 
 use super::Console;
 use super::guard::POLICY;
@@ -17,15 +17,19 @@ use super::visitor::GuardVerdict;
 pub(super) async fn page(
     State(console): State<Arc<Console>>,
     Extension(admission): Extension<GuardVerdict>,
+    uri: Uri,
 ) -> Response {
     let mut policy = POLICY.to_owned();
     if admission.visitor.is_some() {
-        for neighbor in console.neighbors.list(&console.gateway.operator).await {
+        for neighbor in console.neighbors.list(&console.gateway.host).await {
             policy += &format!(" {}/console/icon.svg", neighbor.origin);
         }
     }
     let kind = "text/html; charset=utf-8".to_owned();
-    ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, policy)], PAGE).into_response()
+    // Its links are relative, because the application may nest the console anywhere.
+    let page =
+        PAGE.replace("./console/", if uri.path().ends_with('/') { "./" } else { "./console/" });
+    ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, policy)], page).into_response()
 }
 
 pub(super) async fn file(Path(name): Path<String>) -> Response {

@@ -4,9 +4,10 @@ mod findings;
 
 use std::time::{Duration, Instant};
 
+use quorate::gateway::{GatewayHost, MemberFigures};
 use quorate::members::{Member, MemberHealth};
-use quorate::monitoring::{InquiryResult, MemberProfile, MemberResources, ReplicaOutlook};
-use quorate::{ByteSize, Client, Error, MemberId, Operator};
+use quorate::monitoring::{InquiryResult, MemberProfile, Problem, ReplicaOutlook};
+use quorate::{Client, Error, MemberId};
 use serde_json::{Value, json};
 
 use super::failure::Failure;
@@ -40,13 +41,13 @@ enum Handicap {
 
 /// Describes all members, and the store of this member.
 pub(super) async fn describe(
-    operator: &Operator,
+    host: &GatewayHost,
     inquiries: &Inquiries,
     client: &Client,
 ) -> Result<Value, Failure> {
     let mut members = client.health().await?;
     let asked = Instant::now();
-    let results = inquiries.ask(operator, &members).await;
+    let results = inquiries.ask(host, &members).await;
     // What the leader said before a long wait is outdated.
     if asked.elapsed() > UNREACHABLE_SILENCE_MAX {
         for newer in client.health().await? {
@@ -55,10 +56,13 @@ pub(super) async fn describe(
             }
         }
     }
-    let metrics = operator.metrics();
-    let status = &metrics.status;
+    let own = host.own();
+    let status = own.status().await?;
     let consensus = status.consensus.clone().map_err(Error::Stopped)?;
-    let store = metrics.store.as_ref().ok_or_else(Failure::closing)?;
+    let store = own.figures().await?;
+    let member = host.member();
+    let mut problems = host.problems();
+    problems.extend(store.alarms.iter().filter(|_| member.is_none()).cloned().map(Problem::Alarm));
     let members = members.into_iter().zip(results);
     let mut view = ClusterView {
         own: status.member_id.get(),
@@ -68,8 +72,8 @@ pub(super) async fn describe(
             .collect(),
     };
     view.members.sort_by_key(MemberView::name);
-    let resources = operator.resources();
-    let space = findings::Space { size: store.size.bytes(), quota: metrics.space_quota };
+
+    let space = findings::Space { size: store.size, quota: store.quota };
     let replicas = view.outlook_of(view.leader).map(|outlook| {
         // The finding about a silent member has its plan.
         let is_shown = |id| view.member(id).is_none_or(|member| view.is_alive(member));
@@ -91,14 +95,15 @@ pub(super) async fn describe(
         "size": space.size,
         "logSize": consensus.log_size.bytes(),
         "quota": space.quota,
-        "memoryBudget": metrics.memory_budget,
-        "memoryParts": metrics.memory_parts(),
+        "memoryBudget": store.memory_budget,
+        "memoryParts": Vec::from_iter(&store.memory_parts),
         "leases": store.leases,
-        "watches": metrics.watches,
-        "isOfReplicas": operator.is_of_replica(),
+        "watches": store.watches,
+        "hasData": member.is_some(),
+        "isOfReplicas": member.is_none_or(|it| it.is_of_replica()),
         "replicas": replicas,
-        "members": view.members.iter().map(|it| view.describe(it, &resources)).collect::<Value>(),
-        "problems": view.findings(&operator.problems(), space),
+        "members": view.members.iter().map(|it| view.describe(it, &store)).collect::<Value>(),
+        "problems": view.findings(&problems, space),
     }))
 }
 
@@ -142,7 +147,7 @@ impl ClusterView {
         self.member(id?)?.profile()?.outlook.as_ref()
     }
 
-    fn describe(&self, view: &MemberView, resources: &[MemberResources]) -> Value {
+    fn describe(&self, view: &MemberView, figures: &MemberFigures) -> Value {
         let member = &view.health.member;
         let role = match member {
             _ if Some(member.id) == self.leader => "leader",
@@ -162,7 +167,7 @@ impl ClusterView {
             _ => "silent",
         };
         // What a silent member has last reported is outdated.
-        let used = resources.iter().find(|it| is_led && is_alive && it.member.get() == member.id);
+        let used = figures.resources.get(&member.id).filter(|_| is_led && is_alive);
         let profile = view.profile();
         json!({
             "id": wire::id(member.id),
@@ -172,13 +177,13 @@ impl ClusterView {
             "isAlive": is_alive,
             "silent": view.health.silent.filter(|_| is_led).map(|silent| silent.as_secs()),
             "behind": behind,
-            "applied": used.map(|used| used.applied.get()).or(profile.map(|it| it.applied)),
+            "applied": used.map(|used| used.applied).or(profile.map(|it| it.applied)),
             "zone": view.zone,
             "clients": profile.and_then(|profile| profile.clients),
-            "disk": used.map(|used| used.disk.bytes()),
-            "memory": used.and_then(|used| used.memory).map(ByteSize::bytes),
+            "disk": used.map(|used| used.disk),
+            "memory": used.and_then(|used| used.memory),
             "version": member.version,
-            "roundTrip": used.and_then(|used| used.round_trip).map(|time| time.as_secs_f64()),
+            "roundTrip": used.and_then(|used| used.round_trip),
             "peerUrls": member.peer_urls,
             "origin": origin(member),
         })

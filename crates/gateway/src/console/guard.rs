@@ -21,15 +21,27 @@ pub(super) async fn admit(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let admission = console.identify(request.headers());
-    let is_open = admission.has_users || console.settings.is_remote_without_users;
+    let host = &console.gateway.host;
+    let users = match host.unreadiness().filter(|_| host.member().is_none()) {
+        Some(_) => Err(Failure::unavailable("this replica is not ready; its readiness says why")),
+        None => host.users().await.map_err(Failure::from),
+    };
+    let admission = users.map(|users| console.identify(&users, request.headers()));
+    // A failure shows no data, and the advice for a console without users could be wrong.
+    let has_users = admission.as_ref().map_or(true, |it| it.has_users);
+    let is_open = has_users || console.settings.is_remote_without_users;
     let mut response = if !is_open && !is_local(&request) {
         (StatusCode::FORBIDDEN, NOT_LOCAL).into_response()
-    } else if !console.gateway.browsers.accepts_host(&request, admission.has_users) {
+    } else if !console.gateway.browsers.accepts_host(&request, has_users) {
         (StatusCode::MISDIRECTED_REQUEST, WRONG_HOST).into_response()
     } else {
-        request.extensions_mut().insert(admission);
-        next.run(request).await
+        match admission {
+            Ok(admission) => {
+                request.extensions_mut().insert(admission);
+                next.run(request).await
+            }
+            Err(failure) => failure.into_response(),
+        }
     };
     let headers = response.headers_mut();
     for (name, value) in HEADERS {

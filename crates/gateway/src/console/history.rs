@@ -1,8 +1,9 @@
 //! The calls that read the history: revisions, single changes, and differences.
 
 use futures_util::TryStreamExt as _;
+use quorate::KeyValue;
+use quorate::gateway::GatewayHost;
 use quorate::history::{At, Change, ChangeKind, Difference};
-use quorate::{KeyValue, Operator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use super::wire::{self, Binary};
 /// Returns a page of revisions with their counts, the newest first, and the `until` of the next
 /// page. A page may be empty although more follow.
 pub(super) async fn revisions(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     selection: Selection,
 ) -> Result<Value, Failure> {
@@ -31,7 +32,7 @@ pub(super) async fn revisions(
             rows.push(json!({ "change": describe_change(&change), "tally": tally.describe() }));
         }
     }
-    Ok(json!({ "rows": rows, "next": reader.revision(), "compacted": compacted(operator) }))
+    Ok(json!({ "rows": rows, "next": reader.revision(), "compacted": compacted(host).await }))
 }
 
 /// Counts all selected revisions and their changes.
@@ -69,7 +70,7 @@ struct PageCursor {
 
 /// Returns a page of changes, the newest first.
 pub(super) async fn history(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     page: HistoryPage,
 ) -> Result<Value, Failure> {
@@ -95,11 +96,11 @@ pub(super) async fn history(
         }
         changes.push(describe_change(&change));
     }
-    Ok(json!({ "changes": changes, "next": next, "compacted": compacted(operator) }))
+    Ok(json!({ "changes": changes, "next": next, "compacted": compacted(host).await }))
 }
 
-fn compacted(operator: &Operator) -> i64 {
-    operator.metrics().store.map_or(0, |store| store.compact_revision.max(0))
+async fn compacted(host: &GatewayHost) -> i64 {
+    host.figures().await.map_or(0, |store| store.compact_revision.max(0))
 }
 
 fn describe_change(change: &Change) -> Value {

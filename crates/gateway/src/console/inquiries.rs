@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use quorate::members::{Member, MemberHealth};
 use quorate::monitoring::InquiryResult;
 use tokio::time::{Instant, timeout_at};
@@ -29,12 +29,11 @@ impl Inquiries {
     /// Returns the result and the zone of each member. Silent ones delay only the first call.
     pub(super) async fn ask(
         &self,
-        operator: &Operator,
+        host: &GatewayHost,
         members: &[MemberHealth],
     ) -> Vec<(InquiryResult, Option<String>)> {
         self.0.lock().retain(|id, _| members.iter().any(|it| it.member.id == *id));
-        let begun: Vec<Inquiry> =
-            members.iter().map(|it| self.begin(operator, &it.member)).collect();
+        let begun: Vec<Inquiry> = members.iter().map(|it| self.begin(host, &it.member)).collect();
         let mut results = Vec::new();
         for Inquiry { begun, result, was_silent, zone } in begun {
             let wait = if was_silent { REPEATED_WAIT } else { FIRST_WAIT };
@@ -46,7 +45,7 @@ impl Inquiries {
         results
     }
 
-    fn begin(&self, operator: &Operator, member: &Member) -> Inquiry {
+    fn begin(&self, host: &GatewayHost, member: &Member) -> Inquiry {
         let mut all = self.0.lock();
         let mut was_silent = false;
         let mut zone = None;
@@ -57,9 +56,12 @@ impl Inquiries {
             zone = zone_after(&result, last.zone.clone());
             was_silent = age < 2 * TIMEOUT && result == InquiryResult::Silent;
         }
-        let operator = operator.clone();
+        let host = host.clone();
         let asked = member.clone();
-        let task = tokio::task::spawn_blocking(move || operator.inquire(&asked, TIMEOUT));
+        let task = match host.member() {
+            Some(own) => tokio::task::spawn_blocking(move || own.inquire(&asked, TIMEOUT)),
+            None => tokio::spawn(async move { host.inquire(asked.id).await }),
+        };
         let result = task.map(|result| result.unwrap_or(InquiryResult::Silent)).boxed().shared();
         let inquiry = Inquiry { begun: Instant::now(), result, was_silent, zone };
         all.insert(member.id, inquiry.clone());

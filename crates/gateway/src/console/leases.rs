@@ -8,8 +8,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt as _, stream};
 use quorate::api::{LeaseTimeToLiveResponse, SortOrder, SortTarget};
+use quorate::gateway::GatewayHost;
 use quorate::history::Keys;
-use quorate::{Client, KeyValue, Operator, Range};
+use quorate::{Client, KeyValue, Range};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -28,11 +29,11 @@ pub(super) struct LeasePage {
 
 /// Returns a page of the leases, in the order of their ids.
 pub(super) async fn leases(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     page: LeasePage,
 ) -> Result<Value, Failure> {
-    let all = lease_ids(operator).await?;
+    let all = lease_ids(host).await?;
     let rest = &all[all.partition_point(|id| page.from.is_some_and(|from| *id < from.0))..];
     let describe = |lease: LeaseTimeToLiveResponse| {
         let keys = lease.keys.iter().take(LEASE_KEYS_MAX).map(|key| wire::binary(key));
@@ -46,7 +47,7 @@ pub(super) async fn leases(
     };
     let is_root = visitor.readable.is_none();
     let examined = rest.len().min(if is_root { LEASES_MAX } else { SEARCHED_LEASES_MAX });
-    let mut leases = read_leases(operator, visitor, &rest[..examined], describe).await?;
+    let mut leases = read_leases(host, visitor, &rest[..examined], describe).await?;
     let next = match leases.get(LEASES_MAX) {
         Some(lease) => lease["id"].clone(),
         None => rest.get(examined).map(|id| wire::id(*id)).into(),
@@ -64,21 +65,21 @@ pub(super) struct QueueSearch {
 /// Returns locks and elections with their queues. The store has no list of them, so they are found
 /// by their keys: `NAME/LEASE`, attached to that lease.
 pub(super) async fn queues(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     search: QueueSearch,
 ) -> Result<Value, Failure> {
     let mut names = BTreeSet::new();
     let mut is_complete = true;
     if search.name.0.is_empty() {
-        let mut ids = lease_ids(operator).await?;
+        let mut ids = lease_ids(host).await?;
         is_complete = ids.len() <= SEARCHED_LEASES_MAX;
         ids.truncate(SEARCHED_LEASES_MAX);
         let names_in = |lease: LeaseTimeToLiveResponse| -> Vec<Bytes> {
             let names = lease.keys.iter().filter_map(|key| queue_name(key, lease.id));
             names.take(QUEUES_MAX + 1).collect()
         };
-        names.extend(read_leases(operator, visitor, &ids, names_in).await?.into_iter().flatten());
+        names.extend(read_leases(host, visitor, &ids, names_in).await?.into_iter().flatten());
         names.retain(|name| may_read_prefix(visitor, &below(name)));
     } else {
         names.insert(search.name.0);
@@ -129,13 +130,13 @@ async fn lease_ids(client: &Client) -> Result<Vec<u64>, Failure> {
 
 /// Reads leases with their readable keys, and keeps what `pick` returns for the visible ones.
 async fn read_leases<T>(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     ids: &[u64],
     pick: impl Fn(LeaseTimeToLiveResponse) -> T,
 ) -> Result<Vec<T>, Failure> {
     let reads = stream::iter(ids.iter().copied());
-    let reads = reads.map(|id| operator.lease_time_to_live(id.cast_signed(), true));
+    let reads = reads.map(|id| host.lease_time_to_live(id.cast_signed(), true));
     let mut reads = reads.buffered(READS_MAX).boxed();
     let mut picked = Vec::new();
     let spans = readable_spans(visitor, &Bytes::new());

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorate::gateway::GatewayHost;
 use quorate::members::{Member, MemberChange, NewMember};
-use quorate::{Client, MemberId, Operator};
+use quorate::{Client, MemberId};
 use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -32,7 +33,7 @@ pub(super) async fn change(
     change: Change,
 ) -> Result<Value, Failure> {
     require(client, AuthQuery::MayAdminister).await?;
-    let published = publication::over(&gateway.operator).await;
+    let published = publication::over(&gateway.host).await;
     published.map_err(|status| Failure::unavailable(status.message()))?;
     let member = |Id(id)| MemberId::from_u64(id).ok_or_else(|| Failure::invalid("no such member"));
     let change = match change {
@@ -40,7 +41,7 @@ pub(super) async fn change(
             if client.members().await?.members.iter().any(|it| it.id == id.0 && it.is_learner) {
                 return Err(Failure::invalid("a learner cannot become the leader"));
             }
-            gateway.operator.transfer_leader(member(id)?).await?;
+            gateway.host.transfer_leader(member(id)?).await?;
             return Ok(json!({}));
         }
         Change::Add { peer_urls, is_learner } => {
@@ -72,16 +73,17 @@ pub(super) struct Neighbor {
 impl Neighbors {
     /// Returns the other members. It does not wait for a quorum, because the page must load without
     /// one.
-    pub(super) async fn list(&self, operator: &Operator) -> Vec<Neighbor> {
+    pub(super) async fn list(&self, host: &GatewayHost) -> Vec<Neighbor> {
         let (read, known) = self.0.lock().clone();
         if read.is_some_and(|read| read.elapsed() < NEIGHBORS_AGE_MAX) {
             return known;
         }
+        let own = host.member().map(|it| it.member_id().get());
         let neighbor = |member: &Member| {
-            let origin = origin(member).filter(|_| member.id != operator.member_id().get())?;
+            let origin = origin(member).filter(|_| Some(member.id) != own)?;
             Some(Neighbor { name: member.name.clone(), origin })
         };
-        let list = match tokio::time::timeout(NEIGHBORS_TIMEOUT, operator.members()).await {
+        let list = match tokio::time::timeout(NEIGHBORS_TIMEOUT, host.members()).await {
             Ok(Ok(all)) => all.members.iter().filter_map(neighbor).collect(),
             _ => known,
         };

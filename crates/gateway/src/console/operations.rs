@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use serde_json::Value;
 use tonic::body::Body;
 use tonic::server::{Grpc, NamedService};
@@ -27,15 +27,15 @@ use crate::services::access::MemberAccess;
 /// console, because it changes nothing that its caller could not change through etcd's API.
 #[derive(Clone)]
 pub(crate) struct Operations {
-    operator: Operator,
+    host: GatewayHost,
     access: MemberAccess,
     inquiries: Arc<Inquiries>,
     size_max: usize,
 }
 
 impl Operations {
-    pub(crate) fn new(operator: Operator, access: MemberAccess, size_max: usize) -> Self {
-        Self { operator, access, inquiries: Arc::default(), size_max }
+    pub(crate) fn new(host: GatewayHost, access: MemberAccess, size_max: usize) -> Self {
+        Self { host, access, inquiries: Arc::default(), size_max }
     }
 
     /// Runs a call with the rights of its visitor.
@@ -46,8 +46,8 @@ impl Operations {
         body: &[u8],
     ) -> Result<Value, Failure> {
         match call {
-            "cluster" => cluster::describe(&self.operator, &self.inquiries, &visitor.client).await,
-            "revisions" => history::revisions(&self.operator, visitor, parse(body)?).await,
+            "cluster" => cluster::describe(&self.host, &self.inquiries, &visitor.client).await,
+            "revisions" => history::revisions(&self.host, visitor, parse(body)?).await,
             "totals" => history::totals(visitor, parse(body)?).await,
             "diff" => history::diff(visitor, parse(body)?).await,
             "plan" => undo::plan(visitor, parse(body)?).await,
@@ -58,7 +58,7 @@ impl Operations {
 
     async fn serve(&self, call: &str, request: Request<Bytes>) -> Result<Response<String>, Status> {
         let (client, body) = self.access.admit(request).await?;
-        check_quorum(&self.operator, call)?;
+        check_quorum(&self.host, call)?;
         Ok(Response::new(self.run(call, &Visitor::of(client), &body).await?.to_string()))
     }
 }

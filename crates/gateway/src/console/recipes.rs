@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use quorate::gateway::GatewayHost;
 use quorate::recipes::{Delivery, Jobs, Lag};
-use quorate::{Client, Error, KeyValue, Operator, Range};
+use quorate::{Client, Error, KeyValue, Range};
 use quorate_kv_api::protocol::{Query, Response, ViewQuery};
 use quorate_kv_api::{KvError, bookkeeping, delivery, jobs};
 use quorate_types::backports::floor_char_boundary;
@@ -139,13 +140,13 @@ pub(super) struct DeliveryFilter {
 
 /// Describes the deliveries whose own keys and whose prefix the visitor may read.
 pub(super) async fn deliveries(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     filter: DeliveryFilter,
 ) -> Result<Value, Failure> {
     let mut rows = Vec::new();
     let mut is_complete = true;
-    for (key, prefix) in operator.held_prefixes()? {
+    for (key, prefix) in host.held_prefixes().await? {
         let folder = str::from_utf8(&key).ok().and_then(|it| it.strip_suffix(delivery::POSITION));
         let Some(name) = folder.and_then(|folder| folder.strip_suffix('/')) else { continue };
         let is_readable = may_read_prefix(visitor, &key.slice(..=name.len()))

@@ -4,8 +4,9 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use quorate::Client;
 use quorate::api::{AlarmAction, AlarmRequest, AlarmType};
-use quorate::{Client, Operator};
+use quorate::gateway::GatewayHost;
 use quorate_kv_api::AuthQuery;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -61,10 +62,11 @@ pub(super) async fn repair(client: &Client, repair: Repair) -> Result<Value, Fai
 }
 
 /// Streams the file of `etcdctl snapshot save`. After an error the browser discards the download.
-pub(super) async fn backup(operator: &Operator, client: &Client) -> Result<Response, Failure> {
+pub(super) async fn backup(host: &GatewayHost, client: &Client) -> Result<Response, Failure> {
     require(client, AuthQuery::MayAdminister).await?;
     let revision = client.catch_up().await?.revision;
-    let parts = snapshot::stream_for(operator.backup_source(), client.clone());
+    let member = host.member().ok_or_else(|| Failure::unavailable(crate::refusal::NO_DATA))?;
+    let parts = snapshot::stream_for(member.backup_source(), client.clone());
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=quorate-{revision}.db")),

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use quorate::monitoring::{Durations, Metrics};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -37,13 +37,13 @@ struct Sample {
 }
 
 impl Samples {
-    pub(super) fn start(operator: Operator) -> Self {
+    pub(super) fn start(host: GatewayHost) -> Self {
         let ring = Arc::<SampleRing>::default();
         let (running, ended) = mpsc::channel();
         let filled = ring.clone();
         // A thread, because a router for the application's server is built outside any runtime.
         let thread = std::thread::Builder::new().name("quorate-console".to_owned());
-        if let Err(error) = thread.spawn(move || collect(&operator, &filled, &ended)) {
+        if let Err(error) = thread.spawn(move || collect(&host, &filled, &ended)) {
             warn!(%error, "cannot start a thread: the charts of the console stay empty");
         }
         Self { ring, _running: running }
@@ -61,17 +61,20 @@ impl Samples {
     }
 }
 
-fn collect(operator: &Operator, ring: &SampleRing, ended: &Receiver<()>) {
-    let mut before = operator.metrics();
+fn collect(host: &GatewayHost, ring: &SampleRing, ended: &Receiver<()>) {
+    let measure = || host.member().map(|member| member.metrics());
+    let mut before = measure();
     let mut begun = Instant::now();
     while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let after = operator.metrics();
+        let after = measure();
         let now = Instant::now();
         let mut ring = ring.lock();
         if ring.len() == SAMPLES_MAX {
             ring.pop_front();
         }
-        ring.push_back((now, Sample::between(&before, &after, now - begun)));
+        if let (Some(before), Some(after)) = (&before, &after) {
+            ring.push_back((now, Sample::between(before, after, now - begun)));
+        }
         before = after;
         begun = now;
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use quorate::Operator;
 use quorate::auth::{Access, Permission};
+use quorate::gateway::GatewayHost;
 use quorate::limits::Usage;
 use quorate_kv_api::{ROOT, prefix_end};
 use serde::Deserialize;
@@ -72,11 +72,11 @@ fn permission(permission: &Permission) -> Value {
 
 /// Returns the limited prefixes that the visitor may read, the fullest first.
 pub(super) async fn limits(
-    operator: &Operator,
+    host: &GatewayHost,
     visitor: &Visitor,
     filter: NameFilter,
 ) -> Result<Value, Failure> {
-    let mut all = operator.list_usage(filter.prefix.0).await?;
+    let mut all = host.list_usage(filter.prefix.0).await?;
     all.retain(|usage| may_read_prefix(visitor, &usage.prefix));
     confirm_rights(visitor).await?;
     all.sort_by_key(|usage| std::cmp::Reverse(percent_used(usage)));

@@ -2,13 +2,14 @@
 
 use std::time::Instant;
 
+use axum::extract::NestedPath;
 use axum::response::{IntoResponse as _, Response};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::HeaderMap;
 use http::header::{COOKIE, ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use quorate::Client;
-use quorate::auth::{Access, Permission, Realm};
+use quorate::auth::{Access, AuthState, Permission, Realm};
 use quorate_kv_api::{Api, Constraint, Credentials, ROOT};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Deserialize;
@@ -59,12 +60,12 @@ impl GuardVerdict {
 
 impl Console {
     /// Finds the session of a request. It ends when its user is deleted or gets a new password.
-    pub(super) fn identify(&self, headers: &HeaderMap) -> GuardVerdict {
-        let operator = &self.gateway.operator;
-        let state = operator.logins().state();
+    pub(super) fn identify(&self, state: &AuthState, headers: &HeaderMap) -> GuardVerdict {
+        let host = &self.gateway.host;
+
         let realm = state.realm(Api::V3);
         if !realm.is_enabled() {
-            let client = operator.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
+            let client = host.narrowed(Constraint::Client(Credentials::anonymous(Api::V3)));
             let visitor = Visitor::of(client);
             return GuardVerdict { has_users: false, visitor: Some(visitor) };
         }
@@ -74,7 +75,7 @@ impl Console {
             Some(Visitor {
                 user: Some(credentials.user.clone()),
                 readable: (!user.has_role(ROOT)).then(|| readable(realm, &user.roles)),
-                client: operator.narrowed(Constraint::Client(credentials)),
+                client: host.narrowed(Constraint::Client(credentials)),
             })
         });
         GuardVerdict { has_users: true, visitor }
@@ -83,15 +84,16 @@ impl Console {
     /// Describes the visitor and the member. The pages repeat this call to notice a lost member.
     pub(super) async fn session(&self, admission: &GuardVerdict) -> Result<Value, Failure> {
         let Some(visitor) = &admission.visitor else { return Ok(Value::Null) };
-        let operator = &self.gateway.operator;
-        let status = operator.status().await?;
+        let host = &self.gateway.host;
+        let status = host.status().await?;
         status.consensus.map_err(quorate::Error::Stopped)?;
-        let neighbors = self.neighbors.list(operator).await;
+        let neighbors = self.neighbors.list(host).await;
         Ok(json!({
             "user": visitor.user,
             "isRoot": visitor.readable.is_none(),
             "isWritable": self.settings.is_writable,
             "member": status.name,
+            "hasData": host.member().is_some(),
             "version": env!("CARGO_PKG_VERSION"),
             "neighbors": neighbors,
         }))
@@ -123,8 +125,9 @@ impl Console {
             || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
         let secure = if is_encrypted { "; Secure" } else { "" };
         let name = self.cookie_name();
+        let path = cookie_path(request);
         let cookie =
-            format!("{name}={secret}; Path=/console; HttpOnly; SameSite=Strict{secure}{expiry}");
+            format!("{name}={secret}; Path={path}; HttpOnly; SameSite=Strict{secure}{expiry}");
         ([(SET_COOKIE, cookie)], wire::response(&json!({}))).into_response()
     }
 
@@ -137,7 +140,16 @@ impl Console {
 
     /// Members on one machine need different names, because cookies ignore the port.
     fn cookie_name(&self) -> String {
-        format!("quorate-{}", wire::id(self.gateway.operator.member_id().get()))
+        format!("quorate-{}", wire::id(self.gateway.host.number()))
+    }
+}
+
+/// Returns the path of the console, up to the first parameter of the routers around it.
+fn cookie_path(request: &Parts) -> String {
+    let outer = request.extensions.get().map_or("", NestedPath::as_str);
+    match outer.split_once('{') {
+        Some((fixed, _)) => fixed[..fixed.rfind('/').map_or(0, |slash| slash + 1)].to_owned(),
+        None => format!("{}/console", outer.trim_end_matches('/')),
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::stream::unfold;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Version};
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use serde_json::json;
 use tonic::{Code, Status};
 
@@ -23,7 +23,7 @@ use crate::calls::outlet::Outlet;
 /// Converts the response to a call.
 pub(super) struct JsonEncoder {
     call: JsonMethod,
-    operator: Operator,
+    host: GatewayHost,
     /// Whether the client sees the chunks of the body, as with HTTP/1.
     has_chunks: bool,
     /// Other responses of one message are counted by the router.
@@ -40,10 +40,10 @@ struct MessageStream {
 }
 
 impl JsonEncoder {
-    pub(super) fn to(call: JsonMethod, operator: Operator, request: &Parts) -> Self {
+    pub(super) fn to(call: JsonMethod, host: GatewayHost, request: &Parts) -> Self {
         Self {
             call,
-            operator,
+            host,
             has_chunks: request.version < Version::HTTP_2,
             is_websocket: request.method == Method::GET,
             outlet: request.extensions.get().cloned(),
@@ -69,7 +69,7 @@ impl JsonEncoder {
                 respond(StatusCode::OK, Body::from(body))
             }
             Ok(Some(first)) => {
-                let divider = (!self.has_chunks).then(|| self.operator.clone());
+                let divider = (!self.has_chunks).then(|| self.host.clone());
                 let lines = unfold((Some(self.line(first)), self, messages), |state| async move {
                     let (next, reply, mut messages) = state;
                     let line = match next {
@@ -80,7 +80,7 @@ impl JsonEncoder {
                 });
                 let response = respond(StatusCode::OK, Body::from_stream(lines));
                 match divider {
-                    Some(operator) => counted_in_parts(response, 0, &operator),
+                    Some(host) => counted_in_parts(response, 0, &host),
                     None => response,
                 }
             }
@@ -113,7 +113,7 @@ impl JsonEncoder {
 
     fn chunk(&self, value: String) -> Bytes {
         match self.has_chunks {
-            true => counted_chunk(value, &self.operator, self.outlet.clone()),
+            true => counted_chunk(value, &self.host, self.outlet.clone()),
             false => value.into(),
         }
     }
@@ -126,9 +126,9 @@ impl JsonEncoder {
         };
         // Bytes are encoded with a third more characters.
         let mut text = String::with_capacity(message.len() / 2 * 3);
-        let mut account = self.operator.unsent_responses();
+        let (mut account, clock) = self.host.unsent_responses();
         for piece in pieces {
-            account.set_size(message.len() + text.capacity(), self.operator.now());
+            account.set_size(message.len() + text.capacity(), clock.now());
             tokio::task::yield_now().await;
             let own = self.call.write(piece.encoded());
             own.and_then(|own| piece.append(&own, &mut text)).map_err(Status::internal)?;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use quorate::auth::{AuditOutcome, PasswordHash};
+use quorate::auth::PasswordHash;
 use quorate_kv_api::{Api, AuthError, Credentials};
 use tokio::time::timeout;
 use tonic::Status;
@@ -34,9 +34,8 @@ impl Authenticator {
         password: String,
         history: &mut LoginHistory,
     ) -> Result<PasswordProof, Status> {
-        let has_quorum = self.operator.catch_up().await.map_err(refusal::status)?.is_current;
-        let logins = self.operator.logins();
-        let state = logins.state();
+        let has_quorum = self.host.catch_up().await.map_err(refusal::status)?.is_current;
+        let state = self.host.users().await.map_err(refusal::status)?;
         let realm = state.realm(api);
         if !realm.is_enabled() {
             return Err(refusal::auth(AuthError::NotEnabled));
@@ -52,16 +51,19 @@ impl Authenticator {
         if matches && hash_of(name).is_some() {
             history.succeed();
             let revision = realm.revision();
-            logins.record(Credentials::password(api, name, revision), AuditOutcome::LoggedIn);
+            self.host
+                .record_login(Credentials::password(api, name, revision), true)
+                .await
+                .map_err(refusal::status)?;
             return Ok(PasswordProof { revision, has_quorum });
         }
         // An unknown name may be a password that was typed into the wrong field.
         let user = realm.user(name).map_or("", |_| name);
-        logins.record(
-            Credentials::password(api, user, 0),
-            AuditOutcome::Denied(AuthError::LoginFailed),
-        );
-        if let Some(left_out) = self.warnings.pass(self.operator.now()) {
+        self.host
+            .record_login(Credentials::password(api, user, 0), false)
+            .await
+            .map_err(refusal::status)?;
+        if let Some(left_out) = self.warnings.pass(self.host.now()) {
             warn!(user, left_out, "login failed");
         }
         Err(match realm.user(name) {
@@ -75,7 +77,7 @@ impl Authenticator {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
         let permit = self.hashing.clone().acquire_owned();
-        let permit = timeout(self.operator.timeout(), permit).await.map_err(|_| too_many())?;
+        let permit = timeout(self.host.timeout(), permit).await.map_err(|_| too_many())?;
         let done = tokio::task::spawn_blocking(move || {
             let _held = permit;
             work()

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate::{Client, Operator};
+use quorate::Client;
+use quorate::gateway::GatewayHost;
 use quorate_kv_api::protocol::Query;
 use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
@@ -17,7 +18,7 @@ use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
 #[derive(Clone, Debug)]
 pub(crate) struct MemberAccess {
     /// It has all rights, so a call uses it only after its own were checked.
-    pub(super) operator: Operator,
+    pub(super) host: GatewayHost,
     pub(super) authenticator: Arc<Authenticator>,
     limits: ClientLimits,
     pub(super) learners_max: usize,
@@ -26,12 +27,12 @@ pub(crate) struct MemberAccess {
 
 impl MemberAccess {
     pub(crate) fn new(
-        operator: Operator,
+        host: GatewayHost,
         authenticator: Arc<Authenticator>,
         limits: ClientLimits,
         learners_max: usize,
     ) -> Self {
-        Self { operator, authenticator, limits, learners_max, splits: Arc::new(SplitCounts::new()) }
+        Self { host, authenticator, limits, learners_max, splits: Arc::new(SplitCounts::new()) }
     }
 
     /// Returns the settings for a stream of watches. If the application runs the server itself, the

@@ -24,7 +24,7 @@ impl Auth for MemberAccess {
         let (_, connection, request) = request.into_parts();
         let token = self.authenticator.log_in(request.name, request.password, &connection).await?;
         Ok(Response::new(pb::AuthenticateResponse {
-            header: Some(header(&self.operator).await?),
+            header: Some(header(&self.host.own()).await?),
             token,
         }))
     }
@@ -47,7 +47,7 @@ impl Auth for MemberAccess {
         request: Request<pb::AuthEnableRequest>,
     ) -> AuthResult<pb::AuthEnableResponse> {
         let (client, _) = self.admit_root(request).await?;
-        self.authenticator.check_root_can_log_in()?;
+        self.authenticator.check_root_can_log_in().await?;
         let step = AuthStep::new(AuthAction::Enable);
         Ok(Response::new(pb::AuthEnableResponse { header: change(&client, step).await? }))
     }

@@ -2,8 +2,9 @@
 
 use quorate::api::ResponseHeader;
 use quorate::error::KvError;
+use quorate::gateway::GatewayHost;
 use quorate::members::{Member, MemberChange, MembersResponse, NewMember};
-use quorate::{Client, Error, MemberId, Operator};
+use quorate::{Client, Error, MemberId};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
@@ -24,7 +25,7 @@ impl Cluster for MemberAccess {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (client, request) = self.admit_root(request).await?;
         check_urls(&request.peer_ur_ls)?;
-        publication::over(&self.operator).await?;
+        publication::over(&self.host).await?;
         if request.is_learner
             && has_learners(&client, self.learners_max).await.map_err(refusal::status)?
         {
@@ -46,7 +47,7 @@ impl Cluster for MemberAccess {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (client, request) = self.admit_root(request).await?;
-        let all = change(&self.operator, &client, request.id, MemberChange::Remove).await?;
+        let all = change(&self.host, &client, request.id, MemberChange::Remove).await?;
         Ok(Response::new(MemberRemoveResponse { header: header(&all), members: list(all) }))
     }
 
@@ -56,8 +57,7 @@ impl Cluster for MemberAccess {
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (client, MemberUpdateRequest { id, peer_ur_ls }) = self.admit_root(request).await?;
         check_urls(&peer_ur_ls)?;
-        let all =
-            change(&self.operator, &client, id, |id| MemberChange::Move(id, peer_ur_ls)).await?;
+        let all = change(&self.host, &client, id, |id| MemberChange::Move(id, peer_ur_ls)).await?;
         Ok(Response::new(MemberUpdateResponse { header: header(&all), members: list(all) }))
     }
 
@@ -68,7 +68,7 @@ impl Cluster for MemberAccess {
         // `linearizable` is ignored: the list is current while there is a leader. Without one,
         // `etcdctl` 3.5 could otherwise not retrieve the list, which an operator then needs.
         let (client, _) = self.admit(request).await?;
-        publication::over(&self.operator).await?;
+        publication::over(&self.host).await?;
         let known = client.known_members().await.map_err(refusal::status)?;
         let header = header(&known);
         let is_current = known.is_current;
@@ -88,7 +88,7 @@ impl Cluster for MemberAccess {
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let (client, request) = self.admit_root(request).await?;
-        let all = change(&self.operator, &client, request.id, MemberChange::Promote).await?;
+        let all = change(&self.host, &client, request.id, MemberChange::Promote).await?;
         Ok(Response::new(MemberPromoteResponse { header: header(&all), members: list(all) }))
     }
 }
@@ -105,13 +105,13 @@ fn check_urls(urls: &[String]) -> Result<(), Status> {
 }
 
 async fn change(
-    operator: &Operator,
+    host: &GatewayHost,
     client: &Client,
     member: u64,
     change: impl FnOnce(MemberId) -> MemberChange,
 ) -> Result<MembersResponse, Status> {
     let member = MemberId::from_u64(member).ok_or_else(refusal::no_member)?;
-    publication::over(operator).await?;
+    publication::over(host).await?;
     client.change_members([change(member)]).await.map_err(refusal::status)
 }
 

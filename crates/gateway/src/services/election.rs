@@ -24,7 +24,7 @@ impl Election for MemberAccess {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let (client, CampaignRequest { name, lease, value }) = self.admit(request).await?;
-        let entry = CallEntry::take(&self.operator, &client, &name, lease, value).await?;
+        let entry = CallEntry::take(&self.host, &client, &name, lease, value).await?;
         let header = Some(entry.served().await?);
         let QueueKey { key, revision: rev, lease, .. } = entry.keep();
         let leader = Some(LeaderKey { name, key, rev, lease });

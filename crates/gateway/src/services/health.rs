@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
-use quorate::Operator;
+use quorate::gateway::GatewayHost;
 use tonic::{Request, Response, Status};
 
 use crate::proto::health::health_check_response::ServingStatus;
@@ -14,7 +14,7 @@ use crate::refusal;
 
 /// Reports that the server is serving once the member's client addresses are published. The health
 /// of the member itself is reported by `/readyz`.
-pub(crate) struct HealthService(pub(crate) Operator);
+pub(crate) struct HealthService(pub(crate) GatewayHost);
 
 #[tonic::async_trait]
 impl Health for HealthService {
@@ -35,10 +35,10 @@ impl Health for HealthService {
         let first = self.check_now(&request).unwrap_or(unknown);
         let is_last = first == SERVING || first == unknown;
         let first = stream::once(std::future::ready(Ok(first)));
-        let operator = self.0.clone();
+        let host = self.0.clone();
         let published = stream::once(async move {
-            while !operator.is_published() {
-                operator.after(LOOK_INTERVAL).await.map_err(refusal::status)?;
+            while !serves(&host) {
+                host.after(LOOK_INTERVAL).await.map_err(refusal::status)?;
             }
             Ok(SERVING)
         });
@@ -60,8 +60,12 @@ impl HealthService {
             return Err(Status::not_found("unknown service"));
         }
         let not_serving = HealthCheckResponse { status: ServingStatus::NotServing as i32 };
-        Ok(if self.0.is_published() { SERVING } else { not_serving })
+        Ok(if serves(&self.0) { SERVING } else { not_serving })
     }
+}
+
+fn serves(host: &GatewayHost) -> bool {
+    host.is_published() && host.unreadiness().is_none()
 }
 
 const SERVING: HealthCheckResponse = HealthCheckResponse { status: ServingStatus::Serving as i32 };

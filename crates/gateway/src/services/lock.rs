@@ -12,7 +12,7 @@ use crate::services::queue::{CallEntry, raw};
 impl Lock for MemberAccess {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (client, LockRequest { name, lease }) = self.admit(request).await?;
-        let entry = CallEntry::take(&self.operator, &client, &name, lease, Bytes::new()).await?;
+        let entry = CallEntry::take(&self.host, &client, &name, lease, Bytes::new()).await?;
         let header = Some(entry.served().await?);
         Ok(Response::new(LockResponse { header, key: entry.keep().key }))
     }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use quorate::api::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
-use quorate::monitoring::{Problem, StoreHash};
-use quorate::{Client, MemberId, Operator};
+use quorate::gateway::{GatewayHost, MemberFigures};
+use quorate::monitoring::StoreHash;
+use quorate::{Client, MemberId};
 use quorate_kv_api::protocol::{Query, Response as QueryResponse};
-use quorate_kv_api::{HashKvRequest, HashKvResponse};
+use quorate_kv_api::{HashKvRequest, HashKvResponse, ResponseHeader};
 use tonic::{Request, Response, Status};
 
 use crate::calls::parse_timeout;
@@ -45,7 +46,7 @@ impl Maintenance for MemberAccess {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
         self.admit(request).await?;
-        status(&self.operator).await.map(Response::new)
+        status(&self.host.own()).await.map(Response::new)
     }
 
     /// Waits until the member has removed the garbage of all compactions.
@@ -54,7 +55,7 @@ impl Maintenance for MemberAccess {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         let (client, _) = self.admit_long(request).await?;
-        let store = self.operator.metrics().store.ok_or_else(refusal::stopped)?;
+        let store = self.host.own().figures().await.map_err(refusal::status)?;
         let collected = Query::GarbageCollection(store.compact_revision);
         client.backend().query(collected, client.timeout()).await.map_err(refusal::status)?;
         // As in etcd, this response and that of a leadership transfer have no header.
@@ -86,7 +87,8 @@ impl Maintenance for MemberAccess {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (client, _) = self.admit_root(request).await?;
-        Ok(Response::new(snapshot::stream_for(self.operator.backup_source(), client)))
+        let member = self.host.member().ok_or_else(|| Status::unavailable(refusal::NO_DATA))?;
+        Ok(Response::new(snapshot::stream_for(member.backup_source(), client)))
     }
 
     async fn move_leader(
@@ -94,8 +96,8 @@ impl Maintenance for MemberAccess {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (_, request) = self.admit_root(request).await?;
-        let operator = &self.operator;
-        let status = operator.status().await.map_err(refusal::status)?;
+        let host = self.host.own();
+        let status = host.status().await.map_err(refusal::status)?;
         if !status.is_leader() {
             return Err(Status::failed_precondition("etcdserver: not leader"));
         }
@@ -103,7 +105,7 @@ impl Maintenance for MemberAccess {
         let target = MemberId::from_u64(request.target_id);
         let target = target.filter(|id| consensus.membership.voters().any(|voter| voter == *id));
         let target = target.ok_or_else(refusal::bad_transferee)?;
-        operator.transfer_leader(target).await.map_err(refusal::status)?;
+        host.transfer_leader(target).await.map_err(refusal::status)?;
         Ok(Response::new(MoveLeaderResponse::default()))
     }
 
@@ -127,11 +129,13 @@ impl Maintenance for MemberAccess {
 
 impl MemberAccess {
     /// Admits a call that may take until the deadline of its client, which also says how long it
-    /// may yield to writes.
+    /// may yield to writes. Its handle reaches the own member.
     async fn admit_long<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
         let timeout = long_timeout(&request);
         let (client, message) = self.admit(request).await?;
-        Ok((client.with_timeout(timeout), message))
+        let own = self.host.own().with_timeout(timeout);
+        let constraints = client.backend().caller().constraints();
+        Ok((constraints.fold(own, |own, it| own.narrowed(it.clone())), message))
     }
 }
 
@@ -141,16 +145,17 @@ pub(super) fn long_timeout<T>(request: &Request<T>) -> Duration {
     given.and_then(|it| parse_timeout(it.to_str().ok()?)).unwrap_or(LONG_WORK_TIMEOUT)
 }
 
-async fn status(operator: &Operator) -> Result<StatusResponse, Status> {
-    let metrics = operator.metrics();
-    let store = metrics.store.ok_or_else(refusal::stopped)?;
-    let status = metrics.status;
+async fn status(host: &GatewayHost) -> Result<StatusResponse, Status> {
+    let MemberFigures { size, quota, alarms, .. } =
+        host.figures().await.map_err(refusal::status)?;
+    let status = host.status().await.map_err(refusal::status)?;
     let consensus = status.consensus.map_err(|_| refusal::stopped())?;
-    let alarms = alarms(operator);
+
     let no_leader = consensus.leader.is_none().then(|| "etcdserver: no leader".to_owned());
-    let size = i64::try_from(store.size.bytes()).unwrap_or(i64::MAX);
+    let size = i64::try_from(size).unwrap_or(i64::MAX);
     Ok(StatusResponse {
-        header: Some(header(operator).await?),
+        // Local reads of a replica without data may go to another member.
+        header: Some(ResponseHeader { member_id: status.member_id.get(), ..header(host).await? }),
         version: version::SERVER.to_owned(),
         db_size: size,
         leader: consensus.leader.map_or(0, MemberId::get),
@@ -161,7 +166,7 @@ async fn status(operator: &Operator) -> Result<StatusResponse, Status> {
         db_size_in_use: size,
         is_learner: consensus.membership.learners().any(|learner| learner == status.member_id),
         storage_version: version::CLUSTER.to_owned(),
-        db_size_quota: i64::try_from(metrics.space_quota).unwrap_or(i64::MAX),
+        db_size_quota: i64::try_from(quota).unwrap_or(i64::MAX),
         downgrade_info: Some(DowngradeInfo::default()),
     })
 }
@@ -175,15 +180,6 @@ fn alarm_text(alarm: &AlarmMember) -> String {
         _ => alarm.to_string(),
     };
     format!("memberID:{member_id} alarm:{kind} ")
-}
-
-/// Returns the alarms known to the member, with or without a leader.
-pub(crate) fn alarms(operator: &Operator) -> Vec<AlarmMember> {
-    let alarms = operator.problems().into_iter().filter_map(|problem| match problem {
-        Problem::Alarm(alarm) => Some(alarm),
-        _ => None,
-    });
-    alarms.collect()
 }
 
 /// Returns the hash of the store; without a leader, that of this member's state.

@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use quorate::api::ResponseHeader;
+use quorate::gateway::GatewayHost;
 use quorate::recipes::QueueKey;
-use quorate::{Client, Error, LeaseKeeper, Operator};
+use quorate::{Client, Error, LeaseKeeper};
 use tokio::runtime::Handle;
 use tonic::Status;
 
@@ -14,7 +15,7 @@ use crate::refusal;
 pub(crate) struct CallEntry {
     queued: QueueKey,
     /// Deletes the key, also if its creator has lost the permission meanwhile.
-    operator: Operator,
+    host: GatewayHost,
     prefix: Bytes,
     is_kept: bool,
     /// Renews a lease that was created for the call while the call waits.
@@ -24,7 +25,7 @@ pub(crate) struct CallEntry {
 impl CallEntry {
     /// Creates the key of a lease in the queue, or finds the existing one, and sets its value.
     pub(crate) async fn take(
-        operator: &Operator,
+        host: &GatewayHost,
         client: &Client,
         name: &Bytes,
         lease: i64,
@@ -33,12 +34,12 @@ impl CallEntry {
         // Runs in its own task, which completes even if the caller has gone. A key that is being
         // created is therefore known and can be deleted.
         let taking =
-            Self::take_to_the_end(operator.clone(), client.clone(), name.clone(), lease, value);
+            Self::take_to_the_end(host.clone(), client.clone(), name.clone(), lease, value);
         tokio::spawn(taking).await.unwrap_or_else(|_| Err(refusal::stopped()))
     }
 
     async fn take_to_the_end(
-        operator: Operator,
+        host: GatewayHost,
         client: Client,
         name: Bytes,
         lease: i64,
@@ -54,7 +55,7 @@ impl CallEntry {
         let prefix = below(&name);
         let key = [&prefix[..], QueueKey::suffix(lease).as_bytes()].concat().into();
         let queued = QueueKey { client, key, lease, revision: 0 };
-        let mut entry = Self { queued, operator, prefix, is_kept: false, _keeper: keeper };
+        let mut entry = Self { queued, host, prefix, is_kept: false, _keeper: keeper };
         let queued = &mut entry.queued;
         loop {
             let created = queued.create(value.clone(), Vec::new()).await.map_err(raw)?;
@@ -88,7 +89,7 @@ impl Drop for CallEntry {
         if self.queued.revision == 0 {
             return;
         }
-        let queued = QueueKey { client: Client::clone(&self.operator), ..self.queued.clone() };
+        let queued = QueueKey { client: Client::clone(&self.host), ..self.queued.clone() };
         runtime.spawn(async move {
             for _ in 0..LEAVING_MAX {
                 if !queued.remove().await.is_err_and(|error| error.is_retryable()) {

@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{Method, StatusCode};
+use quorate::auth::AuthState;
 use quorate::auth::Realm;
 use quorate::{Client, Error};
 use quorate_kv_api::{
@@ -54,15 +55,15 @@ impl V2Handler {
         head: &Parts,
         body: Body,
     ) -> Result<Response, HttpError> {
-        let state = || self.operator.logins().state();
+        let state = || self.users();
         if what == "enable" && head.method == Method::GET {
-            let enabled = state().realm(Api::V2).is_enabled();
+            let enabled = state().await?.realm(Api::V2).is_enabled();
             return Ok(json(StatusCode::OK, &json!({ "enabled": enabled })));
         }
         let client = self.root(head, AuthQuery::MayManage(Api::V2)).await?;
         let status = match (what, &head.method) {
-            ("users", &Method::GET) => return users::get(state().realm(Api::V2), name),
-            (_, &Method::GET) => return roles::get(state().realm(Api::V2), name),
+            ("users", &Method::GET) => return users::get(state().await?.realm(Api::V2), name),
+            (_, &Method::GET) => return roles::get(state().await?.realm(Api::V2), name),
             ("users", &Method::PUT) => {
                 let mut wanted: users::UserBody = self.parse(body).await?;
                 if let Some(password) = wanted.password.take().filter(|it| !it.is_empty()) {
@@ -70,12 +71,12 @@ impl V2Handler {
                     wanted.hash = Some(hash.map_err(|cause| bad(cause.message()))?);
                 }
                 let status = self.apply(&client, |realm| wanted.plan(realm, name)).await?;
-                return Ok(users::changed(state().realm(Api::V2), name, status));
+                return Ok(users::changed(state().await?.realm(Api::V2), name, status));
             }
             ("roles", &Method::PUT) => {
                 let wanted: roles::RoleBody = self.parse(body).await?;
                 let status = self.apply(&client, |realm| wanted.plan(realm, name)).await?;
-                return Ok(json(status, &roles::describe(state().realm(Api::V2), name)?));
+                return Ok(json(status, &roles::describe(state().await?.realm(Api::V2), name)?));
             }
             ("users", _) => self.apply(&client, |realm| users::delete(realm, name)).await?,
             ("roles", _) => self.apply(&client, |realm| roles::delete(realm, name)).await?,
@@ -83,6 +84,10 @@ impl V2Handler {
             _ => self.apply(&client, disable).await?,
         };
         Ok(status.into_response())
+    }
+
+    async fn users(&self) -> Result<AuthState, HttpError> {
+        self.host.users().await.map_err(|error| refused(error, ""))
     }
 
     /// Applies the steps that `plan` derives from the current state.
@@ -93,7 +98,7 @@ impl V2Handler {
     ) -> Result<StatusCode, HttpError> {
         let deadline = client.now() + client.timeout();
         loop {
-            let state = self.operator.logins().state();
+            let state = self.users().await?;
             let (steps, status) = plan(state.realm(Api::V2))?;
             let mut change = AuthChange::new(Api::V2, steps);
             change.after = state.realm(Api::V2).revision();

@@ -54,12 +54,12 @@ impl V2Handler {
         let invalid = |cause: String| ErrorJson::of_form(210, cause);
         let body = if has_form(head) { body } else { axum::body::Body::empty() };
         let received =
-            ReceivedRequest::read_all(body, self.body_size_max, head.version, &self.operator);
+            ReceivedRequest::read_all(body, self.body_size_max, head.version, &self.host);
         let received = received.await.map_err(|failure| match failure {
             ReceiveFailure::Overloaded => ErrorJson::of(Error::Overloaded),
             ReceiveFailure::Broken(_) => invalid(TOO_LARGE.to_owned()),
         })?;
-        let (body, turn) = received.into_write(&self.operator).await.map_err(ErrorJson::of)?;
+        let (body, turn) = received.into_write(&self.host).await.map_err(ErrorJson::of)?;
         let form = Form::read(&body, head.uri.query().unwrap_or_default()).map_err(invalid)?;
         let (asked, is_short) = asked(&head.method, path, &form)?;
         let client = self.client(head).await.map_err(ErrorJson::of)?;

@@ -103,13 +103,13 @@ impl V2Handler {
 
     async fn list(&self) -> Result<Vec<MemberJson>, HttpError> {
         self.await_bootstrap().await?;
-        let all = self.operator.members().await.map_err(|_| failed())?;
+        let all = self.host.members().await.map_err(|_| failed())?;
         Ok(all.members.into_iter().map(MemberJson::of).collect())
     }
 
     /// Waits until all members have published their addresses after a start.
     async fn await_bootstrap(&self) -> Result<(), HttpError> {
-        publication::over(&self.operator).await.map_err(|_| failed())
+        publication::over(&self.host).await.map_err(|_| failed())
     }
 
     async fn leader(&self) -> Result<Response, HttpError> {
@@ -139,7 +139,7 @@ impl V2Handler {
             member.ok_or_else(|| (StatusCode::NOT_FOUND, format!("No such member: {id}")))?;
         let change = match head.method {
             Method::PUT => MemberChange::Move(member, self.addresses(&head, body).await?),
-            _ if self.operator.was_removed(member) => {
+            _ if self.host.figures().await.is_ok_and(|it| it.removed.contains(&member.get())) => {
                 return Err((StatusCode::GONE, format!("Member permanently removed: {id}")));
             }
             _ => MemberChange::Remove(member),

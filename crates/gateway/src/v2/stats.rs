@@ -77,9 +77,10 @@ pub(super) async fn own(State(v2): State<V2Handler>, method: Method) -> Response
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
+    let Some(member) = v2.host.member() else { return no_data() };
     let Some(consensus) = v2.consensus().await else { return stopped() };
     let (leader, since) = *v2.terms.leader.lock();
-    let metrics = v2.operator.metrics();
+    let metrics = member.metrics();
     let count = |messages: fn(&PeerMetrics) -> u64| metrics.work.peers.iter().map(messages).sum();
     let uptime = since.elapsed().unwrap_or_default();
     let leader = leader.map_or("0".to_owned(), |leader| hex(leader.get()));
@@ -87,7 +88,7 @@ pub(super) async fn own(State(v2): State<V2Handler>, method: Method) -> Response
         StatusCode::OK,
         &SelfStats {
             name: metrics.status.name.clone(),
-            id: hex(v2.operator.member_id().get()),
+            id: hex(member.member_id().get()),
             state: match consensus.role {
                 Role::Leader => "StateLeader",
                 Role::Follower => "StateFollower",
@@ -110,10 +111,11 @@ pub(super) async fn followers(State(v2): State<V2Handler>, method: Method) -> Re
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
-    let own = v2.operator.member_id();
+    let Some(member) = v2.host.member() else { return no_data() };
+    let own = member.member_id();
     match v2.consensus().await {
         Some(consensus) if consensus.leader == Some(own) => {
-            let peers = v2.operator.metrics().work.peers;
+            let peers = member.metrics().work.peers;
             let is_member = |peer: &PeerMetrics| consensus.members.contains(&peer.peer);
             let followers = peers.iter().filter(|peer| is_member(peer) && peer.peer != own);
             let followers = followers.map(|peer| (hex(peer.peer.get()), follower(peer))).collect();
@@ -129,7 +131,8 @@ pub(super) async fn store(State(v2): State<V2Handler>, method: Method) -> Respon
     if let Some(refused) = wrong_method(&method, &[Method::GET]) {
         return refused;
     }
-    let Some(store) = v2.operator.metrics().store else { return stopped() };
+    let Some(member) = v2.host.member() else { return no_data() };
+    let Some(store) = member.metrics().store else { return stopped() };
     let mut counts = BTreeMap::new();
     for (name, action) in [
         ("gets", V2Action::Get),
@@ -151,7 +154,7 @@ pub(super) async fn store(State(v2): State<V2Handler>, method: Method) -> Respon
 impl V2Handler {
     /// Returns the member's state in consensus; `None` once it has stopped.
     pub(super) async fn consensus(&self) -> Option<Consensus> {
-        let consensus = self.operator.status().await.ok()?.consensus.ok()?;
+        let consensus = self.host.status().await.ok()?.consensus.ok()?;
         let mut leader = self.terms.leader.lock();
         if leader.0 != consensus.leader {
             *leader = (consensus.leader, SystemTime::now());
@@ -180,6 +183,10 @@ fn follower(peer: &PeerMetrics) -> FollowerStats {
         },
         counts: SendCounts { fail: peer.unreachable, success: trips.count },
     }
+}
+
+fn no_data() -> Response {
+    refusal(StatusCode::SERVICE_UNAVAILABLE, crate::refusal::NO_DATA)
 }
 
 fn stopped() -> Response {

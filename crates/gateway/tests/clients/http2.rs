@@ -90,7 +90,7 @@ fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
     let served = small_server();
     let mut watch = Connection::to(&served);
     watch.call(1, b"\x41\x01a", "/etcdserverpb.Watch/Watch", b"\x0a\x03\x0a\x01a");
-    let mut other = served.node.operator().request_account();
+    let mut other = served.host().request_account();
     assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
 
     let mut json = TcpStream::connect(&served.url()["http://".len()..]).unwrap();
@@ -108,7 +108,7 @@ fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
 #[test]
 fn a_progress_notification_follows_the_events_that_wait_for_memory() {
     let served = TestServer::new();
-    let mut unsent = [(); 2].map(|()| served.node.operator().unsent_responses());
+    let mut unsent = [(); 2].map(|()| served.host().unsent_responses().0);
     unsent.iter_mut().for_each(|it| it.set_size(1 << 30, served.node.now()));
     served.node.put("a", vec![0; 40_000]).wait().unwrap();
     let mut watch = Connection::to(&served);

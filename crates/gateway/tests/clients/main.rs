@@ -11,14 +11,16 @@ mod memory;
 mod streams;
 mod tls;
 mod users;
+mod without_data;
 mod without_leader;
 
+use quorate::gateway::GatewayHost;
 use quorate::{Config, MemoryData, Node};
 use quorate_gateway::{Builder, Gateway};
 
 /// A member with a gateway.
-struct TestServer {
-    node: Node,
+struct TestServer<Owner = Node> {
+    node: Owner,
     gateway: Gateway,
 }
 
@@ -34,6 +36,12 @@ impl TestServer {
         Self { node, gateway }
     }
 
+    fn host(&self) -> GatewayHost {
+        self.node.operator().into()
+    }
+}
+
+impl<Owner> TestServer<Owner> {
     fn url(&self) -> &str {
         &self.gateway.urls()[0]
     }

@@ -85,7 +85,7 @@ fn a_stalled_json_watch_loses_its_connection_when_a_read_needs_the_memory() {
 #[test]
 fn a_large_form_waits_for_memory_and_a_reading_transaction_passes() {
     let served = small_server();
-    let mut other = served.node.operator().request_account();
+    let mut other = served.host().request_account();
     assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
     let status = |response: BufReader<TcpStream>| response.lines().next().unwrap().unwrap();
     let form = post(&served, "/v2/keys/a", &format!("value={}", "v".repeat(200_000)));

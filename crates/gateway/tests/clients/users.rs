@@ -7,10 +7,12 @@ use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::hub::Hub;
 use quorate::{Client, Cluster, Config, MemoryData, Node, Watch};
 use quorate_gateway::{AuthSettings, Gateway, Jwt};
+use quorate_kv_api::protocol::Query;
 use tungstenite::client::IntoClientRequest as _;
 
 use crate::TestServer;
 use crate::http::{ask_at, begin};
+use crate::without_data::{AnyServer, ReplicaPair, both};
 
 /// The key `app`.
 const KEY: &str = r#"{"key":"YXBw"}"#;
@@ -33,10 +35,10 @@ pub(crate) fn enable(node: &Client) {
     auth.enable().wait().expect(DONE);
 }
 
-fn served(settings: AuthSettings) -> TestServer {
-    let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").auth(settings).with_v2());
-    enable(&served.node);
-    served
+fn served(settings: AuthSettings) -> [AnyServer; 2] {
+    let servers = both(|gateway| gateway.listen("127.0.0.1:0").auth(settings.clone()).with_v2());
+    servers.iter().for_each(|served| enable(&served.node));
+    servers
 }
 
 fn headers(token: &str) -> String {
@@ -69,41 +71,44 @@ fn token(url: &str, name: &str) -> String {
 /// GHSA-q8m4-xhhv-38mg. The paths come from the gateway's table, so a new call is tested, too.
 #[test]
 fn every_call_needs_a_user_and_administration_needs_root() {
-    let served = served(AuthSettings::default());
-    let url = served.url();
-    let app = token(url, "app");
-    let rows = include_str!("../../src/json/paths.rs").lines();
-    let paths: Vec<_> =
-        rows.filter_map(|row| row.strip_prefix("    (\"")?.split('"').next()).collect();
-    assert!(paths.len() > 50);
-    for path in paths.into_iter().filter(|it| !["auth/authenticate", "auth/status"].contains(it)) {
-        let body = match path {
-            "watch" => WATCH,
-            "maintenance/alarm" => r#"{"action":"DEACTIVATE"}"#,
-            "auth/role/grant" => r#"{"perm":{}}"#,
-            _ => "{}",
-        };
-        check(url, "", path, body, "user name is empty");
-        check(url, "guessed.1", path, body, "invalid auth token");
-        if ["cluster/member/list", "maintenance/status"].contains(&path) {
-            check(url, &app, path, body, "header");
-        } else if ["auth", "cluster", "maintenance", "kv/compaction"]
-            .iter()
-            .any(|it| path.starts_with(it))
+    for served in served(AuthSettings::default()) {
+        let url = served.url();
+        let app = token(url, "app");
+        let rows = include_str!("../../src/json/paths.rs").lines();
+        let paths: Vec<_> =
+            rows.filter_map(|row| row.strip_prefix("    (\"")?.split('"').next()).collect();
+        assert!(paths.len() > 50);
+        for path in
+            paths.into_iter().filter(|it| !["auth/authenticate", "auth/status"].contains(it))
         {
-            check(url, &app, path, body, "permission denied");
+            let body = match path {
+                "watch" => WATCH,
+                "maintenance/alarm" => r#"{"action":"DEACTIVATE"}"#,
+                "auth/role/grant" => r#"{"perm":{}}"#,
+                _ => "{}",
+            };
+            check(url, "", path, body, "user name is empty");
+            check(url, "guessed.1", path, body, "invalid auth token");
+            if ["cluster/member/list", "maintenance/status"].contains(&path) {
+                check(url, &app, path, body, "header");
+            } else if ["auth", "cluster", "maintenance", "kv/compaction"]
+                .iter()
+                .any(|it| path.starts_with(it))
+            {
+                check(url, &app, path, body, "permission denied");
+            }
         }
+        assert_eq!(ask_at(url, "DELETE", "/v2/members/1", "").0, 401);
+        assert_eq!(ask_at(url, "GET", "/health", "").0, 200);
     }
-    assert_eq!(ask_at(url, "DELETE", "/v2/members/1", "").0, 401);
-    assert_eq!(ask_at(url, "GET", "/health", "").0, 200);
 }
 
 /// traefik #11941, jetcd #1192.
 #[test]
 fn token_ends_only_with_its_own_password_or_user() {
     let jwt = Jwt::new("HS256", Some(b"secret"), None).unwrap();
-    for settings in [AuthSettings::default(), AuthSettings::default().jwt(jwt)] {
-        let served = served(settings);
+    let settings = [AuthSettings::default(), AuthSettings::default().jwt(jwt)];
+    for served in settings.into_iter().flat_map(served) {
         let url = served.url();
         let auth = served.node.auth();
         let first = token(url, "app");
@@ -128,38 +133,45 @@ fn token_ends_only_with_its_own_password_or_user() {
 /// etcd #14850.
 #[test]
 fn second_waiter_gets_the_lock() {
-    let served = served(AuthSettings::default());
-    let url = served.url();
-    let app = token(url, "app");
-    let name = r#"{"name":"YXBw"}"#;
-    let first: serde_json::Value = call(url, &app, "lock/lock", name).parse().unwrap();
-    let mut queue = served.node.watch(Watch::prefix("app/")).wait().unwrap();
-    std::thread::scope(|scope| {
-        scope.spawn(|| check(url, &app, "lock/lock", name, "key"));
-        queue.next().unwrap().unwrap();
-        check(url, &app, "lock/unlock", &format!(r#"{{"key":{}}}"#, first["key"]), "header");
-    });
-    check(url, &app, "lock/lock", r#"{"name":"eA=="}"#, "permission denied");
+    for served in served(AuthSettings::default()) {
+        let url = served.url();
+        let app = token(url, "app");
+        let name = r#"{"name":"YXBw"}"#;
+        let first: serde_json::Value = call(url, &app, "lock/lock", name).parse().unwrap();
+        let mut queue = served.node.watch(Watch::prefix("app/")).wait().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| check(url, &app, "lock/lock", name, "key"));
+            queue.next().unwrap().unwrap();
+            check(url, &app, "lock/unlock", &format!(r#"{{"key":{}}}"#, first["key"]), "header");
+        });
+        check(url, &app, "lock/lock", r#"{"name":"eA=="}"#, "permission denied");
+    }
 }
 
 #[test]
 fn failed_logins_look_alike_and_block_only_their_connection() {
-    let served = served(AuthSettings::default());
-    let url = served.url();
-    // The hash of root stands in for that of an unknown one.
-    let failed =
-        ["app", "unknown"].map(|it| call(url, "", "auth/authenticate", &login(it, "root")));
-    assert!(failed[0] == failed[1] && failed[0].contains("invalid user ID or password"));
-    let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
-    for (password, then) in [("wrong", "keep-alive"); 10].into_iter().chain([("root", "close")]) {
-        let body = login("root", password);
-        let head = format!("Host: any\r\nConnection: {then}\r\nContent-Length: {}", body.len());
-        write!(connection, "POST /v3/auth/authenticate HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
+    for served in served(AuthSettings::default()) {
+        let url = served.url();
+        // The hash of root stands in for that of an unknown one.
+        let failed =
+            ["app", "unknown"].map(|it| call(url, "", "auth/authenticate", &login(it, "root")));
+        assert!(failed[0] == failed[1] && failed[0].contains("invalid user ID or password"));
+        let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+        for (password, then) in [("wrong", "keep-alive"); 10].into_iter().chain([("root", "close")])
+        {
+            let body = login("root", password);
+            let head = format!("Host: any\r\nConnection: {then}\r\nContent-Length: {}", body.len());
+            write!(connection, "POST /v3/auth/authenticate HTTP/1.1\r\n{head}\r\n\r\n{body}")
+                .unwrap();
+        }
+        let mut responses = String::new();
+        connection.read_to_string(&mut responses).unwrap();
+        assert_eq!(
+            ["HTTP/1.1 400", "HTTP/1.1 429"].map(|it| responses.matches(it).count()),
+            [10, 1]
+        );
+        token(url, "root");
     }
-    let mut responses = String::new();
-    connection.read_to_string(&mut responses).unwrap();
-    assert_eq!(["HTTP/1.1 400", "HTTP/1.1 429"].map(|it| responses.matches(it).count()), [10, 1]);
-    token(url, "root");
 }
 
 #[test]
@@ -172,14 +184,15 @@ fn root_without_any_way_to_log_in_cannot_enable() {
 
 #[test]
 fn browser_sends_its_token_as_a_protocol() {
-    let served = served(AuthSettings::default());
-    let url = format!("{}/v3/kv/put", served.url().replace("http", "ws"));
-    let mut request = url.into_client_request().unwrap();
-    let offered = format!("Bearer, {}", token(served.url(), "app"));
-    request.headers_mut().insert("sec-websocket-protocol", offered.parse().unwrap());
-    let (mut socket, _) = tungstenite::connect(request).unwrap();
-    socket.send(KEY.into()).unwrap();
-    assert!(socket.read().unwrap().to_string().contains("header"));
+    for served in served(AuthSettings::default()) {
+        let url = format!("{}/v3/kv/put", served.url().replace("http", "ws"));
+        let mut request = url.into_client_request().unwrap();
+        let offered = format!("Bearer, {}", token(served.url(), "app"));
+        request.headers_mut().insert("sec-websocket-protocol", offered.parse().unwrap());
+        let (mut socket, _) = tungstenite::connect(request).unwrap();
+        socket.send(KEY.into()).unwrap();
+        assert!(socket.read().unwrap().to_string().contains("header"));
+    }
 }
 
 #[test]
@@ -202,36 +215,38 @@ fn token_counts_at_all_members_and_root_logs_in_without_a_quorum() {
 
 #[test]
 fn empty_new_password_is_refused() {
-    let served = served(AuthSettings::default());
-    let url = served.url();
-    check(url, &token(url, "root"), "auth/user/changepw", &login("root", ""), "is empty");
-    token(url, "root");
+    for served in served(AuthSettings::default()) {
+        let url = served.url();
+        check(url, &token(url, "root"), "auth/user/changepw", &login("root", ""), "is empty");
+        token(url, "root");
+    }
 }
 
 #[test]
 fn waiter_that_loses_its_permission_leaves_the_queue() {
-    let served = served(AuthSettings::default());
-    let url = served.url();
-    served.node.put("app/holder", "").wait().unwrap();
-    served
-        .node
-        .lease_grant_with(quorate::api::LeaseGrantRequest { id: 1, ttl: 600 })
-        .wait()
-        .unwrap();
-    let mut queue = served.node.watch(Watch::prefix("app/")).wait().unwrap();
-    std::thread::scope(|scope| {
-        let lock = r#"{"name":"YXBw","lease":1}"#;
-        scope.spawn(|| check(url, &token(url, "app"), "lock/lock", lock, "permission denied"));
-        queue.next().unwrap().unwrap();
-        served.node.auth().delete_role("app").wait().unwrap();
-    });
-    let left = queue.next_timeout(std::time::Duration::from_secs(120)).unwrap().unwrap();
-    assert!(left.events[0].is_delete());
+    for served in served(AuthSettings::default()) {
+        let url = served.url();
+        served.node.put("app/holder", "").wait().unwrap();
+        served
+            .node
+            .lease_grant_with(quorate::api::LeaseGrantRequest { id: 1, ttl: 600 })
+            .wait()
+            .unwrap();
+        let mut queue = served.node.watch(Watch::prefix("app/")).wait().unwrap();
+        std::thread::scope(|scope| {
+            let lock = r#"{"name":"YXBw","lease":1}"#;
+            scope.spawn(|| check(url, &token(url, "app"), "lock/lock", lock, "permission denied"));
+            queue.next().unwrap().unwrap();
+            served.node.auth().delete_role("app").wait().unwrap();
+        });
+        let left = queue.next_timeout(std::time::Duration::from_secs(120)).unwrap().unwrap();
+        assert!(left.events[0].is_delete());
+    }
 }
 
 #[test]
 fn metrics_name_limited_prefixes_only_to_a_reader_of_all_keys() {
-    let served = served(AuthSettings::default());
+    let [served, _] = served(AuthSettings::default());
     let url = served.url();
     served.node.set_limits("secret/", quorate::limits::PrefixLimits::default()).wait().unwrap();
     let has_prefix = |token: &str| {
@@ -248,12 +263,13 @@ fn metrics_name_limited_prefixes_only_to_a_reader_of_all_keys() {
 
 #[test]
 fn a_refused_compaction_names_the_delivery_and_the_possible_revision() {
-    let served = served(AuthSettings::default());
-    quorate::recipes::Delivery::new(&served.node, "mail", "app").create().wait().unwrap();
-    assert_eq!(served.node.put("app", "").wait().unwrap().header.revision, 3);
-    let expected = r#"beyond revision 2: the consumer at \"mail/position\""#;
-    let root = token(served.url(), "root");
-    check(served.url(), &root, "kv/compaction", r#"{"revision":3}"#, expected);
+    for served in served(AuthSettings::default()) {
+        quorate::recipes::Delivery::new(&served.node, "mail", "app").create().wait().unwrap();
+        assert_eq!(served.node.put("app", "").wait().unwrap().header.revision, 3);
+        let expected = r#"beyond revision 2: the consumer at \"mail/position\""#;
+        let root = token(served.url(), "root");
+        check(served.url(), &root, "kv/compaction", r#"{"revision":3}"#, expected);
+    }
 }
 
 #[test]
@@ -290,4 +306,32 @@ fn a_member_without_its_state_lets_no_client_in_and_refuses_no_password() {
     let url = &gateway.urls()[0];
     check(url, &token(url, "app"), "kv/range", KEY, "header");
     check(url, "", "kv/range", KEY, "user name is empty");
+}
+
+#[test]
+fn tokens_and_the_audit_span_replicas_with_and_without_data() {
+    let pair = ReplicaPair::start();
+    enable(&pair);
+    let mut audit = pair.voter.audit();
+    let [a, b] = [&pair.voter, &pair.other]
+        .map(|it| Gateway::for_replica(it).listen("127.0.0.1:0").serve().unwrap());
+    check(&b.urls()[0], "", "auth/authenticate", &login("app", "wrong"), "invalid user ID");
+    assert!(audit.any(|record| format!("{record:?}").contains("LoginFailed")));
+    for (issuer, other) in [(&a, &b), (&b, &a)] {
+        let app = token(&issuer.urls()[0], "app");
+        check(&other.urls()[0], &app, "kv/put", KEY, "header");
+        check(&other.urls()[0], &app, "kv/range", r#"{"key":"eA=="}"#, "permission denied");
+    }
+}
+
+#[test]
+fn only_root_gets_what_a_gateway_needs() {
+    let pair = ReplicaPair::start();
+    enable(&pair);
+    let ask =
+        |db: Client| db.backend().query(Query::Gateway(b"\x0a\0"[..].into()), db.timeout()).wait();
+    for db in [pair.voter.client(), pair.other.client()] {
+        assert!(ask(db.as_user("app")).is_err() && ask(db.namespaced("app")).is_err());
+        ask(db).unwrap();
+    }
 }

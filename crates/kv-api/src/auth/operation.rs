@@ -62,7 +62,7 @@ impl<'a> Operation<'a> {
             Query::Alarms | Query::Members | Query::HealthReport | Query::TimeOfDay => {
                 Self::Inspect
             }
-            Query::Hash(_) | Query::GarbageCollection(_) => Self::Administer,
+            Query::Hash(_) | Query::GarbageCollection(_) | Query::Gateway(_) => Self::Administer,
             Query::Watch(query) | Query::WatchNow(query) => Self::Watch(&query.span),
             Query::V2(V2Read { path, recursive, .. })
             | Query::V2Wait(V2Wait { path, recursive, .. }) => {

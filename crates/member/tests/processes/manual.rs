@@ -53,7 +53,7 @@ fn the_table_of_metrics_has_those_that_are_served() {
     assert_same(&listed, &served);
 }
 
-/// Returns the names of the metrics that only a replica with an archive has.
+/// Returns the names of the metrics of a replica with an archive.
 fn metrics_of_an_archive() -> Vec<String> {
     let archive = tempfile::tempdir().expect("a folder");
     let config = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
@@ -61,11 +61,10 @@ fn metrics_of_an_archive() -> Vec<String> {
     let replica = Replica::start(config, replicas).expect("it starts");
     let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
-        let page = replica.operator().map(|it| it.metrics().render_prometheus());
-        let lines = page.iter().flat_map(|page| page.lines());
-        let names = lines.filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-        let own = Vec::from_iter(names.filter(|it| it.contains("archive")).map(str::to_owned));
-        if !own.is_empty() || std::time::Instant::now() > deadline {
+        let page = replica.metrics().render_prometheus();
+        let names = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+        let own = Vec::from_iter(names.map(str::to_owned));
+        if own.iter().any(|it| it.contains("archive")) || std::time::Instant::now() > deadline {
             return own;
         }
         std::thread::park_timeout(Duration::from_millis(20));

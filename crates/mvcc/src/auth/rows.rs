@@ -1,6 +1,6 @@
 //! Users and roles as records of the table `meta`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
@@ -80,6 +80,37 @@ impl AuthRows {
             }
         }
         !touched.is_empty()
+    }
+}
+
+/// Copies for the gateway of a replica without data. Not for applications.
+#[doc(hidden)]
+impl AuthState {
+    /// Returns bytes that differ after each change.
+    pub fn stamp(&self) -> Vec<u8> {
+        self.realms.iter().flat_map(|it| it.head.encode_length_delimited_to_vec()).collect()
+    }
+
+    /// Returns all records by their keys.
+    pub fn records(&self) -> BTreeMap<String, Vec<u8>> {
+        let mut records = BTreeMap::new();
+        for api in [Api::V3, Api::V2] {
+            let realm = self.realm(api);
+            let users = realm.users().map(|name| Row::User(name.to_owned()));
+            let roles = realm.roles().map(|name| Row::Role(name.to_owned()));
+            for row in users.chain(roles).chain([Row::Head]) {
+                records
+                    .extend(row.record(realm).map(|it| (prefix(api).to_owned() + &row.name(), it)));
+            }
+        }
+        records
+    }
+
+    /// Reads such records; `None` if one is malformed.
+    pub fn from_records(records: &BTreeMap<String, Vec<u8>>) -> Option<Self> {
+        let mut rows = AuthRows::default();
+        records.iter().try_for_each(|(key, record)| rows.decode(key.as_bytes(), record))?;
+        Some(rows.state)
     }
 }
 

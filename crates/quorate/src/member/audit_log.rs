@@ -1,7 +1,7 @@
 //! Delivery of audit records to `tracing` and to subscribers.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use prost::Message;
@@ -14,6 +14,8 @@ use tracing::{Level, Span, debug, enabled, info};
 #[derive(Default)]
 pub(crate) struct AuditLog {
     queues: Mutex<Vec<Weak<Mutex<AuditQueue>>>>,
+    /// Those of its replica, which outlast it.
+    pub(crate) of_replica: OnceLock<Arc<Self>>,
 }
 
 /// The records that one subscriber has not taken yet.
@@ -38,6 +40,7 @@ impl AuditLog {
     /// Returns whether records about keys have a reader.
     pub(crate) fn is_wanted(&self) -> bool {
         self.queues.lock().iter().any(|queue| queue.strong_count() > 0)
+            || self.of_replica.get().is_some_and(|it| it.is_wanted())
             || enabled!(target: TARGET, Level::DEBUG)
     }
 
@@ -58,6 +61,13 @@ impl AuditLog {
             let span = span.clone();
             quorate_transport::events::defer(level, move || span.in_scope(|| trace(&record)));
         }
+        [self]
+            .into_iter()
+            .chain(self.of_replica.get().map(|it| &**it))
+            .for_each(|it| it.deliver(records));
+    }
+
+    fn deliver(&self, records: &[AuditRecord]) {
         let queues: Vec<_> = self.queues.lock().iter().filter_map(Weak::upgrade).collect();
         for queue in queues {
             let waiting = queue.lock().extend(records);

@@ -37,7 +37,7 @@ impl Logins<'_> {
 
     /// Returns the credentials of the token with this hash, and restarts its time to live.
     pub fn use_token(self, digest: &Secret) -> Option<Credentials> {
-        self.0.member.tokens.renew(digest, Instant::now())
+        self.0.member.tokens.renew(digest, Instant::now()).map(|token| token.credentials)
     }
 
     /// Checks the permission for a command ahead of the state machine.
@@ -46,13 +46,16 @@ impl Logins<'_> {
     ///
     /// [`Error::Refused`] if `client` lacks it even after this member has caught up.
     pub async fn check_command(self, client: &Client, command: &Command) -> Result<(), Error> {
+        self.check_for(client.backend().caller(), command).await
+    }
+
+    pub(crate) async fn check_for(self, caller: &Caller, command: &Command) -> Result<(), Error> {
         let member = &self.0.member;
-        let caller = client.backend().caller();
         let operation = Operation::Apply(command);
         if member.reader()?.authorized(caller, operation, || Ok(())).is_ok() {
             return Ok(());
         }
-        client.catch_up().await?;
+        self.0.catch_up().await?;
         let gate = AuthGate::new(caller.clone(), member.audit.clone());
         Ok(gate.pass(&*member.reader()?, operation, || Ok(()))?)
     }

@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use quorate_mvcc::Reader;
 use quorate_types::ByteSize;
 
-use self::pool::{ResponsePool, UnsentResponses};
-use self::requests::{RequestAccount, RequestPool};
+use self::pool::ResponsePool;
+use self::requests::RequestPool;
 use crate::config::Config;
 use crate::config::budget::MemoryBudget;
 use crate::config::maintenance::KeptHistory;
 use crate::member::monitoring::problems::Problem;
-use crate::member::operator::Operator;
+
 use crate::member::space_quota::SpaceQuota;
 
 /// The limits that follow from the budget and the engine of a member.
@@ -110,20 +110,6 @@ impl HistoryCost {
             Self::Encoded => reader.changes_size(),
             Self::Memory => reader.changes_size() + reader.changes_count() * VERSION_SIZE,
         }
-    }
-}
-
-impl Operator {
-    /// Returns an account for a request that a server receives. Not for applications.
-    #[doc(hidden)]
-    pub fn request_account(&self) -> RequestAccount {
-        RequestAccount::new(self.member.memory.pools.requests.clone())
-    }
-
-    /// Returns an account for responses that a server has yet to send. Not for applications.
-    #[doc(hidden)]
-    pub fn unsent_responses(&self) -> UnsentResponses {
-        UnsentResponses::new(self.member.memory.pools.responses.clone())
     }
 }
 

@@ -14,6 +14,7 @@ use quorate_types::{ClusterId, MemberId};
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::error::Error;
+
 use crate::member::monitoring::change_stream::{self, ChangeStream, Leader};
 use crate::member::monitoring::metrics::Metrics;
 use crate::member::monitoring::problems::Problem;
@@ -35,6 +36,8 @@ pub struct Operator {
     pub(crate) member: Arc<Member>,
     pub(crate) client: Client,
 }
+
+pub(crate) type PeerPages = fn(&str, &[MemberRecord]) -> Option<String>;
 
 impl Operator {
     /// Returns the id of the member.
@@ -121,6 +124,18 @@ impl Operator {
         self.member.is_of_replica
     }
 
+    /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`
+    /// returns for their path and the members.
+    #[doc(hidden)]
+    pub fn serve_peer_pages(&self, pages: PeerPages) {
+        let Some(tcp) = &self.member.tcp else { return };
+        let member = Arc::downgrade(&self.member);
+        tcp.serve_pages(move |path| {
+            let members = member.upgrade()?.reader().ok()?.members();
+            pages(path, &members.list().cloned().collect::<Vec<_>>())
+        });
+    }
+
     /// Returns the position key of each delivery, and its prefix if that is known.
     ///
     /// # Errors
@@ -129,18 +144,6 @@ impl Operator {
     #[doc(hidden)]
     pub fn held_prefixes(&self) -> Result<Vec<(Bytes, Option<Bytes>)>, Error> {
         self.member.reader()?.held_prefixes().map_err(|it| self.member.read_error(it.into()))
-    }
-
-    /// Responds to HTTP `GET` requests at the TCP port for members, with the JSON text that `pages`
-    /// returns for their path and the members. The gateway calls this.
-    #[doc(hidden)]
-    pub fn serve_peer_pages(&self, pages: fn(&str, &[MemberRecord]) -> Option<String>) {
-        let Some(tcp) = &self.member.tcp else { return };
-        let member = Arc::downgrade(&self.member);
-        tcp.serve_pages(move |path| {
-            let members = member.upgrade()?.reader().ok()?.members();
-            pages(path, &members.list().cloned().collect::<Vec<_>>())
-        });
     }
 
     /// Returns the metrics of the member; see [`Node::metrics`](crate::Node::metrics).

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::{
     AlarmResponse, AuthQuery, Caller, Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits,
@@ -27,8 +28,10 @@ use crate::client::status::{Consensus, Status};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};
+use crate::member::gateway_calls;
 use crate::member::long_reads::{ReadStep, SteppedRead, Work, YIELDING_PART};
 use crate::member::monitoring::clocks;
+use crate::member::operator::Operator;
 use crate::member::parked::{LongPoll, PollResult};
 
 /// A reference to a member, which requests in flight can hold.
@@ -172,6 +175,7 @@ impl MemberBackend {
             Query::Known(query) => self.known(*query, timeout),
             Query::Auth(query) => Pending::ready(self.read_users(&query)),
             Query::View(query) => Pending::ready(self.read_view(&query)),
+            Query::Gateway(call) => self.for_gateway(guard, call, timeout),
             Query::TimeOfDay => {
                 let others: Vec<_> = self.member.other_clocks().iter().map(|it| it.1).collect();
                 Pending::ready(Ok(Response::TimeOfDay(clocks::agreed(SystemTime::now(), &others))))
@@ -221,6 +225,20 @@ impl MemberBackend {
             }
             Query::V2Wait(wait) => self.v2_wait(guard, wait, timeout),
         }
+    }
+
+    fn for_gateway(
+        &self,
+        guard: GatedRequest,
+        call: Bytes,
+        timeout: Duration,
+    ) -> Pending<Response> {
+        let operator =
+            Operator { member: self.member.clone(), client: Self::client(&self.member, timeout) };
+        Pending::steps(operator.runtime(), async move {
+            guard.pass(&*operator.member.reader()?, || Ok(()))?;
+            gateway_calls::serve(operator, call).await
+        })
     }
 
     /// Hashes the store in steps, which yield to writes.

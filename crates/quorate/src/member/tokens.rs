@@ -17,9 +17,16 @@ struct TokenTable {
     clean_at: usize,
 }
 
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LiveToken {
+    #[prost(message, required, tag = "1")]
+    pub(crate) credentials: Credentials,
+    #[prost(uint64, tag = "2")]
+    ttl_ms: u64,
+}
+
 struct TokenEntry {
-    credentials: Credentials,
-    ttl: Duration,
+    token: LiveToken,
     used: Instant,
 }
 
@@ -31,20 +38,24 @@ impl TokenStore {
         if unix_time.saturating_sub(Duration::from_millis(login.issued_ms)) >= ttl {
             return;
         }
+        let credentials = Credentials::password(Api::V3, login.user, login.verified_at);
+        self.insert(login.digest, LiveToken { credentials, ttl_ms: login.ttl_ms }, now);
+    }
+
+    pub(crate) fn insert(&self, digest: Secret, token: LiveToken, now: Instant) {
         let mut table = self.0.lock();
         if table.tokens.len() >= table.clean_at {
             table.clean(now);
         }
-        let credentials = Credentials::password(Api::V3, login.user, login.verified_at);
-        table.tokens.insert(login.digest, TokenEntry { credentials, ttl, used: now });
+        table.tokens.insert(digest, TokenEntry { token, used: now });
     }
 
     /// Returns the credentials of a token, and restarts its time to live.
-    pub(crate) fn renew(&self, digest: &Secret, now: Instant) -> Option<Credentials> {
+    pub(crate) fn renew(&self, digest: &Secret, now: Instant) -> Option<LiveToken> {
         let mut table = self.0.lock();
-        let token = table.tokens.get_mut(digest).filter(|token| token.is_alive(now))?;
-        token.used = now;
-        Some(token.credentials.clone())
+        let entry = table.tokens.get_mut(digest).filter(|entry| entry.is_alive(now))?;
+        entry.used = now;
+        Some(entry.token.clone())
     }
 }
 
@@ -63,7 +74,7 @@ impl TokenTable {
 
 impl TokenEntry {
     fn is_alive(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.used) < self.ttl
+        now.saturating_duration_since(self.used) < Duration::from_millis(self.token.ttl_ms)
     }
 }
 

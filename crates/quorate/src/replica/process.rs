@@ -35,11 +35,13 @@ use crate::client::Client;
 use crate::config::{Config, Data, Network};
 use crate::error::{Error, OpenError, StartError, StopCause};
 use crate::ids::draw_number;
+use crate::member::audit_log::AuditLog;
 use crate::member::monitoring::problems::ReplicaHealth;
 use crate::member::node::Node;
 use crate::member::operator::Operator;
 use crate::member::shutdown::work_time;
 use crate::replica::exchange::Exchange;
+use crate::replica::gateway_host::GatewayState;
 use crate::replica::host::ReplicaHost as _;
 use crate::replica::readiness::{Readiness, WaitCause};
 use crate::replica::report::ReplicaNote;
@@ -55,6 +57,8 @@ pub(crate) struct Shared {
     pub(super) is_without_volume: bool,
     switch: Arc<Switch>,
     exchange: Arc<Exchange>,
+    pub(super) audit: Arc<AuditLog>,
+    pub(super) gateway: GatewayState,
     pub(crate) state: Mutex<SharedState>,
     pub(crate) changed: Condvar,
 }
@@ -62,6 +66,12 @@ pub(crate) struct Shared {
 pub(crate) struct SharedState {
     pub(crate) readiness: Readiness,
     pub(crate) operator: Option<Operator>,
+    /// Whether requests go to that member.
+    is_route_local: bool,
+    /// Whether they ever did. One that joins lacks data, and also the users.
+    has_member_served: bool,
+    pub(super) was_ready: bool,
+    pub(super) waiting_since: Option<quorate_types::Instant>,
     /// The transport that takes the connections which the application has accepted.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
     #[cfg(feature = "axum")]
@@ -124,6 +134,8 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         client: switch.client(config.request_timeout),
         switch,
         exchange: Arc::default(),
+        audit: Arc::default(),
+        gateway: GatewayState::new(&config),
         grace_period: replicas.grace_period,
         is_without_volume: replicas.is_without_volumes,
         state: Mutex::new(state),
@@ -149,6 +161,10 @@ impl SharedState {
         Self {
             readiness: Readiness::Waiting(WaitCause::Joining),
             operator: None,
+            is_route_local: false,
+            has_member_served: false,
+            was_ready: false,
+            waiting_since: Some(quorate_types::Instant::ZERO),
             tcp: None,
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(
@@ -171,6 +187,16 @@ impl SharedState {
 }
 
 impl Shared {
+    pub(super) fn member_with_data(&self) -> Option<Operator> {
+        let state = self.state.lock();
+        state.operator.clone().filter(|_| state.has_member_served)
+    }
+
+    pub(super) fn serving_member(&self) -> Option<Operator> {
+        let state = self.state.lock();
+        state.operator.clone().filter(|_| state.is_route_local)
+    }
+
     /// Begins the grace period, unless it has begun. Returns its end.
     pub(crate) fn note_signal(&self) -> quorate_types::Instant {
         let now = self.client.now();
@@ -214,6 +240,9 @@ impl Shared {
     fn set_readiness(&self, readiness: Readiness) {
         let mut state = self.state.lock();
         let is_ready = readiness.is_ready();
+        state.was_ready |= is_ready;
+        let since = state.waiting_since.unwrap_or_else(|| self.client.now());
+        state.waiting_since = matches!(readiness, Readiness::Waiting(_)).then_some(since);
         let awaiting =
             if is_ready { std::mem::take(&mut state.awaiting_ready) } else { Vec::new() };
         // The shutdown shows from its call on, and until the folder is released.
@@ -311,7 +340,7 @@ impl Runner {
                 let cause = outcome.err().map(|detail| StopCause::NotHandedOver { detail });
                 break (is_last, cause.map(Error::Stopped));
             }
-            host.routes.follow(output.route, host.node.as_ref());
+            host.follow(output.route);
             if shared.switch.failure().is_some() {
                 // The folder may end with the process, and have the only copy of the data.
                 clock.stop_work(clock.now());

@@ -154,7 +154,11 @@ fn stop(me: &Actor, db: &Client) -> Outcome {
     db.stop_work(db.now());
     me.block_on(db.work_ended());
     let report = db.work_report();
-    let is_idle = report.render_prometheus().contains("running{kind=\"schedule\",name=\"task\"} 0");
+    ensure!(db.request_metrics().samples().all(|it| it.value == 0.0), "nothing has conflicted");
+    let is_idle = db
+        .client_metrics()
+        .render_prometheus()
+        .contains("running{kind=\"schedule\",name=\"task\"} 0");
     ensure!(is_idle && !db.has_work() && report.problems().is_empty(), "{:?}", db.work_board());
     until_gone(&db, "task/claim")
 }

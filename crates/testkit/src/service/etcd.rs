@@ -1,19 +1,16 @@
 //! A cluster with the API of etcd, for programs that do not link Quorate.
 
-use std::pin::pin;
-use std::time::Duration;
-
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use quorate::{Operator, Replica};
+use quorate::Replica;
 use quorate_gateway::Gateway;
 use tokio::task::JoinSet;
 
 use super::builder::ServiceSim;
 use super::env::{Env, ServiceResult};
 use super::names::ETCD_PORT;
-use crate::sim::{Sim, millis};
+use crate::sim::Sim;
 
 impl Sim {
     /// Turns this into a [test of tokio services](crate::service) that use a cluster with the API
@@ -37,34 +34,22 @@ impl Sim {
 async fn run_member(env: Env, members: usize) -> ServiceResult {
     let config = env.replica_config().client_urls([format!("http://{}:{ETCD_PORT}", env.name())]);
     let replica = Replica::start(config, env.replicas().voters(members))?;
-    let serving = async {
-        loop {
-            if let Some(operator) = replica.operator() {
-                serve(env, operator).await;
-            }
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
-    };
+
     tokio::select! {
         () = env.shutdown() => {}
-        () = serving => {}
+        _ = replica.on_stop() => {}
+        () = serve(env, &replica) => {}
     }
     Ok(replica.shutdown().await?)
 }
 
-/// Serves clients until the member stops, and then closes their connections.
-async fn serve(env: Env, operator: Operator) {
-    let service = TowerToHyperService::new(Gateway::builder_for(operator.clone()).into_router());
+async fn serve(env: Env, replica: &Replica) {
+    let service = TowerToHyperService::new(Gateway::for_replica(replica).into_router());
     let mut listener = env.listener(ETCD_PORT);
     let mut connections = JoinSet::new();
-    let mut stopped = pin!(async {
-        while operator.status().await.is_ok_and(|it| it.consensus.is_ok()) {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
-    });
+
     loop {
         tokio::select! {
-            () = &mut stopped => return,
             Some(_) = connections.join_next() => {}
             (connection, _) = listener.accept() => {
                 let server = auto::Builder::new(TokioExecutor::new());
@@ -74,5 +59,3 @@ async fn serve(env: Env, operator: Operator) {
         }
     }
 }
-
-const LOOK_INTERVAL: Duration = millis(200);

@@ -454,7 +454,11 @@ pub(crate) fn call_of(query: Query) -> Call {
         Query::V2(read) => Call::V2(read),
         Query::V2Wait(wait) => Call::V2Wait(wait),
         Query::Known(query) => call_of(*query),
-        Query::Auth(_) | Query::View(_) | Query::HealthReport | Query::TimeOfDay => {
+        Query::Auth(_)
+        | Query::View(_)
+        | Query::HealthReport
+        | Query::TimeOfDay
+        | Query::Gateway(_) => {
             unreachable!("{query:?} is answered at once, without a call")
         }
     }

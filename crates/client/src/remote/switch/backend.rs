@@ -164,6 +164,15 @@ struct RoutedRequest {
 impl RoutedRequest {
     /// Returns the result for the caller, or `None` if the request goes on.
     fn finish(&mut self, result: Result<Response, Error>) -> Option<Result<Response, Error>> {
+        let result = self.end_or_repeat(result)?;
+        self.backend.switch.counts.note(self.query.as_ref().map(|it| &it.0), &result);
+        Some(result)
+    }
+
+    fn end_or_repeat(
+        &mut self,
+        result: Result<Response, Error>,
+    ) -> Option<Result<Response, Error>> {
         let switch = &self.backend.switch;
         switch.note(&result);
         let is_lost = shows_lost_history(self.query.as_ref().map(|it| &it.0), &result, self.seen);

@@ -1,5 +1,6 @@
 //! The audit of a member as an iterator and a stream.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -8,12 +9,14 @@ use parking_lot::Mutex;
 use quorate_mvcc::AuditRecord;
 use quorate_raft_node::driver::Signal;
 
+use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::streamed::Streamed;
 use crate::error::Error;
 use crate::member::Member;
-use crate::member::audit_log::AuditQueue;
+use crate::member::audit_log::{AuditLog, AuditQueue};
 use crate::member::node::Node;
+use crate::member::operator::Operator;
 use crate::member::parked::{LongPoll, PollResult};
 
 impl Node {
@@ -37,14 +40,26 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn audit(&self) -> Audit {
-        let member = self.member().clone();
-        Audit { queue: member.audit.subscribe(), member, pending: None }
+        self.operator.audit()
     }
 }
 
-/// A blocking iterator over audit records; see [`Node::audit`]. It ends when the member stops.
+impl Operator {
+    /// Returns the audit of the member; see [`Node::audit`].
+    pub fn audit(&self) -> Audit {
+        Audit::new(&self.member.audit, AuditOwner::Member(self.member.clone()))
+    }
+}
+
+/// What an audit ends with.
+pub(crate) enum AuditOwner {
+    Member(Arc<Member>),
+    Replica(Client),
+}
+
+/// A blocking iterator over audit records; see [`Node::audit`]. It ends with its member or replica.
 pub struct Audit {
-    member: Arc<Member>,
+    owner: AuditOwner,
     queue: Arc<Mutex<AuditQueue>>,
     pending: Option<Pending<AuditItem>>,
 }
@@ -57,6 +72,10 @@ pub struct Missed(pub u64);
 type AuditItem = Result<AuditRecord, Missed>;
 
 impl Audit {
+    pub(crate) fn new(log: &AuditLog, owner: AuditOwner) -> Self {
+        Self { owner, queue: log.subscribe(), pending: None }
+    }
+
     /// Waits for the next record. Returns `None` after `timeout`, or if the member has stopped.
     ///
     /// # Errors
@@ -82,24 +101,49 @@ impl Audit {
     }
 
     fn pending(&mut self) -> &mut Pending<AuditItem> {
-        let queue = self.queue.clone();
-        let attempt = move |member: &Member, signal: &Arc<Signal>, _| {
-            let mut queue = queue.lock();
-            if queue.missed > 0 {
-                return PollResult::Ended(Ok(Err(Missed(std::mem::take(&mut queue.missed)))));
-            }
-            if let Some(record) = queue.pop() {
-                return PollResult::Ended(Ok(Ok(record)));
-            }
-            queue.waiting = Some(signal.clone());
-            member
-                .stop_error()
-                .map_or(PollResult::Waiting, |stopped| PollResult::Ended(Err(stopped)))
-        };
-        self.pending.get_or_insert_with(|| {
-            Pending::waiting(Box::new(LongPoll::new(self.member.clone(), Duration::MAX, attempt)))
+        self.pending.get_or_insert_with(|| match &self.owner {
+            AuditOwner::Member(member) => next_at_member(member, self.queue.clone()),
+            AuditOwner::Replica(client) => next_at_replica(client, self.queue.clone()),
         })
     }
+}
+
+fn next_at_member(member: &Arc<Member>, queue: Arc<Mutex<AuditQueue>>) -> Pending<AuditItem> {
+    let attempt = move |member: &Member, signal: &Arc<Signal>, _| {
+        let result = take(&queue, signal).map(Ok).or_else(|| member.stop_error().map(Err));
+        result.map_or(PollResult::Waiting, PollResult::Ended)
+    };
+    Pending::waiting(Box::new(LongPoll::new(member.clone(), Duration::MAX, attempt)))
+}
+
+fn next_at_replica(client: &Client, queue: Arc<Mutex<AuditQueue>>) -> Pending<AuditItem> {
+    let client = client.clone();
+    Pending::steps(client.runtime(), async move {
+        loop {
+            let signal = Arc::<Signal>::default();
+            if let Some(item) = take(&queue, &signal) {
+                return Ok(item);
+            }
+            // A timer fails when the replica stops.
+            let mut timer = client.after(Duration::from_secs(3_600));
+            poll_fn(|context| match signal.poll(context) {
+                Poll::Ready(()) => Poll::Ready(Ok(())),
+                Poll::Pending => timer.poll_result(context),
+            })
+            .await?;
+        }
+    })
+}
+
+/// Takes the next item, or lets it fire `signal`.
+fn take(queue: &Mutex<AuditQueue>, signal: &Arc<Signal>) -> Option<AuditItem> {
+    let mut queue = queue.lock();
+    if queue.missed > 0 {
+        return Some(Err(Missed(std::mem::take(&mut queue.missed))));
+    }
+    let record = queue.pop();
+    queue.waiting = record.is_none().then(|| signal.clone());
+    record.map(Ok)
 }
 
 impl Iterator for Audit {

@@ -15,6 +15,7 @@ use crate::client::streamed::Streamed;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::node::Node;
+use crate::member::operator::Operator;
 use crate::member::parked::{LongPoll, PollResult};
 
 /// The leader, as known to a member.
@@ -43,9 +44,14 @@ impl<T> std::fmt::Debug for ChangeStream<T> {
 }
 
 impl<T: Clone + Send + 'static> ChangeStream<T> {
-    fn new(mut wait: impl FnMut(Option<T>) -> Pending<T> + Send + 'static) -> Self {
+    pub(crate) fn new(mut wait: impl FnMut(Option<T>) -> Pending<T> + Send + 'static) -> Self {
         let pending = wait(None);
         Self { wait: Box::new(wait), pending, has_ended: false }
+    }
+
+    /// Waits for a state that differs from `known`.
+    pub(crate) fn other_than(mut self, known: Option<T>) -> Pending<T> {
+        (self.wait)(known)
     }
 
     fn reported(&mut self, reported: Result<T, Error>) -> Option<T> {
@@ -128,7 +134,7 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn alarm_changes(&self) -> ChangeStream<Vec<AlarmMember>> {
-        self.cluster_changes(|reader| reader.alarms())
+        self.operator.alarm_changes()
     }
 
     /// Returns the members of the cluster, sorted by id, now and each time a member changes, as
@@ -141,32 +147,7 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn member_changes(&self) -> ChangeStream<Vec<MemberRecord>> {
-        self.cluster_changes(|reader| reader.members().list().cloned().collect())
-    }
-
-    /// Returns a part of the cluster state, now and each time it changes.
-    fn cluster_changes<T: Clone + PartialEq + Send + 'static>(
-        &self,
-        look: fn(&Reader) -> T,
-    ) -> ChangeStream<T> {
-        let member = self.member().clone();
-        ChangeStream::new(move |known| {
-            let mut subscription: Option<Subscription> = None;
-            wait(&member, move |member, signal| {
-                let reader = member.reader().ok()?;
-                // Registered first, so that no change is missed. If there was a change just now,
-                // there is nothing to wait for.
-                subscription.take();
-                while subscription.is_none() {
-                    let next = reader.cluster_changes() + 1;
-                    let signal = signal.clone();
-                    let wake = Box::new(move || signal.fire());
-                    subscription = reader.wait_for(Milestone::Cluster(next), wake);
-                }
-                let now = look(&reader);
-                (known.as_ref() != Some(&now)).then_some(now)
-            })
-        })
+        self.operator.member_changes()
     }
 
     /// Returns a future that completes with the cause when the member has stopped:
@@ -190,6 +171,43 @@ impl Node {
             None => PollResult::Waiting,
         };
         Pending::waiting(Box::new(LongPoll::new(self.member().clone(), Duration::MAX, attempt)))
+    }
+}
+
+impl Operator {
+    /// Watches the alarms; see [`Node::alarm_changes`].
+    pub fn alarm_changes(&self) -> ChangeStream<Vec<AlarmMember>> {
+        self.cluster_changes(|reader| reader.alarms())
+    }
+
+    /// Watches the members; see [`Node::member_changes`].
+    pub fn member_changes(&self) -> ChangeStream<Vec<MemberRecord>> {
+        self.cluster_changes(|reader| reader.members().list().cloned().collect())
+    }
+
+    /// Returns a part of the cluster state, now and each time it changes.
+    fn cluster_changes<T: Clone + PartialEq + Send + 'static>(
+        &self,
+        look: fn(&Reader) -> T,
+    ) -> ChangeStream<T> {
+        let member = self.member.clone();
+        ChangeStream::new(move |known| {
+            let mut subscription: Option<Subscription> = None;
+            wait(&member, move |member, signal| {
+                let reader = member.reader().ok()?;
+                // Registered first, so that no change is missed. If there was a change just now,
+                // there is nothing to wait for.
+                subscription.take();
+                while subscription.is_none() {
+                    let next = reader.cluster_changes() + 1;
+                    let signal = signal.clone();
+                    let wake = Box::new(move || signal.fire());
+                    subscription = reader.wait_for(Milestone::Cluster(next), wake);
+                }
+                let now = look(&reader);
+                (known.as_ref() != Some(&now)).then_some(now)
+            })
+        })
     }
 }
 

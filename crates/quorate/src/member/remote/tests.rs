@@ -21,6 +21,8 @@ use crate::client::pending::Pending;
 use crate::config::Config;
 use crate::config::memory::MemoryData;
 use crate::error::Error;
+use crate::member::memory::pool::UnsentResponses;
+use crate::member::memory::requests::RequestAccount;
 use crate::member::node::Node;
 use crate::members::NewMember;
 
@@ -452,7 +454,7 @@ fn a_member_speaks_the_newest_version_that_both_sides_know() {
 #[test]
 fn a_large_write_waits_at_its_client_while_small_requests_pass() {
     let mut network = Network::new(ClientLimits::default());
-    let mut other = network.node.operator.request_account();
+    let mut other = RequestAccount::new(network.node.operator.member.memory.pools.requests.clone());
     assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
     for _ in 0..10 {
         network.finish(network.client.put("small", vec![0; 30_000])).unwrap();
@@ -470,7 +472,8 @@ fn a_large_write_waits_at_its_client_while_small_requests_pass() {
 fn large_events_wait_for_memory_and_small_ones_pass() {
     let node = open();
     let mut watcher = node.watch(crate::Watch::all()).wait().unwrap();
-    let mut unsent = [(); 2].map(|()| node.operator.unsent_responses());
+    let mut unsent =
+        [(); 2].map(|()| UnsentResponses::new(node.operator.member.memory.pools.responses.clone()));
     unsent.iter_mut().for_each(|it| it.set_size(1 << 30, node.now()));
     node.put("small", "v").wait().unwrap();
     let puts = (0..9).map(|key| crate::put(key.to_string(), vec![0; 10_000]));

@@ -31,6 +31,7 @@ use crate::replica::host::{
 };
 use crate::replica::report::ReplicaNote;
 use crate::replica::simulated::MACHINE;
+use crate::replica::supervisor::RouteChoice;
 use crate::tools::repair;
 use crate::tools::successor::Continuation;
 
@@ -96,8 +97,17 @@ impl ProcessHost {
         }
     }
 
+    pub(super) fn follow(&mut self, route: RouteChoice) {
+        let mut state = self.shared.state.lock();
+        state.is_route_local = route == RouteChoice::Local;
+        state.has_member_served |= state.is_route_local;
+        drop(state);
+        self.routes.follow(route, self.node.as_ref());
+    }
+
     /// Takes the member away from the replica's handles, once their requests have ended.
     pub(super) fn take_node(&mut self, timeout: Duration) -> Option<Node> {
+        self.shared.state.lock().is_route_local = false;
         self.routes.leave_member(self.node.as_ref());
         let deadline = Instant::now() + timeout;
         while !self.routes.has_left_member() && Instant::now() < deadline {
@@ -147,7 +157,15 @@ impl ReplicaHost for ProcessHost {
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
         state.tcp.iter().for_each(|tcp| tcp.keep_contacts());
+        node.member().audit.of_replica.get_or_init(|| self.shared.audit.clone());
+        self.shared
+            .gateway
+            .peer_pages
+            .get()
+            .into_iter()
+            .for_each(|it| node.operator().serve_peer_pages(*it));
         state.operator = Some(node.operator());
+        state.has_member_served = false;
         self.node = Some(node);
         Ok(())
     }

@@ -33,6 +33,7 @@ pub(super) fn query(prefix: &Bytes, query: &mut Query) -> Result<(), KvError> {
         | Query::Auth(_)
         | Query::HealthReport
         | Query::TimeOfDay
+        | Query::Gateway(_)
         | Query::View(ViewQuery::RevisionAt(_)) => {}
     }
     Ok(())

@@ -253,6 +253,7 @@ impl TxnState {
 
     async fn after_conflict(&mut self, key: Bytes, has_yielded: bool) -> Result<(), Error> {
         observer::note(RecipeIncident::Conflict);
+        self.client.count_conflict();
         let Self { client, attempt, attempts, .. } = self;
         attempts.lost_at = key.clone();
         if attempt.only_queues && attempts.seat.is_some() {

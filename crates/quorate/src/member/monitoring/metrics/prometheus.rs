@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_client::monitoring::{MetricSample, MetricSet};
 use quorate_kv_api::V2Action;
 use quorate_mvcc::V2Counts;
 
@@ -34,6 +35,11 @@ impl Metrics {
         self.connections(&mut text);
         self.descriptors(&mut text);
         text.0 + &self.runners.render_prometheus()
+    }
+
+    /// Returns the same values one by one, for a registry of the application.
+    pub fn samples(&self) -> impl Iterator<Item = MetricSample> + use<> {
+        MetricSet::default().and(&self.render_prometheus()).samples()
     }
 
     fn consensus(&self, text: &mut Page) {

@@ -1,0 +1,194 @@
+//! The metrics, problems and notifications of a replica, in every role.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate_client::monitoring::MetricSet;
+use quorate_kv_api::{AlarmMember, Member as MemberRecord};
+
+use super::Replica;
+use super::process::Shared;
+use super::readiness::{Readiness, ReplicaRole};
+use crate::client::Client;
+use crate::client::pending::Pending;
+use crate::client::work_report::WorkReport;
+use crate::error::{Error, StopCause};
+use crate::member::monitoring::audit::{Audit, AuditOwner};
+use crate::member::monitoring::change_stream::ChangeStream;
+use crate::member::monitoring::metrics::Metrics;
+use crate::member::monitoring::problems::Problem;
+use crate::member::operator::Operator;
+
+impl Replica {
+    /// Returns its readiness, role, requests, conflicts and runners, and the metrics of its member
+    /// while it holds data. It does not wait for other replicas.
+    ///
+    /// ```
+    /// # fn page(replica: &quorate::Replica) -> String {
+    /// replica.metrics().render_prometheus()
+    /// # }
+    /// ```
+    pub fn metrics(&self) -> MetricSet {
+        self.shared().metrics().into_set()
+    }
+
+    /// Returns what needs attention, as [`Node::problems`](crate::Node::problems) does. A replica
+    /// without data reports only its runners, and that it reaches no leader.
+    ///
+    /// ```
+    /// # fn log(replica: &quorate::Replica) {
+    /// replica.problems().iter().for_each(|problem| eprintln!("{problem}"));
+    /// # }
+    /// ```
+    pub fn problems(&self) -> Vec<Problem> {
+        self.shared().problems()
+    }
+
+    /// Returns the records of [`Node::audit`](crate::Node::audit) from each member that the replica
+    /// has from now on, until it stops. While it holds no data there are none: those of its callers
+    /// are at the members that serve them. So collect the audit of all replicas.
+    ///
+    /// ```
+    /// # fn log(replica: &quorate::Replica) {
+    /// let audit = replica.audit();
+    /// std::thread::spawn(move || audit.for_each(|record| println!("{record:?}")));
+    /// # }
+    /// ```
+    pub fn audit(&self) -> Audit {
+        Audit::new(&self.shared().audit, AuditOwner::Replica(self.client()))
+    }
+
+    /// Returns the members of the cluster, now and each time they change, until the replica stops.
+    /// A replica without data asks for them once a second.
+    ///
+    /// ```
+    /// # fn log(replica: &quorate::Replica) {
+    /// for members in replica.member_changes() {
+    ///     println!("{} replicas hold the data", members.len());
+    /// }
+    /// # }
+    /// ```
+    pub fn member_changes(&self) -> ChangeStream<Vec<MemberRecord>> {
+        self.changes(Operator::member_changes, |db| async move { Ok(db.members().await?.members) })
+    }
+
+    /// Does the same for the active alarms.
+    pub fn alarm_changes(&self) -> ChangeStream<Vec<AlarmMember>> {
+        self.changes(Operator::alarm_changes, |db| async move { Ok(db.alarms().await?.alarms) })
+    }
+
+    fn changes<T, F>(
+        &self,
+        watch: fn(&Operator) -> ChangeStream<T>,
+        ask: fn(Client) -> F,
+    ) -> ChangeStream<T>
+    where
+        T: Clone + PartialEq + Send + Unpin + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let shared = self.0.0.clone();
+        ChangeStream::new(move |known: Option<T>| {
+            let shared = shared.clone();
+            Pending::steps(shared.client.runtime(), async move {
+                loop {
+                    let mut pause = shared.client.after(LOOK_INTERVAL);
+                    let found = match shared.serving_member() {
+                        Some(member) => {
+                            let mut change = watch(&member).other_than(known.clone());
+                            let either = poll_fn(|context| match change.poll_result(context) {
+                                Poll::Pending => pause.poll_result(context).map_ok(|()| None),
+                                ended => ended.map(|it| Ok(Some(it))),
+                            });
+                            let Some(found) = either.await? else { continue };
+                            found
+                        }
+                        None => ask(shared.client.clone()).await,
+                    };
+                    match found {
+                        Ok(found) if known.as_ref() != Some(&found) => return Ok(found),
+                        _ => pause.await?,
+                    }
+                }
+            })
+        })
+    }
+}
+
+/// The metrics of a member or of a replica, before they are rendered. Not for applications.
+#[derive(Debug)]
+pub struct ProcessMetrics {
+    member: Option<Metrics>,
+    runners: WorkReport,
+    own: MetricSet,
+}
+
+impl ProcessMetrics {
+    pub(super) fn of_member(operator: &Operator) -> Self {
+        let mut metrics = operator.metrics();
+        Self {
+            runners: std::mem::take(&mut metrics.runners),
+            member: Some(metrics),
+            own: MetricSet::default(),
+        }
+    }
+
+    /// Returns whether some labels name keys.
+    pub fn has_keys(&self) -> bool {
+        self.member.iter().any(|it| !it.prefixes.is_empty())
+            || !self.runners.render_prometheus().is_empty()
+    }
+
+    /// Removes those metrics.
+    pub fn hide_keys(&mut self) {
+        self.member.iter_mut().for_each(|it| it.prefixes.clear());
+        self.runners = WorkReport::default();
+    }
+
+    /// Renders them.
+    pub fn into_set(self) -> MetricSet {
+        let of_member = self.member.map(|it| it.render_prometheus()).unwrap_or_default();
+        self.own.and(&of_member).and(&self.runners.render_prometheus())
+    }
+}
+
+impl Shared {
+    pub(super) fn metrics(&self) -> ProcessMetrics {
+        let state = self.state.lock();
+        let operator = state.operator.clone();
+        let role = match state.readiness {
+            Readiness::Ready(ReplicaRole::Voter) => Some("voter"),
+            Readiness::Ready(ReplicaRole::Standby) => Some("standby"),
+            Readiness::Ready(ReplicaRole::Client) => Some("client"),
+            _ => None,
+        };
+        drop(state);
+        let mut own = self.client.request_metrics();
+        own.add_role(role, &["voter", "standby", "client"]);
+        match operator {
+            Some(operator) => ProcessMetrics { own, ..ProcessMetrics::of_member(&operator) },
+            None => ProcessMetrics { own, member: None, runners: self.client.work_report() },
+        }
+    }
+
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let state = self.state.lock();
+        let operator = state.operator.clone();
+        let own = match &state.outcome {
+            Some(Err(Error::Stopped(cause))) => Some(Problem::Stopped(cause.clone())),
+            Some(_) => Some(Problem::Stopped(StopCause::Closed)),
+            None => state.waiting_since.map(|_| Problem::NoLeader),
+        };
+        drop(state);
+        match operator {
+            Some(operator) => operator.problems(),
+            None => own
+                .into_iter()
+                .chain(self.client.work_report().problems().into_iter().map(Problem::Work))
+                .collect(),
+        }
+    }
+}
+
+/// How often a stream of changes asks a remote member, or looks whether the own one still serves.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
