@@ -187,8 +187,8 @@ impl Builder {
         self.routers(ShutdownSignal::never()).of(ServiceSet::Everything).http
     }
 
-    /// Returns the gRPC services for a client in this process, without a socket. Any client that
-    /// `tonic` has generated takes it, and `etcd-client` does with its feature `raw-channel`:
+    /// Returns the gRPC services for a client in this process, without a socket. `etcd-client`
+    /// takes them with its feature `raw-channel`:
     ///
     /// ```text
     /// let channel = Gateway::for_replica(&replica).into_channel();

@@ -50,9 +50,7 @@ fn check_calls_of_a_service() {
     let node = Node::open(config).expect("the folder is new");
     let jobs = quorate::recipes::Jobs::json(&node, "jobs");
     let mut random = SplitMix64::new(1);
-    for (workload, limit) in
-        [(Put, 9999.0), (Transfer, 9999.0), (Job, 9999.0), (Order(100), 9999.0)]
-    {
+    for (workload, limit) in [(Put, 52.0), (Transfer, 105.0), (Job, 290.0), (Order(100), 315.0)] {
         let call = || {
             pollster::block_on(workload.call(&node, &jobs, random.draw())).expect("the member runs")
         };

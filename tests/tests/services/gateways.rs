@@ -8,7 +8,7 @@ use quorate::api::PutRequest;
 use quorate_gateway::{Gateway, GrpcChannel};
 use quorate_kv_api::{Event, PutResponse};
 use quorate_testkit::service::{Env, ServiceResult};
-use quorate_testkit::{Sim, millis, secs};
+use quorate_testkit::{Faults, Sim, millis, secs};
 use tokio::time::sleep;
 use tonic::client::Grpc;
 use tonic::{Request, Streaming};
@@ -134,4 +134,17 @@ fn each_replica_writes_watches_and_follows_the_members_through_its_roles() {
         }
     });
     sim.must_reach("client to client").run_for(secs(40)).seeds(sampling::seeds(0..50)).run();
+}
+
+#[test]
+fn the_page_of_metrics_is_the_same_in_two_runs_of_a_seed() {
+    let sim = Sim::new("app").etcd(1).workers(1, async |env| {
+        sleep(secs(5)).await;
+        let page =
+            crate::http_client(None).get("http://etcd:2379/metrics").send().await?.text().await?;
+        assert!(!page.contains("\nos_fd_used") && !page.contains("\nprocess_"));
+        env.reached(page);
+        std::future::pending().await
+    });
+    sim.faults(Faults::none()).must_reach("quorate_ready 1").run_for(secs(10)).seeds(0..1).run();
 }

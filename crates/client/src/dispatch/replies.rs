@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::{CommandResponse, Query, Response};
 use quorate_kv_api::receipts::ReceiptFault;
-use quorate_kv_api::{AuthError, KvError};
+use quorate_kv_api::{AuthError, Caller, Constraint, KvError};
 use quorate_types::Instant;
 use quorate_types::codec::{ErrorFlags, ErrorRecord};
 use quorate_types::errors::StopCause;
@@ -37,6 +37,7 @@ impl RequestTable {
         if let Some(header) = result.as_ref().ok().and_then(Response::header) {
             self.revision_seen = self.revision_seen.max(header.revision);
         }
+        let ends_link = result.as_ref().is_err_and(|it| self.ends_link(wire_id, it));
         let id = wire_id >> 8;
         let Some(request) = self.open.get_mut(id) else { return };
         if request.link != Some(link) || request.wire_id(id) != wire_id {
@@ -49,7 +50,7 @@ impl RequestTable {
         let has_time = now < request.deadline;
         let verdict = match (&mut request.body, result) {
             (Body::Write(write), result) => of_write(write, result),
-            (_, Err(error)) if ends_link(&error) => ReplyVerdict::Repeat(PAUSE),
+            (_, Err(_)) if ends_link => ReplyVerdict::Repeat(PAUSE),
             (Body::Query(Query::Watch(_) | Query::V2Wait(_)), Err(Error::TimedOut)) => {
                 ReplyVerdict::Repeat(PAUSE)
             }
@@ -71,6 +72,17 @@ impl RequestTable {
             ReplyVerdict::Repeat(Duration::ZERO) => self.queue(id, None),
             ReplyVerdict::Repeat(pause) => self.queue(id, Some(now + pause)),
         }
+    }
+
+    /// Returns whether an error shows that the connection is of no more use. After a change of its
+    /// user's password, the client has to log in again. The caller of a gateway has its own login.
+    pub(super) fn ends_link(&self, wire_id: u64, error: &Error) -> bool {
+        error.is_of_stopped_member()
+            || matches!(error, Error::Refused(KvError::Auth(AuthError::InvalidToken)))
+                && self.open.get(wire_id >> 8).is_some_and(|request| {
+                    let mut constraints = request.caller.iter().flat_map(Caller::constraints);
+                    !constraints.any(|it| matches!(it, Constraint::Client(_)))
+                })
     }
 
     /// Ends a request whose reply only a later release can read. Another copy would get the same.
@@ -165,13 +177,6 @@ fn of_query(query: &mut Query, response: Response) -> ReplyVerdict {
         _ => return ReplyVerdict::End(Ok(response)),
     }
     ReplyVerdict::Repeat(Duration::ZERO)
-}
-
-/// Returns whether an error shows that the connection is of no more use. After a change of its
-/// user's password, the client has to log in again.
-pub(super) fn ends_link(error: &Error) -> bool {
-    error.is_of_stopped_member()
-        || matches!(error, Error::Refused(KvError::Auth(AuthError::InvalidToken)))
 }
 
 /// The time between a failed copy and the next one.

@@ -26,7 +26,7 @@ pub(super) type StatusSlot = Arc<Mutex<Option<Status>>>;
 
 pub(super) struct Request {
     pub(super) body: Body,
-    caller: Option<Caller>,
+    pub(super) caller: Option<Caller>,
     pub(super) deadline: Instant,
     /// The highest revision that the client had seen before this request.
     pub(super) revision_before: i64,

@@ -13,7 +13,6 @@ use quorate_types::lineage::Era;
 
 use super::addresses::AddressBook;
 use super::gathering::Gathering;
-use super::replies::ends_link;
 use super::requests::{Body, Request, RequestTable};
 use super::router::Router;
 use super::{DispatchOptions, LinkAction, LinkFailure, LinkId};
@@ -197,7 +196,8 @@ impl Session {
                 self.note(link, heartbeat);
             }
             (MemberMessage::Reply(id, result), true) => {
-                let end = result.as_ref().err().filter(|it| ends_link(it)).map(Error::to_string);
+                let end = result.as_ref().err().filter(|it| self.requests.ends_link(id, it));
+                let end = end.map(Error::to_string);
                 self.is_login_stale |= end.is_some() && matches!(result, Err(Error::Refused(_)));
                 if result.as_ref().is_err_and(Error::is_permission_denied)
                     && self.router.primary != Some(link)

@@ -106,7 +106,7 @@ Enable authentication, use an SSH tunnel, or allow remote access without users.
 const WRONG_HOST: &str = "\
 The header Host contains a name that the console does not accept.
 
-Use an IP address, localhost or HTTPS, or add the name to the accepted host names.
+Add it to the accepted host names. If none are set, use an IP address, localhost or HTTPS.
 ";
 
 #[cfg(test)]

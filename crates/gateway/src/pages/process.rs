@@ -7,6 +7,10 @@ use quorate::descriptors;
 
 /// Returns the metrics in the text format of Prometheus.
 pub(crate) fn metrics() -> String {
+    // The real process would differ between two runs of a seed.
+    if quorate_types::threads::is_simulated() {
+        return String::new();
+    }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();

@@ -87,7 +87,8 @@ impl Maintenance for MemberAccess {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (client, _) = self.admit_root(request).await?;
-        let member = self.host.member().ok_or_else(|| Status::unavailable(refusal::NO_DATA))?;
+        let member =
+            self.host.member().ok_or_else(|| Status::failed_precondition(refusal::NO_DATA))?;
         Ok(Response::new(snapshot::stream_for(member.backup_source(), client)))
     }
 

@@ -331,7 +331,9 @@ fn only_root_gets_what_a_gateway_needs() {
     let ask =
         |db: Client| db.backend().query(Query::Gateway(b"\x0a\0"[..].into()), db.timeout()).wait();
     for db in [pair.voter.client(), pair.other.client()] {
-        assert!(ask(db.as_user("app")).is_err() && ask(db.namespaced("app")).is_err());
+        for limited in [db.as_user("app"), db.restricted_to("", Access::ReadWrite)] {
+            assert!(ask(limited).unwrap_err().is_permission_denied());
+        }
         ask(db).unwrap();
     }
 }

@@ -173,7 +173,8 @@ fn a_filter_is_built_over_stored_keys_and_again_when_they_have_changed() {
         lookups += usize::from(get(u32::MAX - oldest).is_err());
         let _ends_the_fault = below.get(TABLES[0], b"");
     }
-    assert!(lookups < 1_000, "{lookups} absent keys were looked up");
+    // A fifth of the time goes to new filters. A single one would pass most of the 5,000.
+    assert!(lookups < 1_500, "{lookups} absent keys were looked up");
     assert_eq!(count(&engine), 100);
 }
 

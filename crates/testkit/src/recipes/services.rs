@@ -155,10 +155,8 @@ fn stop(me: &Actor, db: &Client) -> Outcome {
     me.block_on(db.work_ended());
     let report = db.work_report();
     ensure!(db.request_metrics().samples().all(|it| it.value == 0.0), "nothing has conflicted");
-    let is_idle = db
-        .client_metrics()
-        .render_prometheus()
-        .contains("running{kind=\"schedule\",name=\"task\"} 0");
+    let page = db.client_metrics().render_prometheus();
+    let is_idle = page.contains("running{kind=\"schedule\",name=\"task\"} 0");
     ensure!(is_idle && !db.has_work() && report.problems().is_empty(), "{:?}", db.work_board());
     until_gone(&db, "task/claim")
 }

@@ -56,7 +56,9 @@ fn members_with_certificates_of_one_authority_connect() {
 #[test]
 fn short_messages_stay_whole_and_in_order_when_they_fill_the_socket() {
     let second = second(secret());
-    let first = first(secret(), &second);
+    let mut config = first_config(secret(), &second);
+    config.tuning.queue_size_max = quorate_types::ByteSize::mib(16);
+    let first = Member::start(config);
     first.send_until_arrived(&second, "connected");
     let message = |number: u16| Bytes::from(number.to_be_bytes().repeat(7_001));
     second.recorder.seen().stalled = true;

@@ -34,10 +34,10 @@ struct Traffic {
 /// For one call: quorum reads, commands, their bytes, rows that are read, skipped and written, and
 /// lookups and seeks in RocksDB.
 const LIMITS: [(Workload, [f64; 7]); 4] = [
-    (Workload::Put, [0.0; 7]),
-    (Workload::Transfer, [0.0; 7]),
-    (Workload::Order(100), [0.0; 7]),
-    (Workload::Job, [0.0; 7]),
+    (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
+    (Workload::Transfer, [1.0, 1.0, 105.0, 3.1, 0.0, 8.1, 0.2]),
+    (Workload::Order(100), [1.0, 1.0, 1_070.0, 24.1, 0.0, 23.1, 0.4]),
+    (Workload::Job, [0.0, 3.0, 335.0, 10.1, 25.0, 27.1, 0.3]),
 ];
 const CALLS: u32 = 2_000;
 

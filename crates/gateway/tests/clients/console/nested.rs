@@ -36,6 +36,10 @@ fn a_nested_console_has_its_own_path_and_the_middleware_of_the_application() {
     for call in ["cluster", "leases", "deliveries", "limits", "users"] {
         let request = || post(&format!("console/api/{call}"));
         assert_eq!(send(request(), "{}").status(), 401, "{call}");
-        assert_eq!(send(request().header("cookie", cookie), "{}").status(), 200, "{call}");
+        assert_eq!(
+            send(request().header("cookie", cookie), r#"{"prefix":""}"#).status(),
+            200,
+            "{call}"
+        );
     }
 }

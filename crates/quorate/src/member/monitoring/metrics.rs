@@ -15,6 +15,7 @@ use quorate_raft_node::driver::DriverMetrics;
 use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
 use quorate_types::ByteSize;
+use quorate_types::threads::is_simulated;
 
 use crate::client::status::Status;
 use crate::client::work_report::WorkReport;
@@ -130,7 +131,8 @@ impl Member {
             store: self.reader().ok().map(|reader| reader.metrics()),
             watches: self.watches.load(Ordering::Relaxed),
             space_quota: self.memory.quota.size(),
-            descriptors_used: descriptors::used(),
+            // Those of the real process would differ between two runs of a seed.
+            descriptors_used: descriptors::used().filter(|_| !is_simulated()),
             descriptors_limit: descriptors::limit(),
             prefixes: self.usage().unwrap_or_default(),
             repairs_count: self.repairs.count(),
