@@ -178,6 +178,16 @@ fn a_filter_is_built_over_stored_keys_and_again_when_they_have_changed() {
     assert_eq!(count(&engine), 100);
 }
 
+#[cfg(feature = "mutants")]
+#[test]
+fn the_use_of_an_incomplete_filter_is_found() {
+    use quorate_types::mutants::{Mutant, Selection, select};
+
+    let selected = select(Selection::of(Mutant::M487));
+    let test = a_filter_is_built_over_stored_keys_and_again_when_they_have_changed;
+    assert!(std::panic::catch_unwind(test).is_err() && selected.hits() > 0);
+}
+
 #[test]
 fn a_view_shows_whole_batches_while_the_writer_goes_on() {
     let options = BufferOptions { layer_size: LAYER_SIZE, ..BufferOptions::default() };

@@ -307,7 +307,6 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M484, M, "", "mvcc/src/apply/follow_up.rs", Platform),
     recipe(Mutant::M485, M, "", "client/src/client/typed/index/writing.rs", Platform),
     recipe(Mutant::M486, M, "", "client/src/client/typed/fields.rs", Platform),
-    row(Mutant::M487, M, "", "storage/src/buffer/filter.rs"),
     recipe(Mutant::M488, M, "", "mvcc/src/keys/fronts.rs", Together),
 ];
 
@@ -328,6 +327,11 @@ pub const EXCLUDED: &[ExcludedBug] = &[
         mutant: Mutant::M216,
         reason: "only version 0.1.1 stores values once",
         test: "crates/mvcc/tests/mvcc/values.rs",
+    },
+    ExcludedBug {
+        mutant: Mutant::M487,
+        reason: "it needs a store that is many times larger than a spill",
+        test: "crates/storage/tests/storage/buffer.rs",
     },
     of_the_log(Mutant::M159),
     of_the_log(Mutant::M160),
