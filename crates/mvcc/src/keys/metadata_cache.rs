@@ -12,9 +12,9 @@ use crate::keys::record::LiveHeader;
 /// changes a result.
 ///
 /// The table is set-associative: the checksum of a key selects a row of [`WAYS`] slots, and a new
-/// key replaces the last one of a full row. Only a key that was overwritten goes to the front, so
-/// that a stream of new keys does not displace counters. Lookup and eviction cost the same at any
-/// size. Ordered maps with eviction by generation cost more than the lookups that they save.
+/// key replaces the last one of a full row. Overwritten keys go to the front, and only a few of the
+/// others, so that a stream of new keys seldom displaces counters. Lookup and eviction cost the
+/// same at any size. Ordered maps with eviction by generation cost more than they save.
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     /// Empty, or a power-of-two number of rows. The filled slots of a row come first.
