@@ -9,7 +9,7 @@ use quorate_types::SplitMix64;
 /// Takes the address of the member, and the factor of the size.
 pub(crate) type Load = fn(&str, usize) -> Result<(), Error>;
 
-pub(crate) const LOADS: [(&str, Load); 10] = [
+pub(crate) const LOADS: [(&str, Load); 11] = [
     ("idle", |address, _| connect(address)?.put("k", "v").wait().map(drop)),
     ("lists", lists),
     ("history", history),
@@ -17,6 +17,7 @@ pub(crate) const LOADS: [(&str, Load); 10] = [
     ("values", values),
     ("all", all),
     ("uploads", uploads),
+    ("gateway", crate::gateway::uploads),
     ("watches", watches),
     ("short refills", |address, factor| refill(address, 10_000 * factor, 16)),
     ("long refills", |address, factor| refill(address, 1_000 * factor, 2_000)),
@@ -116,7 +117,7 @@ fn write(
     finish(parts.map(commit), 50)
 }
 
-fn value(random: &mut SplitMix64, size: usize) -> Vec<u8> {
+pub(crate) fn value(random: &mut SplitMix64, size: usize) -> Vec<u8> {
     let mut value = Vec::with_capacity(size);
     while value.len() < size {
         value.extend_from_slice(&random.draw().to_le_bytes());

@@ -6,6 +6,7 @@
 //! the limit as its budget.
 
 mod container;
+mod gateway;
 mod loads;
 
 use std::error::Error;
@@ -44,7 +45,7 @@ fn main() -> BenchResult<()> {
                 let mut member = container
                     .as_ref()
                     .map_or_else(|| Command::new(&program), |it| it.command(&program));
-                member.args(["member", engine, &budget_mib.to_string()]);
+                member.args(["member", &name, &budget_mib.to_string()]);
                 println!("| {name} | {} |", measure(member, loads, factor)?);
             }
         }
@@ -98,15 +99,16 @@ fn run(
 
 /// Runs a replica until the input ends, prints its peak, and ends without closing it.
 fn run_member(arguments: &[String]) -> BenchResult<()> {
-    let [engine, budget_mib, folder, address] = arguments else {
-        return Err("a member needs an engine, a budget, a folder and an address".into());
+    let [row, budget_mib, folder, address] = arguments else {
+        return Err("a member needs a row, a budget, a folder and an address".into());
     };
-    let engine = if engine == "rocksdb" { Engine::RocksDb } else { Engine::Checkpoint };
+    let engine = if row.starts_with("rocksdb") { Engine::RocksDb } else { Engine::Checkpoint };
     let mut config = Config::new(folder).engine(engine).over_tcp(Security::Insecure);
     if let budget_mib @ 1.. = number("the budget", budget_mib)? {
         config = config.memory(ByteSize::mib(budget_mib));
     }
-    let _replica = Replica::start(config, Replicas::list([address]).voters(1))?;
+    let replica = Replica::start(config, Replicas::list([address]).voters(1))?;
+    let _gateway = row.ends_with("gateway").then(|| gateway::serve(&replica)).transpose()?;
     std::io::read_to_string(std::io::stdin())?;
     println!("{}", resident_peak().ok_or("the system reports no peak")? >> 20);
     std::process::exit(0)

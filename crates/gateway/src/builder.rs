@@ -13,6 +13,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt};
 
 use crate::browsers::{self, BrowserPolicy};
+use crate::calls::arrival::ArrivalQueue;
 use crate::calls::large_body::count_http;
 use crate::calls::{CallLimits, ShutdownSignal};
 use crate::console::operations::Operations;
@@ -265,7 +266,8 @@ impl Builder {
         // The console has its own guard, which sets no CORS headers.
         let console = console.unwrap_or_default();
         let http = console.clone().merge(http.layer(admission));
-        Routers { grpc, http, console, metrics, page_guard, ping_interval_min }
+        let arrivals = ArrivalQueue::of(grpc.host());
+        Routers { grpc, http, console, metrics, page_guard, ping_interval_min, arrivals }
     }
 }
 
@@ -278,6 +280,7 @@ struct Routers {
     /// The state of [`browsers::refuse_pages`], with a console.
     page_guard: Option<(BrowserPolicy, GatewayHost)>,
     ping_interval_min: Duration,
+    arrivals: Option<ArrivalQueue>,
 }
 
 impl Routers {
@@ -300,6 +303,7 @@ impl Routers {
             http,
             grpc,
             ping_interval_min: self.ping_interval_min,
+            arrivals: self.arrivals.clone(),
             is_for_monitoring: offer == ServiceSet::Metrics,
         }
     }

@@ -1,5 +1,6 @@
 //! Common handling of all calls: deadlines, loss of the leader, and shutdown.
 
+pub(crate) mod arrival;
 pub(crate) mod large_body;
 pub(crate) mod large_request;
 mod message_frames;

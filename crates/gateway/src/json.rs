@@ -13,13 +13,16 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use quorate::error::KvError;
 use quorate::settings::Limits;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tower::ServiceExt as _;
 
+use crate::calls::arrival::ArrivalQueue;
 use crate::calls::large_request::ReceivedRequest;
 use crate::login::attempts::CommonName;
 use crate::refusal;
@@ -85,12 +88,18 @@ impl JsonHandler {
     }
 
     /// Converts a body into gRPC frames. Of a stream, only the first object is awaited.
-    async fn frames(self, call: JsonMethod, body: Body, version: Version) -> Result<Body, Status> {
+    async fn frames(
+        self,
+        call: JsonMethod,
+        body: Body,
+        head: &Parts,
+    ) -> Result<(Body, Option<OwnedSemaphorePermit>), Status> {
         if !call.takes_stream() {
             let text =
-                ReceivedRequest::read_all(body, self.body_size_max, version, self.services.host());
-            let text = text.await.map_err(|it| it.status(|_| too_large()))?;
-            return self.frame(&call, &text.into_bytes()).map(Body::from);
+                ReceivedRequest::read_all(body, self.body_size_max, head, self.services.host());
+            let mut text = text.await.map_err(|it| it.status(|_| too_large()))?;
+            let permit = text.permit.take();
+            return Ok((self.frame(&call, &text.into_bytes())?.into(), permit));
         }
         let objects = JsonObjects::new(body, self.body_size_max);
         let texts = stream::try_unfold(objects, |mut objects| async move {
@@ -98,18 +107,20 @@ impl JsonHandler {
         });
         let mut frames = texts.map(move |text| self.frame(&call, &text?)).fuse().boxed();
         let first = frames.next().await.transpose()?;
-        Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(frames)))
+        Ok((Body::from_stream(stream::iter(first.map(Ok)).chain(frames)), None))
     }
 
     async fn call(self, call: JsonMethod, request: Request) -> Response {
         let (head, body) = request.into_parts();
         let uri = call.uri();
-        let read = self.clone().frames(call.clone(), body, head.version).await;
+        let read = self.clone().frames(call.clone(), body, &head).await;
         let reply = JsonEncoder::to(call, self.services.host().clone(), &head);
-        let messages = match read {
-            Ok(messages) => messages,
+        let (messages, permit) = match read {
+            Ok(read) => read,
             Err(cause) => return reply.refuse(&cause),
         };
+        // A lock or a campaign may wait for ever.
+        let permit = permit.filter(|_| uri.path().starts_with("/etcdserverpb.KV/"));
         let mut request = Request::new(messages);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
@@ -119,10 +130,11 @@ impl JsonHandler {
         *request.extensions_mut() = head.extensions;
         // A browser also presents its certificate for the requests of other sites.
         request.extensions_mut().remove::<CommonName>();
-        match self.services.oneshot(request).await {
-            Ok(response) => reply.write(response).await,
-            Err(never) => match never {},
-        }
+        // It has arrived already.
+        request.extensions_mut().remove::<ArrivalQueue>();
+        let Ok(response) = self.services.oneshot(request).await;
+        drop(permit);
+        reply.write(response).await
     }
 }
 

@@ -98,7 +98,7 @@ impl ServiceTable {
     async fn write(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         let host = &self.supervision.host;
         let (mut head, mut rest) = request.into_parts();
-        let received = ReceivedRequest::read(&mut rest, head.version, host, |it| {
+        let received = ReceivedRequest::read(&mut rest, &head, host, |it| {
             Some(self.txn_limits.wanted_size(it))
         });
         let received = received.await.map_err(|it| it.status(|broken| broken))?;

@@ -1,8 +1,8 @@
 //! Large requests, which count for the member's memory from their first bytes on.
 //!
-//! The calls of a connection share one window of HTTP/2. A request that was left unread would fill
-//! it, and stop renewals and the requests whose turn it is. So a request waits after its arrival.
-//! Only one of HTTP/1 also waits for the room to arrive in.
+//! A request waits for its turn after its arrival, so that a slow sender cannot hold consensus up.
+//! Before that it waits in the [`ArrivalQueue`], if the server has one. Otherwise one of HTTP/2
+//! must be read at once: it would fill the window of its connection, and stop renewals.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{Extensions, Version};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Limited};
@@ -18,8 +19,10 @@ use quorate::gateway::GatewayHost;
 use quorate::simulation::RequestAccount;
 use quorate::{Client, Error};
 use quorate_types::Instant;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
+use super::arrival::{ArrivalQueue, CALL_WINDOW};
 use super::request_blocks::{BLOCK_SIZE, RequestBlocks};
 use crate::refusal;
 
@@ -31,9 +34,12 @@ pub(crate) enum ReceiveFailure<E> {
 }
 
 /// The bytes of a request, and their account if they are many.
+#[derive(Default)]
 pub(crate) struct ReceivedRequest {
     bytes: RequestBlocks,
     account: Option<RequestAccount>,
+    /// From the [`ArrivalQueue`]. Later requests stay at their senders until it is dropped.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The memory of a call, which a large one has until this is dropped.
@@ -52,27 +58,37 @@ impl ReceivedRequest {
     /// Reads a body until it ends, or has the size that `wanted` returns for its beginning.
     pub(crate) async fn read<B: Body<Data = Bytes> + Unpin>(
         body: &mut B,
-        version: Version,
+        head: &Parts,
         host: &GatewayHost,
         wanted: impl Fn(&[u8]) -> Option<usize>,
     ) -> Result<Self, ReceiveFailure<B::Error>> {
-        let mut bytes = RequestBlocks::default();
-        let mut account: Option<RequestAccount> = None;
-        let deadline = host.now() + host.timeout();
-        while wanted(bytes.beginning()).is_none_or(|size| bytes.size() < size) {
-            let size = wanted(bytes.beginning()).unwrap_or(bytes.size());
+        let mut request = Self::default();
+        let mut queue = head.extensions.get::<ArrivalQueue>();
+        let mut begun = host.now();
+        while wanted(request.bytes.beginning()).is_none_or(|size| request.bytes.size() < size) {
+            let size = wanted(request.bytes.beginning()).unwrap_or(request.bytes.size());
+            if let Some(queue) = queue.take_if(|_| size > CALL_WINDOW as usize) {
+                Box::pin(request.wait_at_sender(queue, size, head.version, host)).await?;
+                begun = host.now();
+            }
             let frame = if size < COUNTED_SIZE_MIN {
                 body.frame().await
             } else {
-                let account = account.get_or_insert_with(|| host.request_account());
-                while !account.receive(size) {
-                    if version >= Version::HTTP_2 || host.now() >= deadline {
+                let deadline = begun + host.timeout();
+                let permitted_for = (begun + SLOW_AFTER).saturating_since(host.now());
+                request.permit.take_if(|_| permitted_for.is_zero());
+                let account = request.account.get_or_insert_with(|| host.request_account());
+                // The requests behind one with a permit must not take its room.
+                while !account.receive(size) && request.permit.is_none() {
+                    if head.version >= Version::HTTP_2 || host.now() >= deadline {
                         return Err(ReceiveFailure::Overloaded);
                     }
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
-                let frame = tokio::time::timeout(STALLED_AFTER, body.frame()).await;
-                if (frame.is_err() || host.now() >= deadline) && account.is_in_the_way() {
+                let time = if request.permit.is_some() { permitted_for } else { STALLED_AFTER };
+                let frame = tokio::time::timeout(time, body.frame()).await;
+                let is_late = frame.is_err() || host.now() >= deadline;
+                if is_late && request.permit.is_none() && account.is_in_the_way() {
                     return Err(ReceiveFailure::Overloaded);
                 }
                 let Ok(frame) = frame else { continue };
@@ -80,39 +96,52 @@ impl ReceivedRequest {
             };
             let frame = frame.transpose().map_err(ReceiveFailure::Broken)?;
             let Some(data) = frame.and_then(|frame| frame.into_data().ok()) else { break };
-            bytes.extend(&data);
+            request.bytes.extend(&data);
         }
-        Self::whole(bytes, account, version, host)
+        request.whole(head.version, host)
+    }
+
+    /// Waits for a permit. Meanwhile it counts what the server may have received.
+    async fn wait_at_sender<E>(
+        &mut self,
+        queue: &ArrivalQueue,
+        size: usize,
+        version: Version,
+        host: &GatewayHost,
+    ) -> Result<(), ReceiveFailure<E>> {
+        let account = self.account.get_or_insert_with(|| host.request_account());
+        let received_size = size.min(self.bytes.size() + CALL_WINDOW as usize);
+        if version >= Version::HTTP_2 && !account.receive(received_size) {
+            return Err(ReceiveFailure::Overloaded);
+        }
+        let permit = tokio::time::timeout(host.timeout(), queue.clone().enter(size)).await;
+        self.permit = Some(permit.map_err(|_| ReceiveFailure::Overloaded)?);
+        Ok(())
     }
 
     /// Reads a whole body of at most `size_max` bytes.
     pub(crate) async fn read_all(
         body: axum::body::Body,
         size_max: usize,
-        version: Version,
+        head: &Parts,
         host: &GatewayHost,
     ) -> Result<Self, ReceiveFailure<axum::BoxError>> {
         let stated =
             body.size_hint().exact().map(|size| size as usize).filter(|size| *size <= size_max);
-        Self::read(&mut Limited::new(body, size_max), version, host, |_| stated).await
+        Self::read(&mut Limited::new(body, size_max), head, host, |_| stated).await
     }
 
     /// Counts a request that has arrived. One of HTTP/1 has had its wait, and is not refused now.
-    fn whole<E>(
-        bytes: RequestBlocks,
-        mut account: Option<RequestAccount>,
-        version: Version,
-        host: &GatewayHost,
-    ) -> Result<Self, ReceiveFailure<E>> {
-        let size = bytes.size();
-        if account.is_none()
+    fn whole<E>(mut self, version: Version, host: &GatewayHost) -> Result<Self, ReceiveFailure<E>> {
+        let size = self.bytes.size();
+        if self.account.is_none()
             && size >= COUNTED_SIZE_MIN
-            && !account.insert(host.request_account()).receive(size)
+            && !self.account.insert(host.request_account()).receive(size)
             && version >= Version::HTTP_2
         {
             return Err(ReceiveFailure::Overloaded);
         }
-        Ok(Self { bytes, account })
+        Ok(self)
     }
 
     pub(crate) fn into_bytes(self) -> Bytes {
@@ -179,6 +208,9 @@ impl<E> ReceiveFailure<E> {
 
 /// A smaller request never waits. Its call takes about as much memory.
 const COUNTED_SIZE_MIN: usize = 4 << 10;
+
+/// A request that has not arrived by then goes on without its permit, so that others pass it.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 const STALLED_AFTER: Duration = Duration::from_secs(2);

@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
 use tracing::debug;
 
+use crate::calls::arrival::{ArrivalQueue, CALL_WINDOW};
 use crate::calls::outlet::{Outlet, OutletIo};
 use crate::calls::{self, ShutdownSignal};
 use crate::login::attempts::LoginQueue;
@@ -39,6 +40,7 @@ pub(crate) struct OfferedServices {
     pub(crate) is_for_monitoring: bool,
     /// The shortest interval between pings of a client; 0 for any.
     pub(crate) ping_interval_min: Duration,
+    pub(crate) arrivals: Option<ArrivalQueue>,
 }
 
 /// Handles the requests of a connection, in HTTP/1.1 or HTTP/2, until the client disconnects or the
@@ -54,7 +56,13 @@ pub(crate) async fn serve(
 ) {
     let executor = InlineExecutor::default();
     let mut calls = InlineCalls::new(&executor);
-    let builder = builder(&limits, executor);
+    let mut builder = builder(&limits, executor);
+    if let Some(queue) = &offered.arrivals {
+        builder
+            .http2()
+            .initial_stream_window_size(CALL_WINDOW)
+            .initial_connection_window_size(queue.connection_window());
+    }
     let io = AuthorityFilter::new(io, limits.handshake_timeout);
     let io = PingLimit::new(io, offered.ping_interval_min);
     let outlet = Arc::<Outlet>::default();
@@ -106,6 +114,9 @@ impl Service<Request<Incoming>> for RequestHandler {
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.permits.clone());
         request.extensions_mut().insert(self.attempts.clone());
+        if let Some(queue) = &self.offered.arrivals {
+            request.extensions_mut().insert(queue.clone());
+        }
         if let Some(TlsStream { name: Some(name) }) = &self.tls {
             request.extensions_mut().insert(name.clone());
         }

@@ -53,8 +53,7 @@ impl V2Handler {
     ) -> Result<Response, ErrorJson> {
         let invalid = |cause: String| ErrorJson::of_form(210, cause);
         let body = if has_form(head) { body } else { axum::body::Body::empty() };
-        let received =
-            ReceivedRequest::read_all(body, self.body_size_max, head.version, &self.host);
+        let received = ReceivedRequest::read_all(body, self.body_size_max, head, &self.host);
         let received = received.await.map_err(|failure| match failure {
             ReceiveFailure::Overloaded => ErrorJson::of(Error::Overloaded),
             ReceiveFailure::Broken(_) => invalid(TOO_LARGE.to_owned()),

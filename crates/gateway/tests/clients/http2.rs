@@ -16,6 +16,7 @@ const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
 
 struct Connection(TcpStream);
 
@@ -36,24 +37,34 @@ impl Connection {
         self.0.write_all(&frame).expect("it reads");
     }
 
+    /// Returns the kind, the stream and the payload of the next frame.
+    fn frame(&mut self) -> (u8, u32, Vec<u8>) {
+        let mut head = [0; 9];
+        self.0.read_exact(&mut head).expect("a frame");
+        let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        self.0.read_exact(&mut payload).expect("its payload");
+        (head[3], u32::from_be_bytes([head[5], head[6], head[7], head[8]]), payload)
+    }
+
     /// Returns the kind and the payload of the next frame with data, a ping or an error.
     fn receive(&mut self) -> (u8, Vec<u8>) {
         loop {
-            let mut head = [0; 9];
-            self.0.read_exact(&mut head).expect("a frame");
-            let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
-            self.0.read_exact(&mut payload).expect("its payload");
-            if [DATA, RST_STREAM, PING, GOAWAY].contains(&head[3]) {
-                return (head[3], payload);
+            let (kind, _, payload) = self.frame();
+            if [DATA, RST_STREAM, PING, GOAWAY].contains(&kind) {
+                return (kind, payload);
             }
         }
     }
 
-    /// Makes a call with an encoded authority, and returns the first message of the response.
-    fn call(&mut self, stream: u32, authority: &[u8], path: &str, message: &[u8]) -> Vec<u8> {
+    fn begin(&mut self, stream: u32, authority: &[u8], path: &str) {
         let path = [&[0x04, path.len() as u8], path.as_bytes()].concat();
         let fields = [b"\x83\x86", &path[..], authority, b"\x0f\x10\x10application/grpc"].concat();
         self.send(HEADERS, 4, stream, &fields);
+    }
+
+    /// Makes a call with an encoded authority, and returns the first message of the response.
+    fn call(&mut self, stream: u32, authority: &[u8], path: &str, message: &[u8]) -> Vec<u8> {
+        self.begin(stream, authority, path);
         self.send(DATA, 1, stream, &[&[0, 0, 0, 0, message.len() as u8], message].concat());
         let (kind, payload) = self.receive();
         assert_eq!(kind, DATA, "{payload:?}");
@@ -103,6 +114,51 @@ fn a_large_put_waits_for_memory_and_its_unread_event_counts() {
     until(&served, |it| it.requests_size == 0 && it.responses_size > 1 << 20);
     drop(watch);
     until(&served, |it| it.responses_size == 0);
+}
+
+#[test]
+fn large_puts_wait_at_their_sender_beside_stalled_ones_and_a_small_one_passes() {
+    const PUT: &str = "/etcdserverpb.KV/Put";
+    let served = small_server();
+    let mut other = served.host().request_account();
+    assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
+    // Thirty values of 512 KiB are twice the room for waiting requests.
+    let put = [&b"\0\0\x08\0\x07\x0a\x01a\x12\x80\x80\x20"[..], &[0; 1 << 19]].concat();
+    let send = |connection: &mut Connection, stream: u32, rest: &mut &[u8], window: usize| {
+        for chunk in rest[..window.min(rest.len())].chunks(1 << 14) {
+            *rest = &rest[chunk.len()..];
+            connection.send(DATA, rest.is_empty().into(), stream, chunk);
+        }
+    };
+    let mut connection = Connection::to(&served);
+    while connection.frame().0 != WINDOW_UPDATE {}
+    connection.send(SETTINGS, 1, 0, b"");
+    let mut rests = [&put[..]; 32];
+    for (stream, rest) in (1..).step_by(2).zip(&mut rests) {
+        connection.begin(stream, b"\x01\x01a", PUT);
+        send(&mut connection, stream, rest, 65_535);
+    }
+    connection.begin(65, b"\x01\x01a", PUT);
+    connection.send(DATA, 1, 65, b"\0\0\0\0\x03\x0a\x01b");
+
+    // The first two stall.
+    let mut other = Some(other);
+    let mut done = 0;
+    while done < 30 {
+        match connection.frame() {
+            (WINDOW_UPDATE, stream @ 5..65, window) => {
+                let window = u32::from_be_bytes(window.try_into().unwrap()) as usize;
+                send(&mut connection, stream, &mut rests[stream as usize / 2], window);
+            }
+            (DATA, 65, _) => drop(other.take()),
+            (DATA, ..) => done += 1,
+            (RST_STREAM, 5.., cause) | (GOAWAY, _, cause) => panic!("{cause:?}"),
+            _ => {}
+        }
+    }
+    assert_eq!(served.node.get("a").wait().unwrap().unwrap().version, 30);
+    drop(connection);
+    until(&served, |it| it.requests_size == 0);
 }
 
 #[test]

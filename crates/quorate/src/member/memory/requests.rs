@@ -20,7 +20,7 @@ pub(crate) struct RequestPool(Mutex<RequestPoolState>);
 struct RequestPoolState {
     active_size: usize,
     active_size_max: usize,
-    /// What has arrived at servers that cannot hold a single request back at its sender.
+    /// What has arrived at a gateway before its turn.
     received_size: usize,
     received_size_max: usize,
     ticket_last: u64,
@@ -95,6 +95,11 @@ impl RequestAccount {
                 }
                 fits
             })
+    }
+
+    /// Returns that room for all requests together.
+    pub fn received_size_max(&self) -> usize {
+        self.pool.0.lock().received_size_max
     }
 
     /// Returns whether a sender that has stalled must give way to others.
