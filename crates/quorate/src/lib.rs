@@ -161,7 +161,7 @@ pub mod auth {
     pub use quorate_mvcc::{AuthState, Realm};
 
     #[doc(hidden)]
-    pub use crate::member::logins::Logins;
+    pub use crate::compat::logins::Logins;
     pub use crate::member::monitoring::audit::{Audit, Missed};
 }
 

@@ -15,11 +15,9 @@ use quorate_types::{CommandId, CommittedEntry, Instant, LogPosition, MemberId};
 
 use crate::data::given_addresses::GivenAddresses;
 use crate::member::admission::Rates;
-use crate::member::logins::Logins;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::{Maintenance, MaintenanceOutput};
 use crate::member::space_quota::SpaceQuota;
-use crate::{Client, Error};
 
 /// The store as the state machine of consensus.
 #[derive(Debug)]
@@ -176,17 +174,5 @@ impl<'a> Rates<'a> {
     #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
     pub fn of_command(prefixes: &'a Arc<LimitedPrefixes>, command: &CommandKind) -> Self {
         Self::of(prefixes, &command.clone().into())
-    }
-}
-
-impl Logins<'_> {
-    /// Checks the permission for a command ahead of the state machine.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] if `client` lacks it even after this member has caught up.
-    #[deprecated(since = "0.1.2", note = "use the gateway of `quorate-gateway`")]
-    pub async fn check(self, client: &Client, command: &CommandKind) -> Result<(), Error> {
-        self.check_command(client, &command.clone().into()).await
     }
 }

@@ -174,10 +174,7 @@ pub(super) async fn serve(operator: Operator, query: Bytes) -> Result<Response, 
         }
         GatewayCall::MayApply(payload) => {
             let Proposal { command, caller, .. } = Proposal::from_payload(&payload)?;
-            operator
-                .logins()
-                .check_for(&caller, &command.ok_or(KvError::MalformedCommand)?)
-                .await?;
+            operator.check_command(&caller, &command.ok_or(KvError::MalformedCommand)?).await?;
         }
         GatewayCall::Lead(id) => {
             operator

@@ -284,7 +284,7 @@ impl GatewayHost {
     /// [`Error::Refused`] if `caller` lacks it, and those of every request.
     pub async fn check_command(&self, caller: &Caller, command: &Command) -> Result<(), Error> {
         match self.member_with_users() {
-            Some(member) => member.logins().check_for(caller, command).await,
+            Some(member) => member.check_command(caller, command).await,
             None => self.ask(GatewayCall::MayApply(command.to_payload_of(caller))).await,
         }
     }
