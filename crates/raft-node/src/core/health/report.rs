@@ -73,7 +73,7 @@ impl<T, R> Core<T, R> {
         }
     }
 
-    /// Handles the leader's health report.
+    /// Handles the leader's health report. That of a former leader is ignored.
     pub(in crate::core) fn on_health_report(
         &mut self,
         from: MemberId,
@@ -93,8 +93,6 @@ impl<T, R> Core<T, R> {
                 self.rivals.note(RivalClaim::LostData { member }, now);
             }
             self.health_report = Some(Arc::new(report));
-        } else {
-            self.refuse("health report from a member that is not the leader");
         }
     }
 }
