@@ -143,7 +143,7 @@ fn describe_op(op: &RequestOp) -> String {
         Some(OpRequest::Put(put)) => describe_put(put),
         Some(OpRequest::DeleteRange(delete)) => describe_delete(delete),
         Some(OpRequest::Range(range)) => describe_range(range),
-        Some(OpRequest::Txn(txn)) => format!("({})", describe_txn(txn)),
+        Some(OpRequest::Txn(txn)) => format!("({})", describe_txn(txn).trim_start_matches("txn ")),
         None => "an empty operation".to_owned(),
     }
 }

@@ -97,6 +97,8 @@ fn drop_noise(words: &[String]) -> Vec<&str> {
             "some" | "target" => {}
             "none" | "false" => drop(kept.pop()),
             "true" => {}
+            // The type within a variant of the same name.
+            word if kept.last().is_some_and(|it| word.strip_suffix(" request") == Some(it)) => {}
             word => kept.push(word),
         }
     }
