@@ -121,7 +121,7 @@ fn with<T>(name: &str, work: impl FnOnce(&mut KnownName) -> T) -> T {
 
 /// A working DNS responds sooner, and a broken one may take half a minute to fail.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(200);
-/// How many records of one name are used: as many as a cluster has members.
+/// How many records of one name are used: twice as many as a cluster has members.
 const RECORD_COUNT_MAX: usize = 64;
 /// Twice as many as a service has replicas.
 const NAME_COUNT_MAX: usize = 4_096;
