@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use self::arrival::{ArrivalQueue, CALL_WINDOW};
 use crate::metrics::{CountedCall, GatewayMetrics};
 use crate::{publication, refusal};
 
@@ -117,8 +118,9 @@ impl CallLimits {
             let uri = request.uri().clone();
             let timeout = request.headers().get("grpc-timeout").and_then(|it| it.to_str().ok());
             let timeout = timeout.and_then(parse_timeout);
+            let has_own_window = request.extensions().get::<ArrivalQueue>().is_some();
             let reply = async {
-                match self.begin(uri.path(), wants_leader).await {
+                match self.begin(uri.path(), wants_leader, has_own_window).await {
                     Ok(()) => reply(request).await,
                     Err(refused) => refused.into_http(),
                 }
@@ -144,8 +146,21 @@ impl CallLimits {
     }
 
     /// Waits until a call may start. Calls about the member itself start immediately.
-    async fn begin(&self, path: &str, wants_leader: bool) -> Result<(), Status> {
-        if !self.host.is_published() && !OF_THE_MEMBER.contains(&path) {
+    async fn begin(
+        &self,
+        path: &str,
+        wants_leader: bool,
+        has_own_window: bool,
+    ) -> Result<(), Status> {
+        let is_early = !self.host.is_published() && !OF_THE_MEMBER.contains(&path);
+        let waits = || is_early || wants_leader && self.host.leaderless_for().is_some();
+        // Meanwhile a write may fill its window.
+        let is_counted = has_own_window && large_request::is_write(path) && waits();
+        let mut account = is_counted.then(|| self.host.request_account());
+        if account.as_mut().is_some_and(|it| !it.receive_beginning(CALL_WINDOW as usize)) {
+            return Err(refusal::status(quorate::Error::Overloaded));
+        }
+        if is_early {
             publication::published(&self.host).await;
         }
         if wants_leader { self.led().await } else { Ok(()) }

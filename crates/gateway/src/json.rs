@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_TYPE, HeaderName, UPGRADE};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 
 use quorate::error::KvError;
 use quorate::settings::Limits;
@@ -23,7 +23,7 @@ use tonic::Status;
 use tower::ServiceExt as _;
 
 use crate::calls::arrival::ArrivalQueue;
-use crate::calls::large_request::ReceivedRequest;
+use crate::calls::large_request::{ReceivedRequest, is_write};
 use crate::login::attempts::CommonName;
 use crate::refusal;
 use crate::services::Services;
@@ -119,12 +119,14 @@ impl JsonHandler {
             Ok(read) => read,
             Err(cause) => return reply.refuse(&cause),
         };
-        // A lock or a campaign may wait for ever.
-        let permit = permit.filter(|_| uri.path().starts_with("/etcdserverpb.KV/"));
+        // A request that has had its wait is not refused now, as with HTTP/1.
+        let version = if permit.is_some() { Version::HTTP_11 } else { head.version };
+        // Other calls may wait for ever.
+        let permit = permit.filter(|_| is_write(uri.path()));
         let mut request = Request::new(messages);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
-        *request.version_mut() = head.version;
+        *request.version_mut() = version;
         *request.headers_mut() = metadata(&head.headers);
         // The extensions contain the data about the connection.
         *request.extensions_mut() = head.extensions;

@@ -31,7 +31,7 @@ use tonic::service::Routes;
 use tower::{BoxError, Service};
 
 use crate::calls::CallLimits;
-use crate::calls::large_request::ReceivedRequest;
+use crate::calls::large_request::{ReceivedRequest, is_write};
 use crate::console::operations::Operations;
 use crate::proto;
 use crate::proto::etcdserverpb::auth_server::AuthServer;
@@ -116,7 +116,7 @@ impl ServiceTable {
     async fn dispatch(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(KV));
         let result = match path {
-            Some("/Put" | "/Txn") => {
+            _ if is_write(request.uri().path()) => {
                 return self.write(request).await.unwrap_or_else(Status::into_http);
             }
             Some(method) if method.starts_with('/') => self.kv.clone().call(request).await,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use quorate::gateway::GatewayHost;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 /// The queue of all connections. It is an extension of their requests.
 #[derive(Clone)]
@@ -14,6 +14,8 @@ pub(crate) struct ArrivalQueue {
     /// One for each byte.
     permits: Arc<Semaphore>,
     waiting_size_max: u32,
+    /// Connections take turns, so that one with many stalled calls delays others only by one.
+    turn: Arc<Mutex<()>>,
 }
 
 impl ArrivalQueue {
@@ -21,7 +23,15 @@ impl ArrivalQueue {
     pub(crate) fn of(host: &GatewayHost) -> Option<Self> {
         let size = host.request_account().received_size_max();
         let permits = Arc::new(Semaphore::new(size / PARTS as usize));
-        (size < PLENTIFUL_SIZE).then_some(Self { permits, waiting_size_max: size as u32 })
+        (size < PLENTIFUL_SIZE).then_some(Self {
+            permits,
+            waiting_size_max: size as u32,
+            turn: Arc::default(),
+        })
+    }
+
+    pub(crate) fn for_connection(self) -> Self {
+        Self { turn: Arc::default(), ..self }
     }
 
     /// Returns a window of which waiting calls leave half to renewals and other small ones.
@@ -32,6 +42,7 @@ impl ArrivalQueue {
     /// Waits until a request may arrive. One that exceeds all permits arrives alone.
     pub(super) async fn enter(self, size: usize) -> OwnedSemaphorePermit {
         let count = size.min((self.waiting_size_max / PARTS) as usize) as u32;
+        let _turn = self.turn.lock().await;
         self.permits.acquire_many_owned(count).await.expect("the semaphore is never closed")
     }
 }
@@ -44,3 +55,31 @@ const PARTS: u32 = 8;
 
 /// That room without a limit of the memory.
 const PLENTIFUL_SIZE: usize = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+    use quorate::{ByteSize, Config, MemoryData, Node};
+
+    use super::*;
+
+    #[test]
+    fn only_little_memory_needs_a_queue_in_which_connections_take_turns() {
+        let queue_of = |config| ArrivalQueue::of(&Node::open(config).unwrap().operator().into());
+        let config = || Config::in_memory(&MemoryData::new());
+        assert!(queue_of(config()).is_none());
+        let busy = queue_of(config().memory(ByteSize::mib(128))).unwrap();
+        let first = busy.clone().enter(usize::MAX).now_or_never().unwrap();
+        let mut second = pin!(busy.clone().enter(usize::MAX));
+        let mut third = pin!(busy.clone().enter(usize::MAX));
+        let mut other = pin!(busy.for_connection().enter(usize::MAX));
+        for call in [&mut second, &mut third, &mut other] {
+            assert!(call.now_or_never().is_none());
+        }
+        drop(first);
+        assert!(second.now_or_never().is_some());
+        assert!(third.now_or_never().is_none() && other.now_or_never().is_some());
+    }
+}

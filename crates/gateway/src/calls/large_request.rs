@@ -68,7 +68,8 @@ impl ReceivedRequest {
         while wanted(request.bytes.beginning()).is_none_or(|size| request.bytes.size() < size) {
             let size = wanted(request.bytes.beginning()).unwrap_or(request.bytes.size());
             if let Some(queue) = queue.take_if(|_| size > CALL_WINDOW as usize) {
-                Box::pin(request.wait_at_sender(queue, size, head.version, host)).await?;
+                let whole_size = wanted(request.bytes.beginning()).unwrap_or(usize::MAX);
+                Box::pin(request.wait_at_sender(queue, whole_size, head.version, host)).await?;
                 begun = host.now();
             }
             let frame = if size < COUNTED_SIZE_MIN {
@@ -101,7 +102,8 @@ impl ReceivedRequest {
         request.whole(head.version, host)
     }
 
-    /// Waits for a permit. Meanwhile it counts what the server may have received.
+    /// Waits for a permit, which takes the whole queue if the size is unknown.
+    /// Meanwhile it counts what the server may have received.
     async fn wait_at_sender<E>(
         &mut self,
         queue: &ArrivalQueue,
@@ -111,7 +113,7 @@ impl ReceivedRequest {
     ) -> Result<(), ReceiveFailure<E>> {
         let account = self.account.get_or_insert_with(|| host.request_account());
         let received_size = size.min(self.bytes.size() + CALL_WINDOW as usize);
-        if version >= Version::HTTP_2 && !account.receive(received_size) {
+        if version >= Version::HTTP_2 && !account.receive_beginning(received_size) {
             return Err(ReceiveFailure::Overloaded);
         }
         let permit = tokio::time::timeout(host.timeout(), queue.clone().enter(size)).await;
@@ -206,11 +208,16 @@ impl<E> ReceiveFailure<E> {
     }
 }
 
+/// Returns whether the calls of a path take turns.
+pub(crate) fn is_write(path: &str) -> bool {
+    matches!(path, "/etcdserverpb.KV/Put" | "/etcdserverpb.KV/Txn")
+}
+
 /// A smaller request never waits. Its call takes about as much memory.
 const COUNTED_SIZE_MIN: usize = 4 << 10;
 
 /// A request that has not arrived by then goes on without its permit, so that others pass it.
-const SLOW_AFTER: Duration = Duration::from_millis(500);
+const SLOW_AFTER: Duration = Duration::from_millis(250);
 
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 const STALLED_AFTER: Duration = Duration::from_secs(2);

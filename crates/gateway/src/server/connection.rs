@@ -50,14 +50,17 @@ pub(crate) async fn serve(
     tls: Option<TlsStream>,
     loopback: Option<LocalMarker>,
     permit: ConnectionPermit,
-    offered: OfferedServices,
+    mut offered: OfferedServices,
     limits: ClientLimits,
     closing: ShutdownSignal,
 ) {
     let executor = InlineExecutor::default();
     let mut calls = InlineCalls::new(&executor);
     let mut builder = builder(&limits, executor);
+    offered.arrivals = offered.arrivals.map(ArrivalQueue::for_connection);
     if let Some(queue) = &offered.arrivals {
+        // An idle connection keeps its buffer. This one still holds the longest URL.
+        builder.http1().max_buf_size(2 * CALL_WINDOW as usize);
         builder
             .http2()
             .initial_stream_window_size(CALL_WINDOW)

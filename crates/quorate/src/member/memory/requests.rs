@@ -85,10 +85,19 @@ impl RequestAccount {
 
     /// Reserves the room for a request that arrives before its turn; returns whether there is any.
     pub fn receive(&mut self, size: usize) -> bool {
+        self.receive_within(size, 4)
+    }
+
+    /// Does the same for a request whose rest waits at its sender. A quarter stays free.
+    pub fn receive_beginning(&mut self, size: usize) -> bool {
+        self.receive_within(size, 3)
+    }
+
+    fn receive_within(&mut self, size: usize, quarters: usize) -> bool {
         size <= self.received_size
             || self.pool.change(|state| {
                 let total = state.received_size - self.received_size + size;
-                let fits = total <= state.received_size_max.max(size);
+                let fits = total <= (state.received_size_max / 4 * quarters).max(size);
                 if fits {
                     state.received_size = total;
                     self.received_size = size;
