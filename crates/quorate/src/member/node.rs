@@ -21,7 +21,7 @@ use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};
 use crate::data::OpenData;
 use crate::data::given_addresses::GivenAddresses;
-use crate::error::OpenError;
+use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
 use crate::member::client_server::{Acceptor, ClientServer};
@@ -48,7 +48,7 @@ use crate::member::{Member, join};
 /// A member of a cluster, running in this process. Dropping it stops the member.
 ///
 /// A node dereferences to a [`Client`], so it has all methods of one. Clients that outlive the node
-/// get [`Error::Stopped`](crate::Error::Stopped).
+/// get [`Error::Stopped`].
 ///
 /// Dropping the node blocks until its threads have ended, its state is durable and its data folder
 /// is released. Asynchronous applications should await [`Self::close`] before. There is one
@@ -279,17 +279,17 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// - [`Error::NoSuchMember`](crate::Error::NoSuchMember) if `to` is not a member.
-    /// - [`Error::NotTransferred`](crate::Error::NotTransferred) if there is no new leader within
+    /// - [`Error::NoSuchMember`] if `to` is not a member.
+    /// - [`Error::NotTransferred`] if there is no new leader within
     ///   the request timeout, or sooner if `to` has no vote or has been silent for three seconds.
-    /// - [`Error::Stopped`](crate::Error::Stopped) if this member has stopped.
+    /// - [`Error::Stopped`] if this member has stopped.
     pub fn transfer_leader(&self, to: MemberId) -> Pending<MemberId> {
         self.operator.transfer_leader(to)
     }
 
     /// Shuts the member down: transfers its leadership if it leads other members, stops its
     /// threads, makes its state durable and releases the data folder. Pending requests fail with
-    /// [`Error::Stopped`](crate::Error::Stopped).
+    /// [`Error::Stopped`].
     ///
     /// The shutdown continues even if the returned handle is dropped. The handle completes when the
     /// folder can be opened again.
@@ -302,7 +302,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`Error::Stopped`](crate::Error::Stopped) if the member had already stopped, or if its state
+    /// [`Error::Stopped`] if the member had already stopped, or if its state
     /// could not be made durable. The folder is released in any case, and no acknowledged write is
     /// lost.
     pub fn close(mut self) -> Pending<()> {
@@ -337,6 +337,16 @@ impl Node {
     /// ```
     pub fn kill(mut self) {
         self.end(false);
+    }
+
+    /// Closes the member. After `timeout` it waits only for its disk.
+    pub(crate) fn close_within(self, timeout: Duration) -> Result<(), Error> {
+        let member = Arc::downgrade(self.member());
+        let mut closing = self.close();
+        closing.wait_timeout(timeout).unwrap_or_else(|| {
+            member.upgrade().into_iter().for_each(|it| it.driver.halt());
+            closing.wait()
+        })
     }
 
     /// Sets whether remote clients are asked to use other members.

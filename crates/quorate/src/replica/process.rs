@@ -211,6 +211,14 @@ impl Shared {
             && deadline.saturating_since(self.client.now()) > self.grace_period / 3 * 2
     }
 
+    /// Returns how long a closing member may wait for others.
+    fn time_to_close(&self) -> Duration {
+        let now = self.client.now();
+        let left =
+            self.state.lock().deadline.map_or(self.grace_period, |it| it.saturating_since(now));
+        left.saturating_sub(FLUSH_TIME.min(self.grace_period / 10))
+    }
+
     /// Returns how the replica stops if its last handle is dropped, as when `main` fails.
     pub(crate) fn mode_of_drop(&self) -> StopMode {
         let now = self.client.now();
@@ -361,7 +369,7 @@ impl Runner {
         if supervisor.note().is_restoring {
             host.end_restore(DRAIN_TIMEOUT);
         }
-        let closed = end_member(&mut host, is_killed);
+        let closed = end_member(&mut host, is_killed, &shared);
         failure.or(shared.switch.failure()).map_or(closed, Err)
     }
 
@@ -469,12 +477,16 @@ impl Runner {
     }
 }
 
-/// Closes the member after its requests, or kills it.
-fn end_member(host: &mut ProcessHost, is_killed: bool) -> Result<(), Error> {
-    let node = host.take_node(if is_killed { Duration::ZERO } else { DRAIN_TIMEOUT });
+/// Closes the member after its requests, or kills it. No wait for others outlasts the grace period.
+fn end_member(host: &mut ProcessHost, is_killed: bool, shared: &Shared) -> Result<(), Error> {
+    let node = host.take_node(if is_killed {
+        Duration::ZERO
+    } else {
+        DRAIN_TIMEOUT.min(shared.time_to_close())
+    });
     host.stop_listening();
     match node {
-        Some(node) if !is_killed => node.close().wait(),
+        Some(node) if !is_killed => node.close_within(shared.time_to_close()),
         node => {
             node.into_iter().for_each(Node::kill);
             Ok(())
@@ -521,6 +533,9 @@ const DROP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a shutdown waits for the writes that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The end of a grace period, in which a member only closes its files.
+const FLUSH_TIME: Duration = Duration::from_millis(1_500);
 
 /// Shorter waits are a part of every start, and are not logged.
 const QUIET_TIME: Duration = Duration::from_secs(3);
