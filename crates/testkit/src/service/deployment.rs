@@ -1,10 +1,14 @@
 //! Quorate's own test of services: identical replicas that use every recipe, on a platform that
 //! scales, rolls, kills, wipes, clones and moves them. Applications must not use this module.
 
+mod at_work;
 mod caller;
 mod conditions;
 mod early_loss;
 mod episodes;
+mod handles;
+mod intercept;
+mod invariants;
 mod ledger;
 mod pods;
 mod processes;
@@ -47,7 +51,8 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
         M417 | M418 | M420 | M421 => "set a quorum back",
         M422 => "meet another service",
         M419 => "slow all down",
-        M470 | M471 | M472 | M473 | M474 | M475 | M476 | M477 => "deploy without volumes",
+        M470 | M471 | M472 | M474 | M476 | M477 => "deploy without volumes",
+        M473 | M475 => "recover without volumes",
         _ => return None,
     })
 }

@@ -27,7 +27,17 @@ fn promises_in(path: &Path) -> BTreeSet<String> {
             .flat_map(|it| promises_in(&it.expect("it is a folder").path()))
             .collect();
     };
-    let calls = ["ensure(", "me.expect(", ".within(", ".until("].into_iter();
+    let calls = [
+        "ensure(",
+        "me.expect(",
+        ".within(",
+        ".until(",
+        "soon(",
+        "bound(",
+        ": &str = ",
+        "let promise = ",
+    ]
+    .into_iter();
     let arguments =
         calls.flat_map(|call| source.split(call).skip(1)).map(|it| it.split(";\n").next());
     let is_sentence = |text: &&str| text.matches(' ').count() > 1 && !text.contains('{');

@@ -46,6 +46,11 @@ impl Caller {
         Self { env, db: shared, own, begun: now() }
     }
 
+    /// Returns a new namespace whose watches only real compactions overtake.
+    pub(super) fn without_gaps(&self) -> Client {
+        self.db.namespaced(format!("{}/", unique()))
+    }
+
     /// Returns whether no fault has happened during this round.
     pub(super) fn is_calm(&self) -> bool {
         is_calm_since(self.begun)

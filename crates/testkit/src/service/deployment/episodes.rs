@@ -54,6 +54,9 @@ episodes! {
     RestartAll * 1: Outage, outages::restart_all();
     HandOverSlowly * 1: Outage, outages::hand_over_slowly();
     ReturnAfterAPurge * 1: Outage, outages::return_after_purge();
+    StopAtWork * 2: Outage, outages::stop_at_work();
+    MeetASecondCluster * 1: Outage, names::meet_second_cluster();
+    MissAStandby * 1: Outage, outages::miss_standby();
     MeetAnotherService * 1: Outage, names::meet_another_service();
     LoseTheDns * 1: Outage, names::lose_dns();
     DisturbTheStart * 0: Loss, losses::disturb_start();

@@ -26,6 +26,8 @@ pub(super) struct PodMember {
 thread_local! {
     /// The pod of a second service. The source lists its address, as an outdated DNS does.
     pub(super) static STRANGER: Cell<Option<usize>> = const { Cell::new(None) };
+/// Whether its own source lists the other pods, too.
+pub(super) static STRANGER_LISTS_ALL: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Draws from the random numbers of the present process.
@@ -141,7 +143,10 @@ pub(super) fn listing() -> Listing {
     let count = wanted().len();
     let outdated = STRANGER.get().map(devices::address);
     let listing = match shape.has_changing_addresses {
-        _ if STRANGER.get() == Some(current().machine) => return Listing::ordered(outdated),
+        _ if STRANGER.get() == Some(current().machine) => {
+            let others = wanted().filter(|_| STRANGER_LISTS_ALL.get()).map(devices::address);
+            return Listing::ordered(outdated.into_iter().chain(others));
+        }
         true => Listing::unordered(wanted().map(devices::address).chain(outdated)),
         false => {
             Listing::ordered((0..count.max(shape.voters)).map(devices::address).chain(outdated))

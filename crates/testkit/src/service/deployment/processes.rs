@@ -18,6 +18,7 @@ use super::roles::{ARE_VOTERS_DUE, VOTERS};
 use super::shape::SHAPE;
 use super::unreliable::UnreliableBackend;
 use super::workloads::{self, Workload};
+use super::{at_work, handles};
 
 use crate::exemptions::Exemption;
 use crate::service::executor::{self, now};
@@ -43,11 +44,16 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     if SHAPE.get().has_workloads() {
         tokio::spawn(workloads::runners::serve(env, replica.client()));
     }
+    let _lent = at_work::lend(replica.client());
     let serving = async {
         tokio::select! {
             biased;
-            stopped = replica.on_stop() => return Some(stopped),
+            stopped = replica.on_stop() => {
+                handles::check_stopped(&replica, &stopped).await;
+                return Some(stopped);
+            }
             () = signal => {}
+            () = handles::check(&replica) => {}
             () = administer(&replica) => {}
             () = work(env, replica.client(), || replica.readiness().is_ready()) => {}
         }
@@ -62,13 +68,19 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     // A real destructor waits.
     let ending = replica.on_stop();
     drop(replica);
+    let dropped = now();
     stopped.unwrap_or(ending.await).unwrap_or_else(check_end);
+    if DROPS_REPLICA.get() {
+        ensure(now() <= dropped + secs(10), "a dropped replica ends within 10 s", now() - dropped);
+    }
     Ok(())
 }
 
 /// Accepts that a shutdown reports a disk that fails while the member closes.
 async fn shut_down(replica: &Replica) -> Result<(), Error> {
-    match replica.shutdown().await {
+    let result = handles::shut_down(replica).await;
+    handles::check_stopped(replica, &result).await;
+    match result {
         Err(Error::Stopped(
             cause @ (StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_)),
         )) if Exemption::Disturbed.applies(cause.to_string().contains("injected")) => Ok(()),
@@ -133,7 +145,8 @@ async fn administer(replica: &Replica) {
     loop {
         let is_ready = replica.readiness().is_ready();
         machines::with_process(executor::current(), |process| process.is_ready = is_ready);
-        if is_ready && executor::current().machine == 0 && ARE_VOTERS_DUE.get() {
+        let stores = executor::current().machine == 0 || SHAPE.get().stateless.is_some();
+        if is_ready && stores && ARE_VOTERS_DUE.get() {
             let stored = replica.set_voters(VOTERS.get()).expect("the number is valid");
             ARE_VOTERS_DUE.set(stored.await.is_err());
         }
@@ -167,7 +180,9 @@ async fn repeat(env: Env, db: Client, workload: &Workload) {
         CALLERS.with_borrow_mut(|callers| callers.push(Rc::downgrade(&running)));
         env.reached(format!("begins {name}"));
         perhaps_dropped(10, 40, tolerate(round(&Caller::new(env, &db, workload.name, name)))).await;
-        sleep(up_to(secs(1) + IDLE_UNTIL.get().saturating_sub(now()).min(secs(900)))).await;
+        // A long run would otherwise spend its time on the shortest rounds.
+        let pause = (now() / 6).clamp(secs(1), secs(10));
+        sleep(up_to(pause + IDLE_UNTIL.get().saturating_sub(now()).min(secs(900)))).await;
     }
 }
 

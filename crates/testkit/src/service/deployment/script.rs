@@ -7,7 +7,7 @@ use super::episodes::EPISODES;
 use super::ledger::{self, ledger};
 use super::roles::{self, reaches};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
-use super::{early_loss, pods, processes};
+use super::{early_loss, invariants, pods, processes, stateless};
 use crate::plan::FaultClass;
 use crate::rng::{Purpose, Stream, split_mix};
 use crate::service::builder::{Scenario, Script};
@@ -28,9 +28,13 @@ impl Script for Deployments {
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let mut at_ms = 0;
         let mut faults = Vec::new();
-        for name in self.episodes(seed) {
+        for (name, position) in self.episodes(seed).into_iter().zip(0..) {
             at_ms += if has_workloads { random.between(2_000, 15_000) as u32 } else { 0 };
-            let action = FaultAction::Episode { name, noise: random.draw() as u32 };
+            let mut noise = random.draw() as u32;
+            if self.0.is_none() && stateless::is_due(seed) {
+                noise = stateless::deal(seed, name, position / 2, noise);
+            }
+            let action = FaultAction::Episode { name, noise };
             faults.push(PlannedFault { at_ms, lasting_ms: 0, action });
         }
         let count = faults.len();
@@ -77,7 +81,7 @@ impl Script for Deployments {
             Some(FaultAction::Episode {
                 name: Episode::DeployWithoutVolumes | Episode::RecoverWithoutVolumes,
                 ..
-            }) => Box::pin(super::stateless::play(plan)),
+            }) => Box::pin(stateless::play(plan)),
             _ => Box::pin(play(plan)),
         }
     }
@@ -94,9 +98,9 @@ impl Deployments {
         let choices = match self.0 {
             Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours)) => return vec![only],
             Some(only @ (DeployWithoutVolumes | RecoverWithoutVolumes)) => return vec![only; 2],
-            None if seed % 16 == 15 || seed % 8 == 3 => {
-                return [DeployWithoutVolumes, DeployWithoutVolumes, RecoverWithoutVolumes]
-                    .repeat(2);
+            None if stateless::is_due(seed) => {
+                return [DeployWithoutVolumes, RecoverWithoutVolumes]
+                    .repeat(stateless::PAIR_COUNT as usize);
             }
             Some(only) => vec![only],
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
@@ -118,7 +122,7 @@ impl Deployments {
             _ if has_workloads => vec![deal(turn)],
             _ => [DisturbTheStart]
                 .into_iter()
-                .chain((0..4).map(|it| deal((seed - turn).wrapping_mul(4) + it)))
+                .chain((0..4).map(|it| deal((seed / 2).wrapping_mul(4) + it)))
                 .collect(),
         }
     }
@@ -187,6 +191,7 @@ async fn begin(shape: PlatformShape, count: usize) {
     nemesis::during(format!("{shape:?}"), async {}).await;
     (0..count.max(if shape.states_count { 1 } else { shape.voters })).for_each(pods::start);
     executor::spawn(SIMULATION, platform::observe_roles());
+    executor::spawn(SIMULATION, invariants::observe());
     executor::spawn(SIMULATION, async {
         let mut have_served = BTreeSet::new();
         loop {

@@ -40,6 +40,8 @@ pub(super) struct StatelessShape {
     pub(super) has_archive: bool,
     /// Whether the name of a pod shows its version, as in Kubernetes.
     pub(super) has_templates: bool,
+    /// Whether the settings lack `without_volumes` for now.
+    pub(super) has_volumes: bool,
 }
 
 thread_local! {
@@ -104,7 +106,8 @@ impl PlatformShape {
                 replicas.replace_after(self.replace_after()).forget_after(self.forget_after());
         }
         if let Some(stateless) = self.stateless {
-            replicas = replicas.without_volumes().grace_period(stateless.grace_period);
+            replicas = if stateless.has_volumes { replicas } else { replicas.without_volumes() };
+            replicas = replicas.grace_period(stateless.grace_period);
             let archive = Archive::folder("archive");
             let archive =
                 if self.has_defaults { archive } else { archive.interval(SHORT_INTERVAL).keep(2) };

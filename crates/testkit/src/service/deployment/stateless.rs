@@ -5,16 +5,19 @@ mod fleet;
 mod incidents;
 mod restarts;
 mod rollouts;
+mod settings;
 
 use std::cell::Cell;
 
 use quorate::Error;
 use quorate::error::{RemoteError, StopCause};
+use quorate::simulation::machine::BackupName;
 
 use super::conditions::{CALM_SINCE, IS_WORKING};
 use super::pods::{self, chance, pick};
 use super::shape::{PlatformShape, SHAPE, StatelessShape};
-use crate::rng::{Purpose, Stream};
+use crate::rng::{Purpose, Stream, split_mix};
+use crate::service::bucket::bucket;
 use crate::service::executor::{self, LocalFuture, SIMULATION, now, sleep};
 use crate::service::journal::ensure;
 use crate::service::plan::{Episode, FaultAction, ServicePlan};
@@ -38,6 +41,7 @@ const ROLLOUTS: &[Action] = &[
     ("a version that crashes after a signal", || Box::pin(bad_versions::crash_after_signals())),
     ("scaling", || Box::pin(rollouts::scale())),
     ("the loss of a machine", || Box::pin(rollouts::lose_machine())),
+    ("a quiet time", || Box::pin(settings::rest())),
 ];
 
 /// They need an archive.
@@ -49,14 +53,17 @@ const RESTARTS: &[Action] = &[
     ("a return with folders", || Box::pin(restarts::return_with_folders())),
     ("the deletion of all pods", || Box::pin(restarts::replace_all())),
     ("an unusable archive", || Box::pin(restarts::start_beside_fault())),
-    ("an end without a final backup", || Box::pin(restarts::lose_final_backup())),
+    ("a last stop at work", || Box::pin(restarts::stop_at_work())),
+    ("pods with volumes", || Box::pin(settings::use_volumes())),
+    ("further pods of one version", || Box::pin(settings::add_equal_pods())),
 ];
 
-/// All but the first three need an archive, too.
+/// All but the first four need an archive, too.
 const INCIDENTS: &[Action] = &[
     ("a crash of all processes", || Box::pin(incidents::crash_all())),
     ("a stop without a leader", || Box::pin(incidents::stop_without_leader())),
     ("a survivor with old data", || Box::pin(incidents::leave_old_survivor())),
+    ("a stop behind a cut", || Box::pin(incidents::stop_cut_off())),
     ("broken downloads", || Box::pin(incidents::break_downloads())),
     ("folders that were given up", || Box::pin(incidents::return_given_up())),
     ("an outage of the archive", || Box::pin(incidents::watch_backups())),
@@ -64,20 +71,67 @@ const INCIDENTS: &[Action] = &[
     ("another name", || Box::pin(incidents::rename())),
     ("a missing permission", || Box::pin(incidents::deny_new_pod())),
     ("a mistyped prefix", || Box::pin(incidents::hide_archive())),
+    ("a last stop without the archive", || Box::pin(restarts::miss_final_backup())),
+    ("a damaged final backup", || Box::pin(restarts::damage_final_backup())),
+    ("the loss of most pods", || Box::pin(restarts::lose_most_pods())),
+    ("the loss of all pods", || Box::pin(restarts::lose_all_pods())),
 ];
 
 const INCIDENTS_WITHOUT_ARCHIVE: &[Action] = &[
     INCIDENTS[0],
     INCIDENTS[1],
     INCIDENTS[2],
+    INCIDENTS[3],
     ("scaling to zero", || Box::pin(incidents::stop_without_archive())),
 ];
+
+/// How many deployments a run has. An incident follows each.
+pub(super) const PAIR_COUNT: u64 = 4;
+
+/// Returns whether the pods of a seed have no volumes.
+pub(super) fn is_due(seed: u64) -> bool {
+    matches!(seed % 16, 3 | 11 | 15)
+}
+
+/// Returns whether such a seed has an archive, and how many earlier ones are like it.
+fn turn_of(seed: u64) -> (bool, u64) {
+    let turn = seed / 16 * 3 + seed % 16 / 6;
+    if turn % 5 == 4 { (false, turn / 5) } else { (true, turn - turn / 5) }
+}
+
+fn actions_of(episode: Episode, has_archive: bool) -> Vec<Action> {
+    match (episode, has_archive) {
+        (Episode::DeployWithoutVolumes, true) => [ROLLOUTS, RESTARTS].concat(),
+        (Episode::DeployWithoutVolumes, false) => ROLLOUTS.to_vec(),
+        (_, true) => INCIDENTS.to_vec(),
+        (_, false) => INCIDENTS_WITHOUT_ARCHIVE.to_vec(),
+    }
+}
+
+/// Returns a noise that selects the next action of a deck, which neighbouring seeds share.
+pub(super) fn deal(seed: u64, episode: Episode, pair: u64, noise: u32) -> u32 {
+    let (has_archive, turn) = turn_of(seed);
+    let count = actions_of(episode, has_archive).len() as u64;
+    let position = turn * PAIR_COUNT + pair;
+    let mut deck = Vec::from_iter(0..count);
+    deck.sort_by_key(|number| split_mix((position / count) << 16 | count << 8 | number));
+    (u64::from(noise >> 8) * count + deck[(position % count) as usize]) as u32
+}
+
+/// Returns the backups in the archive, from the oldest.
+pub(super) fn backups() -> Vec<BackupName> {
+    let mut all =
+        bucket(|it| Vec::from_iter(it.objects.keys().filter_map(|it| BackupName::parse(it))));
+    all.sort();
+    all
+}
 
 pub(super) async fn play(plan: &ServicePlan) {
     pods::random(|random| *random = Stream::new(plan.seed, Purpose::Shape, 2, 0));
     let own = StatelessShape {
         grace_period: secs(pick(&[10, 30, 30])),
-        has_archive: chance(80),
+        has_archive: turn_of(plan.seed).0,
+        has_volumes: false,
         has_templates: chance(30),
     };
     let shape = PlatformShape { stateless: Some(own), ..PlatformShape::of(plan.seed) };
@@ -86,31 +140,34 @@ pub(super) async fn play(plan: &ServicePlan) {
     links::LINKS.with_borrow_mut(|links| links.bulk_time = links.delay_max / 10);
     nemesis::during(format!("{shape:?}"), async {}).await;
     executor::spawn(SIMULATION, platform::observe_roles());
+    executor::spawn(SIMULATION, super::invariants::observe());
     let count = if plan.seed % 500 == 499 { 50 } else { fleet::draw_count() };
     fleet::create(count.max(if own.has_archive { 1 } else { shape.voters }));
     fleet::settle().await;
     IS_WORKING.set(shape.has_workloads());
-    let actions = if own.has_archive { [ROLLOUTS, RESTARTS].concat() } else { ROLLOUTS.to_vec() };
     for fault in &plan.faults {
         let FaultAction::Episode { name, noise } = fault.action else { continue };
         pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
         // Some updates follow each other closely, and others meet replicas that have settled.
-        if chance(8) {
-            sleep(own.grace_period * 2).await;
-            fleet::check_copies().await;
+        if chance(3) {
+            settings::rest().await;
         } else {
             sleep(secs(pick(&[1, 5]))).await;
         }
         // A client needs up to three seconds to leave a member that was killed.
         CALM_SINCE.set(CALM_SINCE.get().min(now().max(fleet::last_kill() + secs(3))));
-        let (name, action) = match name {
-            Episode::DeployWithoutVolumes => pick(&actions),
-            _ => pick(if own.has_archive { INCIDENTS } else { INCIDENTS_WITHOUT_ARCHIVE }),
-        };
+        let actions = actions_of(name, own.has_archive);
+        let (name, action) = actions[noise as usize % actions.len()];
         nemesis::during(name.to_owned(), action()).await;
         fleet::settle().await;
         IS_HOPELESS.set(false);
         MAY_RESTORE.set(false);
+    }
+    // The other actions would not expect what these leave behind.
+    if !own.has_archive {
+        nemesis::during("a first archive".to_owned(), settings::add_archive()).await;
+    } else if chance(50) {
+        nemesis::during("another number of voters".to_owned(), settings::change_voters()).await;
     }
     super::conditions::calm_down();
     super::script::end_work().await;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::backend::{Backend, WatchPermit};
-use quorate::monitoring::{Consensus, Status};
 use quorate::{Client, Error, Pending};
 use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{KeySpan, KvError};
 
+use super::intercept::{InnerBackend, Interceptor};
 use super::pods::{chance, pick, random, up_to};
 use crate::service::executor::{self, now};
 use crate::sim::{millis, secs};
@@ -23,7 +22,6 @@ thread_local! {
 
 #[derive(Clone)]
 pub(super) struct UnreliableBackend {
-    backend: Arc<dyn Backend>,
     clock: Client,
     cut_until: Arc<Mutex<Duration>>,
     latency: Duration,
@@ -40,13 +38,12 @@ impl UnreliableBackend {
     /// are outdated when they return.
     pub(super) fn at_distance(db: &Client, latency: Duration) -> (Client, Self) {
         let own = Self {
-            backend: db.backend().clone(),
             clock: db.clone(),
             cut_until: Arc::default(),
             latency,
             write_count: Arc::default(),
         };
-        (Client::over(Arc::new(own.clone()), db.runtime(), db.timeout()), own)
+        (own.before(db), own)
     }
 
     /// Returns whether a write from a distance is in flight.
@@ -54,13 +51,19 @@ impl UnreliableBackend {
         *self.write_count.lock() > 0
     }
 
-    fn submit_late(&self, command: Command, timeout: Duration) -> Pending<Response> {
+    fn submit_late(
+        &self,
+        to: &InnerBackend,
+        command: Command,
+        timeout: Duration,
+    ) -> Pending<Response> {
         let (promise, pending) = self.clock.runtime().promise();
         let own = self.clone();
+        let to = to.clone();
         *own.write_count.lock() += 1;
         executor::spawn(executor::current(), async move {
             executor::sleep(own.latency).await;
-            promise(own.backend.submit(command, timeout).await);
+            promise(to.submit(command, timeout).await);
             *own.write_count.lock() -= 1;
         });
         pending
@@ -101,21 +104,21 @@ impl UnreliableBackend {
     }
 }
 
-impl Backend for UnreliableBackend {
-    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+impl Interceptor for UnreliableBackend {
+    fn submit(&self, to: &InnerBackend, command: Command, timeout: Duration) -> Pending<Response> {
         if !self.latency.is_zero() {
-            return self.submit_late(command, timeout);
+            return self.submit_late(to, command, timeout);
         }
-        self.send(timeout, Error::OutcomeUnknown, || self.backend.submit(command, timeout))
+        self.send(timeout, Error::OutcomeUnknown, || to.submit(command, timeout))
     }
 
-    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+    fn query(&self, to: &InnerBackend, query: Query, timeout: Duration) -> Pending<Response> {
         let has_gap = |span: &KeySpan| {
             let (KeySpan::Key(start) | KeySpan::From(start) | KeySpan::Range { start, .. }) = span;
             start.starts_with(WITH_GAPS.as_bytes()) && chance(30)
         };
         let is_overtaken = matches!(&query, Query::Watch(watch) if has_gap(&watch.span));
-        let sent = self.send(timeout, Error::TimedOut, || self.backend.query(query, timeout));
+        let sent = self.send(timeout, Error::TimedOut, || to.query(query, timeout));
         let clock = self.clock.clone();
         let sent = match self.latency {
             Duration::ZERO => sent,
@@ -137,30 +140,6 @@ impl Backend for UnreliableBackend {
                 other => Ok(other),
             }
         })
-    }
-
-    fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
-        self.backend.watch(span)
-    }
-
-    fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
-        self.backend.status(seen)
-    }
-
-    fn narrowed(&self, constraint: Constraint) -> Arc<dyn Backend> {
-        Arc::new(Self { backend: self.backend.narrowed(constraint), ..self.clone() })
-    }
-
-    fn caller(&self) -> &Caller {
-        self.backend.caller()
-    }
-
-    fn limits(&self) -> &Limits {
-        self.backend.limits()
-    }
-
-    fn cluster_version(&self) -> u32 {
-        self.backend.cluster_version()
     }
 }
 

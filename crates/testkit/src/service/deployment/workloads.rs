@@ -9,6 +9,7 @@ mod expiry;
 mod indexes;
 mod jobs;
 mod keys;
+mod lagging_member;
 mod locks;
 mod queues;
 mod registries;
@@ -16,6 +17,8 @@ mod routes;
 pub(super) mod runners;
 mod schedules;
 mod shards;
+mod staged_member;
+mod staged_writes;
 mod tenants;
 mod transactions;
 mod waiters;
@@ -53,22 +56,24 @@ macro_rules! workloads {
 }
 
 workloads! {
-    keys: read, pipeline, watch, resume;
-    routes: change, pass_a_write;
-    waiters: wake;
-    jobs: step_by_step, work, work_hindered, bury, contend => audit;
-    runners: take_turns, keep_order, outlast_a_cut, drop_at_work;
+    keys: read, pipeline, watch, resume, scan, read_cut_off, notify;
+    routes: change, pass_a_write, fail_over, reconnect;
+    waiters: wake, time_out, line_up, give_up, succeed;
+    jobs: step_by_step, work, work_hindered, bury, visit_states, contend => audit;
+    runners: take_turns, keep_order, outlast_a_cut, drop_at_work, treat_handlers, shut_down;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
-    registries: register, discover;
-    caches: follow, load;
-    schedules: step_by_step, claim_late, run_hindered, contend => audit;
-    transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last;
-    shards: hand_over, contend;
+    registries: register, discover, crowd;
+    caches: follow, load, catch_up;
+    schedules: step_by_step, claim_late, run_hindered, keep_time, contend => audit;
+    transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last,
+        run_programs, take_turns, repeat;
+    shards: hand_over, rearrange, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
-    deliveries: step_by_step, interrupt, contend => audit;
-    indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat => audit;
-    queues: take, meet, meet_again, close_again, look_at_once;
-    tenants: restrict, limit, work_at_the_limit, go_back;
+    deliveries: step_by_step, interrupt, persevere, contend => audit;
+    indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat,
+        follow_model, build, keep_values => audit;
+    queues: take, lose_responses, meet, meet_again, meet_narrowly, close_again, look_at_once;
+    tenants: restrict, limit, work_at_the_limit, go_back, revisit, confine;
 }
 
 /// Returns the workloads of a seed. A few seeds in a row have all, each time in other company.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate::replicas::{Readiness, WaitCause};
+
 use super::{first_pods, pause, redundant_voters};
 use crate::service::deployment::ledger::{self, ledger};
 use crate::service::deployment::pods::{self, chance, pick, wanted};
@@ -15,6 +17,9 @@ use crate::sim::{millis, secs};
 
 /// Starts some of the first pods more than once.
 pub(super) async fn disturb_start() {
+    if chance(40) {
+        interrupt_pact().await;
+    }
     for _ in 0..pick(&[0, 1, 2, 3]) {
         pause(millis(pick(&[400, 1_500]))).await;
         let pod = pick(&first_pods());
@@ -24,6 +29,21 @@ pub(super) async fn disturb_start() {
             pods::wipe(pod);
         }
         pause(secs(1)).await;
+        pods::start(pod);
+    }
+}
+
+/// Restarts a pod when only some have recorded that they agree to create the cluster.
+async fn interrupt_pact() {
+    let has_agreed = |pod: &usize| machines::with(*pod, |it| it.volume.note != Default::default());
+    let until = now() + secs(5);
+    while !wanted().any(|it| has_agreed(&it)) && now() < until {
+        sleep(millis(2)).await;
+    }
+    let is_first = chance(30);
+    if let Some(pod) = wanted().find(|it| has_agreed(it) == is_first) {
+        pods::kill(pod);
+        pause(secs(pick(&[1, 1, 30]))).await;
         pods::start(pod);
     }
 }
@@ -81,6 +101,15 @@ pub(super) async fn lose_quorum() {
     }
     voters[1..].iter().copied().for_each(pods::start);
     pause(secs(15)).await;
+    roles::heal().await;
+    let says_so = || match pods::readiness(voters[0]) {
+        Readiness::Waiting(WaitCause::NoQuorum { is_lost, missing, .. }) => {
+            is_lost && missing.len() == voters.len() - 1
+        }
+        _ => false,
+    };
+    let is_said = roles::reaches(secs(40), says_so).await;
+    ensure(is_said, "a survivor names the voters that are lost", pods::readiness(voters[0]));
 }
 
 /// Wipes all pods. They must not create a cluster until the operator says so.

@@ -32,7 +32,7 @@ pub(super) async fn meet_another_service() {
     let address = machines::with(pod, |it| it.pool_address.clone());
     let program = machines::with(stranger, |it| {
         it.pool_address = address;
-        std::mem::replace(&mut it.program, Arc::new(|env| Box::pin(other_service(env))))
+        std::mem::replace(&mut it.program, Arc::new(|env| Box::pin(other_service(env, "cart"))))
     });
     STRANGER.set(Some(stranger));
     machines::start(stranger);
@@ -50,8 +50,40 @@ pub(super) async fn meet_another_service() {
     machines::with(stranger, |it| it.program = program);
 }
 
-async fn other_service(env: Env) -> ServiceResult {
-    let replicas = env.replicas().name("cart").voters(1).standbys(pick(&[0, 1]));
+/// Starts a second cluster with the same name. It is a rival only once each lists the other.
+pub(super) async fn meet_second_cluster() {
+    let stranger = PODS_MAX - 1;
+    if first_pods().len() < wanted().len() {
+        return;
+    }
+    pods::wipe(stranger);
+    pods::isolate(stranger);
+    let name = SHAPE.get().names.0;
+    let program = machines::with(stranger, |it| {
+        it.pool_address = None;
+        std::mem::replace(&mut it.program, Arc::new(move |env| Box::pin(other_service(env, name))))
+    });
+    STRANGER.set(Some(stranger));
+    machines::start(stranger);
+    machines::with(stranger, |it| it.is_wanted = false);
+    reaches(SETTLED_WITHIN, || pods::readiness(stranger).is_ready()).await;
+    links::heal();
+    let waits =
+        |pod| matches!(pods::readiness(pod), Readiness::Waiting(WaitCause::TwoClusters { .. }));
+    let is_upset = reaches(secs(6), || wanted().chain([stranger]).any(waits)).await;
+    ensure(!is_upset, "an outdated address makes no rival", roles::shortfall());
+    pods::STRANGER_LISTS_ALL.set(true);
+    let is_noticed = reaches(SETTLED_WITHIN, || wanted().all(waits)).await;
+    ensure(is_noticed, "the replicas of two clusters say so", roles::shortfall());
+    pods::STRANGER_LISTS_ALL.set(false);
+    ledger(ledger::observe);
+    pods::wipe(stranger);
+    STRANGER.set(None);
+    machines::with(stranger, |it| it.program = program);
+}
+
+async fn other_service(env: Env, name: &str) -> ServiceResult {
+    let replicas = env.replicas().name(name).voters(1).standbys(pick(&[0, 1]));
     Ok(Replica::start(env.replica_config(), replicas)?.on_stop().await?)
 }
 

@@ -14,6 +14,11 @@ use crate::service::machines;
 use crate::sim::secs;
 
 pub(super) async fn scale() {
+    // The voters follow a stated count, and stay odd.
+    if SHAPE.get().states_count && VOTERS.get() > 1 {
+        scale_to(VOTERS.get() - 1).await;
+        roles::settle().await;
+    }
     scale_to(if chance(30) { pick(&[1, 2, 2, 4]) } else { pods::random(draw_count) }).await;
 }
 

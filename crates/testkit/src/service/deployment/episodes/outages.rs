@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
+use crate::service::deployment::at_work;
 use crate::service::deployment::conditions::{
     CALM_SINCE, IS_COMPACTED, READY_UNTIL, REQUEST_TIME_MAX, WORKLOAD_TIMEOUT_MAX, calm_down,
     disturb,
@@ -227,11 +228,57 @@ pub(super) async fn stay_away() {
 }
 
 pub(super) async fn restart_all() {
-    wanted().for_each(pick(&[pods::kill as fn(usize), pods::signal]));
+    let voters = voter_pods();
+    let signalled = now();
+    wanted().for_each(pods::signal);
     for pod in wanted() {
         roles::await_end(pod).await;
     }
+    if !SHAPE.get().has_workloads() {
+        let time = now() - signalled;
+        ensure(time < secs(25), "a shutdown waits no longer than it has to", time);
+        if !SHAPE.get().has_changing_addresses {
+            voters[..=voters.len() / 2].iter().copied().for_each(pods::start);
+            let is_led = reaches(SETTLED_WITHIN, || leader().is_some()).await;
+            ensure(is_led, "no vote moves to a high ordinal when all pods stop", voters);
+        }
+    }
     pause(secs(3)).await;
+    roles::settle().await;
+    wanted().for_each(pods::kill);
+    pause(secs(3)).await;
+}
+
+/// Stops a pod while long handlers run there, and then all pods.
+pub(super) async fn stop_at_work() {
+    redundant_voters().await;
+    at_work::stop_one(pick(&[leader().unwrap_or_default(), pick(&first_pods())])).await;
+    roles::settle().await;
+    let restart = async {
+        wanted().for_each(pods::signal);
+        let have_ended = reaches(secs(29), || !wanted().any(pods::runs)).await;
+        ensure(have_ended, "a shutdown ends within the grace period", "a running pod");
+        roles::settle().await;
+    };
+    at_work::stop_all(pick(&first_pods()), secs(pick(&[14, 22, 60])), restart).await;
+}
+
+/// Keeps a member away, if possible a stand-by. A client fetches the data, but not too early.
+pub(super) async fn miss_standby() {
+    redundant_voters().await;
+    (0..=roles::VOTERS.get() + SHAPE.get().standbys).for_each(pods::start);
+    roles::settle().await;
+    let (voters, members) = (voter_pods(), pods::members());
+    members
+        .iter()
+        .map(|it| it.pod)
+        .min_by_key(|it| voters.contains(it))
+        .into_iter()
+        .for_each(pods::kill);
+    let is_replaced = || pods::members().len() >= members.len();
+    let is_early = reaches(SHAPE.get().replace_after() - secs(2), is_replaced).await;
+    let is_due = !is_early && reaches(secs(17), is_replaced).await;
+    ensure(is_due, "a client fetches the data of an absent member at replace_after", is_early);
 }
 
 /// Stops the only holder of the data, while the others take most of its grace period to fetch them.

@@ -8,7 +8,8 @@ use super::restarts::{
     await_all, continue_from_backup, give_up_after, lose_quorum, prepare_loss, recreate,
     saved_revision, stop_all, stop_with_loss,
 };
-use super::{MAY_RESTORE, rollouts, shape};
+use super::settings::{redundant_voters, restart_with};
+use super::{IS_HOPELESS, MAY_RESTORE, backups, rollouts, shape};
 use crate::service::bucket::bucket;
 use crate::service::deployment::conditions::disturb;
 use crate::service::deployment::ledger::{self, ledger};
@@ -34,7 +35,10 @@ pub(super) async fn crash_all() {
 
 /// Stops most voters while none reaches another. They must wait until they can hand over.
 pub(super) async fn stop_without_leader() {
-    let voters = fleet::voters();
+    if shape().has_archive && shape().grace_period < secs(30) {
+        restart_with(|_, own| own.grace_period = secs(30)).await;
+    }
+    let voters = redundant_voters().await;
     if voters.len() < 3 || shape().grace_period < secs(30) {
         return;
     }
@@ -44,6 +48,32 @@ pub(super) async fn stop_without_leader() {
     voters[1..].iter().for_each(|pod| delete(*pod, Ending::Signal));
     let has_left = reaches(secs(10), || !voters.iter().copied().all(pods::runs)).await;
     ensure(!has_left, "a missing leader is no reason to leave", states());
+}
+
+/// Stops a voter that reaches only the archive. It cannot know that the others go on.
+pub(super) async fn stop_cut_off() {
+    if redundant_voters().await.len() < 3 {
+        return;
+    }
+    disturb();
+    let (errors, before, known) = (fleet::error_count(), backups(), ledger(|it| it.revision));
+    sleep(secs(2)).await;
+    fleet::settle().await;
+    let pod = pick(&fleet::voters());
+    pods::isolate(pod);
+    IS_HOPELESS.set(true);
+    delete(pod, Ending::Signal);
+    fleet::await_terminated().await;
+    ensure(fleet::error_count() > errors, "a shutdown that loses data returns an error", errors);
+    let is_final = backups().iter().any(|it| it.is_final && !before.contains(it));
+    let is_saved = !shape().has_archive || saved_revision() >= known;
+    ensure(
+        is_saved && !is_final,
+        "a last backup without a leader is written, and not final",
+        (known, backups()),
+    );
+    crate::service::links::heal();
+    create(1);
 }
 
 /// Lets the first attempts to restore fail, although the backup is intact.
@@ -65,9 +95,7 @@ pub(super) async fn stop_without_archive() {
 
 /// Loses all pods but one, which has been cut off since before the last backup.
 pub(super) async fn leave_old_survivor() {
-    create(3_usize.saturating_sub(live().len()));
-    fleet::settle().await;
-    let voters = fleet::voters();
+    let voters = redundant_voters().await;
     if voters.len() < 3 {
         return;
     }
@@ -114,7 +142,7 @@ pub(super) async fn return_given_up() {
 /// Takes the archive away from a running cluster, which no caller may notice.
 pub(super) async fn watch_backups() {
     if SHAPE.get().has_defaults {
-        return;
+        restart_with(|all, _| all.has_defaults = false).await;
     }
     let lists = chance(50);
     for is_down in [true, false] {

@@ -11,6 +11,7 @@ use super::fleet::{
 use super::{IS_HOPELESS, MAY_RESTORE, shape};
 use crate::exemptions::Exemption;
 use crate::service::bucket::bucket;
+use crate::service::deployment::at_work;
 use crate::service::deployment::conditions::{calm_down, disturb};
 use crate::service::deployment::ledger::ledger;
 use crate::service::deployment::pods::{self, chance, pick, readiness, up_to};
@@ -125,35 +126,55 @@ pub(super) async fn replace_all() {
 /// Starts pods beside an archive that is down, or that has no create-only put.
 pub(super) async fn start_beside_fault() {
     disturb();
-    stop_all().await;
-    let is_down = chance(50);
-    bucket(|it| (it.is_down, it.ignores_condition) = (is_down, !is_down));
-    create(draw_count());
-    await_all(|cause| cause.to_string().starts_with("cannot use the archive")).await;
-    bucket(|it| (it.is_down, it.ignores_condition) = (false, false));
+    for is_down in [true, false] {
+        stop_all().await;
+        bucket(|it| (it.is_down, it.ignores_condition) = (is_down, !is_down));
+        create(draw_count());
+        await_all(|cause| cause.to_string().starts_with("cannot use the archive")).await;
+        bucket(|it| (it.is_down, it.ignores_condition) = (false, false));
+        fleet::settle().await;
+    }
 }
 
-/// Ends a generation by crashes, by an outage of the archive, or with damage.
-pub(super) async fn lose_final_backup() {
-    prepare_loss().await;
-    let way = pick(&[0, 1, 2, 3]);
-    let voters = fleet::voters();
-    if way == 0 {
-        bucket(|it| it.is_down = true);
-        stop_with_loss().await;
-        bucket(|it| it.is_down = false);
-    } else if way == 1 {
-        stop_all().await;
-        let is_final = |name: &&String| name.contains(".final.");
-        bucket(|it| {
-            it.objects.iter_mut().filter(|it| is_final(&it.0)).for_each(|it| it.1[90] ^= 1)
-        });
-    } else if way == 2 && voters.len() >= 3 {
-        return lose_quorum(voters[0], async {}).await;
-    } else {
-        fleet::delete_all(Ending::Kill);
-        fleet::await_terminated().await;
+/// Stops all pods while a handler runs. It has a third of the grace period.
+pub(super) async fn stop_at_work() {
+    disturb();
+    for need in [shape().grace_period / 5, secs(60)] {
+        let restart = async {
+            live().into_iter().for_each(pods::signal);
+            stop_all().await;
+            create(draw_count());
+            fleet::settle().await;
+        };
+        at_work::stop_all(pick(&live()), need, restart).await;
     }
+}
+
+pub(super) async fn miss_final_backup() {
+    prepare_loss().await;
+    bucket(|it| it.is_down = true);
+    stop_with_loss().await;
+    bucket(|it| it.is_down = false);
+    continue_from_backup().await;
+}
+
+pub(super) async fn damage_final_backup() {
+    prepare_loss().await;
+    stop_all().await;
+    let is_final = |name: &&String| name.contains(".final.");
+    bucket(|it| it.objects.iter_mut().filter(|it| is_final(&it.0)).for_each(|it| it.1[90] ^= 1));
+    continue_from_backup().await;
+}
+
+pub(super) async fn lose_most_pods() {
+    prepare_loss().await;
+    lose_quorum(super::settings::redundant_voters().await[0], async {}).await;
+}
+
+pub(super) async fn lose_all_pods() {
+    prepare_loss().await;
+    fleet::delete_all(Ending::Kill);
+    fleet::await_terminated().await;
     continue_from_backup().await;
 }
 
@@ -206,9 +227,8 @@ pub(super) async fn prepare_loss() {
 
 /// Returns the revision of the newest intact backup.
 pub(super) fn saved_revision() -> i64 {
+    let backups = super::backups();
     bucket(|it| {
-        let mut backups = Vec::from_iter(it.objects.keys().filter_map(|it| BackupName::parse(it)));
-        backups.sort();
         let is_intact = |name: &&BackupName| {
             quorate::backup::verify(&it.objects[&name.to_string()][..]).is_ok()
         };

@@ -75,7 +75,7 @@ pub(super) async fn scale() {
 }
 
 pub(super) async fn lose_machine() {
-    if SHAPE.get().voters.min(live().len()) >= 3 {
+    if super::settings::redundant_voters().await.len() >= 3 {
         disturb();
         delete(pick(&live()), Ending::Kill);
         sleep(secs(3) + pods::up_to(secs(5))).await;

@@ -1,11 +1,14 @@
 //! Caches and live values, compared with the store at their revisions.
 
+mod outages;
+
 use std::time::Duration;
 
 use quorate::recipes::LiveConfig;
 use quorate::{Client, Range, add, delete, put};
 use tokio::time::timeout;
 
+pub(super) use self::outages::catch_up;
 use super::number_in;
 use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};
 use crate::service::deployment::pods::{chance, pick};

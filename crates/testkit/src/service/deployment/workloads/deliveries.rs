@@ -2,16 +2,19 @@
 
 use std::sync::Arc;
 
-use quorate::recipes::{Delivery, RecipeError};
-use quorate::{Error, Event, Range, put};
+use quorate::recipes::{Delivery, RecipeError, WorkFault};
+use quorate::{Error, Event, Range, delete_prefix, put};
+use quorate_kv_api::KvError;
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
 use super::number_in;
+use super::runners::{FOR_LONG, beside, expect_problem};
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate,
 };
 use crate::service::deployment::pods::{chance, pick, up_to};
+use crate::service::deployment::unreliable::{UnreliableBackend, WITH_GAPS};
 use crate::service::executor::now;
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
@@ -122,6 +125,133 @@ pub(super) async fn interrupt(me: &Caller) -> Tried {
     let is_right = *calls.lock() == [(1, 3), (2, 2), (3, 1)];
     me.expect(is_right, "one consumer runs, and stores its position every second", &calls);
     Ok(())
+}
+
+pub(super) async fn persevere(me: &Caller) -> Tried {
+    try_join!(resume_anywhere(me), fail_for_long(me), lose_turn(me)).map(drop)
+}
+
+/// Delivers revisions that may exceed a batch, to consumers that stop or meet a gap at any change.
+async fn resume_anywhere(me: &Caller) -> Tried {
+    let db = me.own.namespaced(WITH_GAPS);
+    let with_gaps = UnreliableBackend::wrap(&me.own).0.namespaced(WITH_GAPS);
+    let delivery = Delivery::new(&db, NAME, "n/");
+    delivery.create().await?;
+    let (count, size) = pick(&[(3_usize, 1), (40, 1), (3, 140_000), (3, 140_000)]);
+    let keys = Vec::from_iter((0..count).map(|it| format!("n/key/{it:02}")));
+    let txn = db.txn().then(put("other", ""));
+    keys.iter().fold(txn, |txn, it| txn.then(put(it.clone(), vec![0; size]))).commit().await?;
+    db.txn().then(delete_prefix("n/key/")).commit().await?;
+    // The key of each change, and the size of its previous value.
+    let mut changes = Vec::from_iter(keys.iter().map(|it| (it.clone(), None)));
+    changes.extend(keys.into_iter().map(|it| (it, Some(size))));
+    changes.push((format!("{NAME}s"), None));
+    db.put(format!("{NAME}s"), "").await?;
+    let mut handled = 0_usize;
+    while handled < changes.len() {
+        let consumer = Delivery::new(&with_gaps, NAME, "n/");
+        let last = (handled + pick(&[1, count, 2 * count])).min(changes.len() - 1);
+        let (control, known) = (consumer.clone(), changes.clone());
+        let (note, calls) = std::sync::mpsc::channel();
+        let running = consumer.run(move |event| {
+            let before = event.prev_kv.as_ref().map(|it| it.value.len());
+            let index = known.iter().position(|it| event.kv.key == it.0 && before == it.1);
+            if index.is_none_or(|it| it >= last) {
+                control.stop();
+            }
+            note.send(index.unwrap_or(usize::MAX))
+        });
+        let ended = me.within(secs(10), "a delivery catches up", running).await;
+        is_refused(ended, |it| matches!(it, Error::Refused(KvError::Compacted { .. })))?;
+        for index in calls.try_iter() {
+            ensure(index <= handled, "a delivery skips no change", (index, handled, size));
+            me.expect(index == handled, "a consumer goes on from the stored position", index);
+            handled = handled.max(index.saturating_add(1));
+        }
+        let (lag, left) = (delivery.lag().await?, changes.len().saturating_sub(handled) as u64);
+        ensure(lag.changes >= left, "a delivery skips no change", (lag, left));
+        me.expect(lag.changes == left, "the lag counts the changes that wait", (lag, left));
+    }
+    let is_future = |it: &Error| matches!(it, Error::Refused(KvError::FutureRevision { .. }));
+    ensure(is_refused(delivery.seek(1 << 40).await, is_future)?, "a delivery skips no change", ());
+    delivery.remove().await?;
+    let neighbour = db.get(format!("{NAME}s")).await?;
+    ensure(neighbour.is_some(), "a delivery removes only its own keys", ());
+    Ok(())
+}
+
+/// Lets a handler hang once, fail for good at the next change, and seeks past a third one.
+async fn fail_for_long(me: &Caller) -> Tried {
+    let (db, _) = UnreliableBackend::wrap(&me.own);
+    let delivery = Delivery::new(&db, "failing", "a").timeout(secs(1));
+    let delivery = delivery.attempts_max(9).backoff(millis(200), millis(600));
+    delivery.create().await?;
+    try_join!(db.add("a", 1), db.add("a", 1))?;
+    let third = db.txn().then(put("a", "3")).commit().await?.header.revision;
+    db.add("a", 1).await?;
+    let calls = Arc::new(parking_lot::Mutex::new([0; 5]));
+    let noted = calls.clone();
+    let running = delivery.run_async(move |event: Event| {
+        let number = number_in(Some(&event.kv)) as usize;
+        noted.lock()[number] += 1;
+        let hangs = *noted.lock() == [0, 1, 0, 0, 0];
+        async move {
+            sleep(if hangs { FOR_LONG } else { millis(10) }).await;
+            if matches!(number, 2 | 3) { Err("€".repeat(100)) } else { Ok(()) }
+        }
+    });
+    beside(running, async {
+        let begun = now();
+        me.until(secs(9), "a delivery catches up", async || Ok(calls.lock()[3] > 0)).await?;
+        delivery.seek(third).await?;
+        me.until(secs(2), "a delivery catches up", async || Ok(calls.lock()[4] > 0)).await?;
+        sleep((begun + secs(12)).saturating_sub(now())).await;
+        expect_problem(me, &db, |it| matches!(it, WorkFault::FailedChanges(1)));
+        Ok(())
+    })
+    .await?;
+    let is_right = matches!(*calls.lock(), [0, 2, 9, 1..9, 1]);
+    me.expect(is_right, "each change has its own attempts", calls);
+    delivery.remove().await
+}
+
+/// Cuts a consumer off within its first call, until another one has handled the batch.
+async fn lose_turn(me: &Caller) -> Tried {
+    let (db, backend) = UnreliableBackend::wrap(&me.own);
+    let [first, next] = [&db, &me.own].map(|db| Delivery::new(db, "lost", "b").session_seconds(3));
+    next.create().await?;
+    try_join!(me.own.add("b", 1), me.own.add("b", 1))?;
+    let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let run = |delivery: &Delivery, name: &'static str| {
+        let calls = calls.clone();
+        delivery.run_async(move |event: Event| {
+            calls.lock().push((name, number_in(Some(&event.kv))));
+            let time = if calls.lock().len() == 1 { secs(9) } else { AT_ONCE };
+            async move {
+                sleep(time).await;
+                Tried::Ok(())
+            }
+        })
+    };
+    let reaches = async |limit, number| {
+        let is_handled = async || Ok(calls.lock().iter().any(|it| it.1 == number));
+        me.until(secs(limit), "a delivery catches up", is_handled).await
+    };
+    let steps = async {
+        reaches(1, 1).await?;
+        backend.cut(secs(9));
+        try_join!(run(&next, "next"), async { reaches(7, 2).await.map(|()| next.stop()) })?;
+        me.own.add("b", 1).await?;
+        reaches(10, 3).await
+    };
+    tokio::select! {
+        biased;
+        ended = run(&first, "first") => ensure(false, "a delivery catches up", ended),
+        result = steps => result?,
+    }
+    let is_right = *calls.lock() == [("first", 1), ("next", 1), ("next", 2), ("first", 3)];
+    me.expect(is_right, "a consumer that has lost its turn waits for the next one", &calls);
+    next.remove().await
 }
 
 /// Runs a consumer of the counter of all processes, until `beside` ends.

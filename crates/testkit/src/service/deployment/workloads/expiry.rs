@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use quorate::recipes::{RateLimit, Session};
+use quorate::recipes::{Mutex, RateLimit, Session};
 use quorate::{Error, Range, add, put};
 use quorate_kv_api::KvError;
-use tokio::time::sleep;
-use tokio::try_join;
+use tokio::time::{sleep, timeout};
+use tokio::{join, try_join};
 
 use super::number_in;
-use crate::service::deployment::caller::{Caller, Tried, is_refused, some_time};
-use crate::service::deployment::pods::{pick, up_to};
+use super::staged_writes::WriteStage;
+use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, some_time, tolerate};
+use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::executor::now;
 use crate::service::journal::ensure;
@@ -84,8 +85,19 @@ pub(super) async fn keep_lease(me: &Caller) -> Tried {
     Ok(())
 }
 
-/// Starts a keeper late, and cuts it off before or after its first renewals.
 pub(super) async fn lose_lease(me: &Caller) -> Tried {
+    join!(
+        tolerate(keep_late(me)),
+        tolerate(respond_late(me, "LeaseGrant")),
+        tolerate(respond_late(me, "LeaseKeepAlive")),
+        tolerate(miss_renewals(me)),
+        tolerate(lose_in_silence(me)),
+    );
+    Ok(())
+}
+
+/// Starts a keeper late, and cuts it off before or after its first renewals.
+async fn keep_late(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
     let lease = db.lease(secs(4)).await?;
     db.put_with(put("leased", "").lease(&lease)).await?;
@@ -100,6 +112,11 @@ pub(super) async fn lose_lease(me: &Caller) -> Tried {
 }
 
 pub(super) async fn limit_rate(me: &Caller) -> Tried {
+    join!(tolerate(limit_briefly(me)), tolerate(limit_for_long(me)));
+    Ok(())
+}
+
+async fn limit_briefly(me: &Caller) -> Tried {
     let limit = RateLimit::new(&me.own, "limit", 5, secs(4));
     for _ in 0..2 {
         sleep(limit.acquire("other", 1).await?.resets_after + millis(200)).await;
@@ -114,8 +131,103 @@ pub(super) async fn limit_rate(me: &Caller) -> Tried {
             verdicts,
         );
     }
-    me.until(secs(70), "a key expires", async || {
+    sleep(secs(8)).await;
+    let counters = me.own.list(Range::prefix("limit")).await?;
+    me.expect(!counters.is_empty(), "a counter outlasts its window, for late clocks", &limit);
+    me.until(secs(62), "a key expires", async || {
         Ok(me.own.list(Range::prefix("limit")).await?.is_empty())
     })
     .await
 }
+
+/// Uses up the permits of a long window through two handles, and asks again much later.
+async fn limit_for_long(me: &Caller) -> Tried {
+    const PROMISE: &str = "a rate limit grants exactly its permits";
+    let window = millis(pick(&[60_500, 3_600_000, 86_400_000]));
+    let limits = [(); 2].map(|()| RateLimit::new(&me.own, "long", 9, window));
+    let begun = now();
+    let end = begun + limits[0].acquire("other", 9).await?.resets_after;
+    let mut left = 9_u32;
+    for pause_ms in [0, 0, 800, 0, 0, 22_000, 0] {
+        sleep(millis(pause_ms)).await;
+        let count = pick(&[1, 4, 6, left + 1, left.max(1)]);
+        let verdict = limits[pick(&[0_usize, 1])].acquire("user", count).await?;
+        // Near a boundary, the window of a call is unknown.
+        if now() + CLOCK_DIFFERENCE > end || end - begun + CLOCK_DIFFERENCE > window {
+            break;
+        }
+        let is_allowed = count <= left;
+        left -= if is_allowed { count } else { 0 };
+        let is_on_time = (now() + verdict.resets_after).abs_diff(end) < CLOCK_DIFFERENCE;
+        let is_right = is_on_time && (verdict.is_allowed, verdict.remaining) == (is_allowed, left);
+        // No wrong clock reaches a window that is so far away.
+        if is_on_time && verdict.is_allowed && verdict.resets_after > secs(600) {
+            ensure(is_allowed && verdict.remaining <= left, PROMISE, (verdict, count, left));
+        }
+        me.expect(is_right, PROMISE, (verdict, count, left));
+        if !is_right {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Delays the last response that a session gets.
+async fn respond_late(me: &Caller, command: &'static str) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let next = stage.next(command);
+    let delaying = async {
+        let mut write = next.await?;
+        stage.cut(millis(6_500));
+        let response = write.apply().await?;
+        let delay = secs(pick(&[2, 4]));
+        sleep(delay).await;
+        write.respond(Ok(response));
+        sleep(millis(6_200) - delay).await;
+        Tried::Ok(())
+    };
+    let ((), session) = try_join!(delaying, Session::open(&db, 6))?;
+    me.expect(session.is_lost(), "a session is lost before its locks are", command);
+    Ok(())
+}
+
+/// Lets one renewal hang, or fails all for more than two thirds of the time to live.
+async fn miss_renewals(me: &Caller) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let lease = db.lease(millis(8_001)).await?;
+    let renewal = stage.next("LeaseKeepAlive");
+    let keeper = lease.keep();
+    let mut hanging = Some(renewal.await?);
+    if let Some(renewal) = hanging.take_if(|_| chance(50)) {
+        stage.cut(millis(6_300));
+        renewal.pass().await?;
+    }
+    sleep(millis(9_500)).await;
+    me.expect(!keeper.is_lost(), "a session outlasts a short outage", hanging.is_some());
+    db.put_with(put("leased", "").lease(&keeper)).await?;
+    let keys = lease.keys().await?;
+    lease.revoke().await?;
+    let found = (lease.ttl(), keys, lease.time_left().await?);
+    let is_right = found.0 == secs(9) && found.1 == ["leased"] && found.2.is_none();
+    me.expect(is_right, "a lease reports its time and its keys", found);
+    me.within(secs(3), "a holder learns of its loss", keeper.lost()).await
+}
+
+/// Cuts a holder off, so that only its own clock shows the loss.
+async fn lose_in_silence(me: &Caller) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let (lease, session) = try_join!(db.lease(secs(4)), Session::open(&db, 4))?;
+    let guard = Mutex::new(&session, "mutex").lock().await?;
+    stage.cut(secs(9));
+    sleep(secs(3)).await;
+    let _failed = lease.renew().await;
+    let keeper = lease.keep();
+    let lost = async { try_join!(guard.lost(), keeper.lost()) };
+    let is_noticed = timeout(secs(2), lost).await.is_ok();
+    me.expect(is_noticed && guard.check_lost().await?, "a holder learns of its loss", &guard);
+    stage.cut(AT_ONCE);
+    Ok(())
+}
+
+/// Covers the requests between a reading of the clock and its use.
+const CLOCK_DIFFERENCE: Duration = secs(3);

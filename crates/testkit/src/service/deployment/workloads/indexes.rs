@@ -1,5 +1,7 @@
 //! Typed values, their indexes and their pages.
 
+mod model;
+mod values;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -11,6 +13,8 @@ use quorate::{Client, Error, Range};
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::model::{build, follow_model};
+pub(super) use self::values::keep_values;
 pub(super) use self::versions::{audit, fill_last_seat, roll};
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
 use crate::service::deployment::pods::{chance, pick, up_to};
@@ -47,7 +51,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
             }),
             _ => rows.put(name, &row).await.map(drop),
         };
-        is_refused(result, |it| matches!(it, Error::Recipe(RecipeError::NotUnique { .. })))?;
+        is_refused(result, is_taken)?;
         compare(&me.db).await?;
         linger().await;
     }
@@ -116,7 +120,6 @@ async fn share_term(me: &Caller, row: &Row) -> Tried {
     ensure(is_refused(foreign, is_foreign)?, "a transaction keeps to its namespace", &rows);
     rows.put("b", row).await?;
     me.own.typed::<Row>("rows/").put("c", row).await?;
-    let is_taken = |it: &Error| matches!(it, Error::Recipe(RecipeError::NotUnique { .. }));
     ensure(is_refused(rows.reindex().await, is_taken)?, "a unique index has no duplicates", row);
     let (existed, owner) = (rows.delete("c").await?, rows.find_one("code", "code").await?);
     ensure(existed && owner.is_some(), "a deletion removes only its own entries", owner);
@@ -191,6 +194,14 @@ async fn compare(db: &Client) -> Tried {
         (&entries, &all),
     );
     Ok(())
+}
+
+fn is_taken(error: &Error) -> bool {
+    matches!(error, Error::Recipe(RecipeError::NotUnique { .. }))
+}
+
+fn is_invalid(error: &Error) -> bool {
+    matches!(error, Error::Recipe(RecipeError::InvalidSetting { .. }))
 }
 
 /// Some are prefixes of others, or contain the separator.

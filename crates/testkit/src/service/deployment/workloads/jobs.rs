@@ -1,5 +1,7 @@
 //! Jobs: each step of one, their workers, and a queue of all processes.
 
+mod states;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
@@ -8,6 +10,7 @@ use quorate::{Client, Error, Range, add, create_revision};
 use quorate_kv_api::KvError;
 use tokio::time::sleep;
 
+pub(super) use self::states::visit_states;
 use super::keeps_waiting;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,

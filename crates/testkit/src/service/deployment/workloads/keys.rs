@@ -1,5 +1,7 @@
 //! Reads of each kind, the order of writes, and watches, on one counter.
 
+mod options;
+
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use quorate::{Error, Range, Watch, add, put};
 use quorate_kv_api::KvError;
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::options::{notify, read_cut_off, scan};
 use super::{number_in, rest_of};
 use crate::exemptions::Exemption;
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};

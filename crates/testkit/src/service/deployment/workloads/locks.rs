@@ -28,10 +28,14 @@ pub(super) async fn session(db: &Client) -> Tried<Session> {
 }
 
 /// Waits for a time, not at all, or without a limit.
-async fn acquire(session: &Session, kind: &str, wait: Option<Duration>) -> Tried<Option<Guard>> {
+pub(super) async fn acquire(
+    session: &Session,
+    kind: &str,
+    wait: Option<Duration>,
+) -> Tried<Option<Guard>> {
     let mutex = Mutex::new(session, "mutex");
     let both = RwLock::new(session, "both");
-    let permits = Semaphore::new(session, "permits", 2);
+    let permits = Semaphore::new(session, "permits", if kind == "permit of three" { 3 } else { 2 });
     match (kind, wait) {
         ("mutex", None) => mutex.lock().await.map(Some),
         ("mutex", Some(AT_ONCE)) => mutex.try_lock().await,

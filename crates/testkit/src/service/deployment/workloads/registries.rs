@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 
-use quorate::Error;
 use quorate::recipes::{
     Instance, InstanceChange, RecipeError, Registration, ServiceRegistry, Session,
 };
+use quorate::{Error, put};
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
-use super::drop_in_outage;
 use super::locks::session;
+use super::staged_writes::{WriteStage, soon};
+use super::{drop_in_outage, keeps_waiting};
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, unique,
 };
-use crate::service::deployment::pods::{chance, up_to};
+use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::journal::ensure;
 use crate::sim::secs;
@@ -46,8 +47,13 @@ pub(super) async fn register(me: &Caller) -> Tried {
         matches!(it, Error::Recipe(RecipeError::TakenOver { .. }))
     })?;
     ensure(is_fenced, "a former holder is fenced", &former);
-    former.deregister().await?;
+    if chance(50) {
+        former.deregister().await?
+    } else {
+        drop(former)
+    }
     linger().await;
+    me.expect(!present.check_lost().await?, "a late removal spares a new registration", &present);
     present.update(&moved).await?;
     let listed = registry.instances(&me.own, "web").await?;
     me.expect(listed == [moved.clone()], "a registry lists the instances of one service", listed);
@@ -109,5 +115,50 @@ pub(super) async fn discover(me: &Caller) -> Tried {
         }
     }
     me.expect(!steady.check_lost().await?, "a late removal spares a new registration", &steady);
+    Ok(())
+}
+
+/// Watches many instances among foreign keys, and lets the update of a former one arrive late.
+pub(super) async fn crowd(me: &Caller) -> Tried {
+    const PROMISE: &str = "a registry reports each change of an instance";
+    let (db, stage) = WriteStage::open(me);
+    let registry = ServiceRegistry::new("services");
+    let session = Session::open(&db, 60).await?;
+    let [old, new] = ["old", "new"].map(|address| Instance::new("a", address));
+    for (service, name) in [("web/a", "b"), ("web", "a/b"), ("web", "")] {
+        let result = registry.register(&session, service, &Instance::new(name, "")).await;
+        ensure(result.is_err(), "a registry refuses invalid names", result);
+    }
+    let former = registry.register(&session, "web", &old).await?;
+    let renamed = former.update(&Instance::new("b", "")).await;
+    ensure(renamed.is_err(), "a registry refuses invalid names", &former);
+    let late = stage.catch("Txn", async { former.update(&old).await }).await?;
+    let lost = former.lost();
+    if chance(50) {
+        former.deregister().await?
+    } else {
+        drop(former)
+    }
+    let present = registry.register(&session, "web", &new).await?;
+    late.pass().await?;
+    // An empty value is an instance without an address.
+    let names = Vec::from_iter((0..pick(&[1, 15, 120])).map(|it: u32| format!("b{it:03}")));
+    let key = |name: &str| put(format!("services/web/{name}"), "").lease(session.lease());
+    names.iter().fold(db.txn().then(key("a/b")), |txn, it| txn.then(key(it))).commit().await?;
+    let mut all = vec![new.clone()];
+    all.extend(names.iter().map(|name| Instance::new(name, "")));
+    let listed = registry.instances(&db, "web").await?;
+    me.expect(listed == all, "a registry lists the instances of one service", listed);
+    stage.set_gaps(chance(50));
+    let mut changes = registry.watch(&db, "web")?;
+    let mut next = async || poll_fn(|context| changes.poll_next(context)).await.transpose();
+    for instance in all {
+        let seen = soon(me, PROMISE, next()).await?;
+        me.expect(seen == Some(InstanceChange::Joined(instance)), PROMISE, seen);
+    }
+    try_join!(keeps_waiting(me, lost), keeps_waiting(me, next()))?;
+    db.put(present.key().to_owned(), vec![0xff_u8]).await?;
+    let seen = soon(me, PROMISE, next()).await?;
+    me.expect(seen == Some(InstanceChange::Left(new)), PROMISE, seen);
     Ok(())
 }

@@ -1,16 +1,23 @@
 //! The client of a replica, whose route changes far more often than roles do.
 
+mod remote;
+
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::auth::Access;
+use quorate::error::RemoteError;
 use quorate::simulation::machine::{Route, Switch};
-use quorate::{Error, Range};
+use quorate::{Client, Error, Range, Watch, put};
 use quorate_types::ClusterId;
 use tokio::time::sleep;
-use tokio::try_join;
+use tokio::{join, try_join};
 
-use super::number_in;
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried};
+pub(super) use self::remote::reconnect;
+use super::staged_member::{MemberStage, StagedBackend};
+use super::{number_in, rest_of};
+use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::journal::ensure;
@@ -18,6 +25,16 @@ use crate::sim::{millis, secs};
 
 /// Ends its switch when the round is dropped.
 struct SwitchOwner(Arc<Switch>);
+
+impl SwitchOwner {
+    /// Sets a route to a new member with the keys of `db`.
+    fn lead_to(&self, db: &Client, stage: MemberStage) -> StagedBackend {
+        let (client, member) = StagedBackend::wrap(db);
+        member.enter(stage);
+        self.0.set_route(Some(Route::new(ClusterId::new(1), client, || false)));
+        member
+    }
+}
 
 impl Drop for SwitchOwner {
     fn drop(&mut self) {
@@ -73,6 +90,113 @@ pub(super) async fn pass_a_write(me: &Caller) -> Tried {
     me.within(AT_ONCE, "renewals and reads wait for no write", passing).await?;
     let (first, second) = try_join!(first, second)?;
     me.expect(first.header.revision < second.header.revision, "writes keep their order", second);
+    Ok(())
+}
+
+/// Leads requests of each kind to a member that lags or stops.
+pub(super) async fn fail_over(me: &Caller) -> Tried {
+    let owner = SwitchOwner(Switch::start(Default::default()).expect("a coroutine starts"));
+    let (db, near) = (owner.0.client(secs(10)), me.without_gaps());
+    let lead_to = |stage| owner.lead_to(&near, stage);
+    lead_to(MemberStage::Serving);
+    let mut watcher = db.watch(Watch::key("k0")).await?;
+    for stops in [chance(50), false, true] {
+        let writer = pick(&[&db, &near]);
+        let puts = (0..5).map(|it| put(format!("k{it}"), db.now().as_nanos().to_string()));
+        let seen = puts.fold(writer.txn(), |txn, it| txn.then(it)).commit().await?.header.revision;
+        let mut diff = db.diff("k", seen - 1, seen);
+        poll_fn(|context| diff.poll_next(context)).await.transpose()?;
+        let seen = if chance(50) { db.put("other", "").await?.header.revision } else { seen };
+        let member =
+            lead_to(if stops { MemberStage::Stopped } else { MemberStage::CutOff(seen - 1) });
+        let recovering = async {
+            sleep(millis(300)).await;
+            if stops {
+                drop(lead_to(MemberStage::Serving))
+            } else {
+                member.enter(MemberStage::Serving)
+            }
+            Ok(())
+        };
+        let forbidden =
+            db.restricted_to("a", Access::Read).restricted_to("", Access::Read).get("k0");
+        let calls = async {
+            try_join!(
+                db.range(pick(&[&Range::key("k0").local(), &Range::key("k0").at_least(1)]).clone()),
+                db.txn().then(Range::key("k0").local()).commit(),
+                async { is_refused(forbidden.await, Error::is_permission_denied) },
+                rest_of(|context| diff.poll_next(context)),
+                async { poll_fn(|context| watcher.poll_next(context)).await.transpose() },
+                recovering,
+            )
+        };
+        let (range, txn, is_denied, ..) =
+            me.within(secs(2), "queries outlast their route", calls).await?;
+        let least = range.header.revision.min(txn.header.revision);
+        ensure(least >= seen, "local reads never go back", (seen, range, txn));
+        ensure(is_denied, "a handle reaches only its keys", "a repeated read");
+    }
+    lead_to(MemberStage::Stopped);
+    let lost = db.put("k0", "").await;
+    me.expect(
+        matches!(lost, Err(Error::OutcomeUnknown)),
+        "the result of a write says what has become of it",
+        lost,
+    );
+    near.put("k0", "").await?;
+    lead_to(MemberStage::Silent);
+    let next = poll_fn(|context| watcher.poll_next(context));
+    let leaving = async {
+        sleep(millis(100)).await;
+        lead_to(MemberStage::Serving)
+    };
+    join!(me.within(secs(4), "queries outlast their route", next), leaving).0.transpose()?;
+    if chance(30) {
+        wait_twice(me, &owner, &near).await;
+    }
+    lose_history(me, &owner, &near).await
+}
+
+/// Lets a read wait for a route, and then for a quorum.
+async fn wait_twice(me: &Caller, owner: &SwitchOwner, near: &Client) {
+    owner.0.set_route(None);
+    let db = owner.0.client(secs(3));
+    let due = db.now() + millis(2_900);
+    let reading = async { (db.get("k0").await, db.now()) };
+    let routing = async {
+        sleep(secs(2)).await;
+        owner.lead_to(near, MemberStage::CutOff(1))
+    };
+    let ((result, ended), _) =
+        join!(me.within(secs(3), "a request ends at its timeout", reading), routing);
+    me.expect(ended >= due, "a request waits until its timeout", result);
+}
+
+/// Shows a client an earlier revision or another cluster.
+async fn lose_history(me: &Caller, owner: &SwitchOwner, near: &Client) -> Tried {
+    let db = owner.0.client(secs(10));
+    let is_lost = |it: &Error| matches!(it, Error::Remote(RemoteError::HistoryLost));
+    let promise = "a client ends when its history is lost";
+    owner.0.set_route(None);
+    if chance(40) {
+        owner.lead_to(near, MemberStage::SetBack);
+        let result = match me.env.random(0..3) {
+            0 => db.put("k0", "").await.map(drop),
+            1 => db.delete("k0").await.map(drop),
+            _ => db.txn().then(put("k0", "")).commit().await.map(drop),
+        };
+        me.expect(matches!(result, Err(Error::OutcomeUnknown)), promise, result);
+    } else {
+        let parked = db.get("k0");
+        if chance(50) {
+            owner.lead_to(near, MemberStage::SetBack);
+        } else {
+            owner.0.set_route(Some(Route::new(ClusterId::new(2), near.clone(), || false)));
+        }
+        ensure(is_refused(me.within(AT_ONCE, promise, parked).await, is_lost)?, promise, "a read");
+    }
+    owner.lead_to(near, MemberStage::Serving);
+    me.expect(is_refused(db.get("k0").await, is_lost)?, promise, "another read");
     Ok(())
 }
 

@@ -1,13 +1,20 @@
 //! Runners and groups of jobs, also through the shutdown of their replica.
 
+mod handlers;
+mod shutdowns;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
-use quorate::recipes::{Job, JobCounts, JobOptions, Jobs};
+use quorate::recipes::{Job, JobCounts, JobOptions, Jobs, WorkFault};
 use quorate::{Client, Error, Range, put_next};
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::handlers::treat_handlers;
+pub(in crate::service::deployment) use self::shutdowns::{WorkRelay, shut_down};
 use crate::exemptions::Exemption;
 use crate::service::Env;
 use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate};
@@ -57,6 +64,43 @@ pub(in crate::service::deployment) async fn serve(env: Env, db: Client) {
         }
     });
 }
+
+/// Awaits all parts of a round at once, up to the first error.
+pub(super) async fn all_of(parts: impl IntoIterator<Item: Future<Output = Tried>>) -> Tried {
+    let mut parts = Vec::from_iter(parts.into_iter().map(Box::pin));
+    poll_fn(|context| {
+        for index in (0..parts.len()).rev() {
+            if parts[index].as_mut().poll(context)?.is_ready() {
+                drop(parts.remove(index));
+            }
+        }
+        if parts.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    })
+    .await
+}
+
+/// Awaits `steps` beside a runner, whose end is an error.
+pub(in crate::service::deployment) async fn beside(
+    running: impl Future<Output = Tried>,
+    steps: impl Future<Output = Tried>,
+) -> Tried {
+    tokio::select! {
+        biased;
+        ended = running => ended.and(Err(Error::TimedOut)),
+        result = steps => result,
+    }
+}
+
+/// Checks the only problem of a client that was wrapped for one runner.
+pub(super) fn expect_problem(me: &Caller, db: &Client, is_expected: fn(&WorkFault) -> bool) {
+    let problems = db.work_report().problems();
+    let count = usize::from(db.backend().caller().is_application());
+    let is_right = problems.len() == count && problems.iter().all(|it| is_expected(&it.cause));
+    me.expect(is_right, "work that needs a person is reported", problems);
+}
+
+/// Longer than any round or episode.
+pub(in crate::service::deployment) const FOR_LONG: Duration = secs(36_000);
 
 pub(super) async fn take_turns(me: &Caller) -> Tried {
     let jobs = Jobs::<u8>::json(&me.own, "jobs");

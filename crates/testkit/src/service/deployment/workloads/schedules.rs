@@ -4,14 +4,16 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate::recipes::{MissedTicks, RecipeError, Schedule, Tick};
+use quorate::recipes::{MissedTicks, RecipeError, Schedule, Tick, WorkFault};
 use quorate::{Client, Error, Range, add, create_revision};
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
-use crate::service::deployment::caller::{Caller, Tried, is_refused};
+use super::runners::{FOR_LONG, all_of, beside, expect_problem};
+use crate::service::deployment::caller::{Caller, SLACK, Tried, is_refused, unique};
 use crate::service::deployment::pods::{chance, pick, up_to};
 use crate::service::deployment::unreliable::UnreliableBackend;
+use crate::service::executor::now;
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
 
@@ -114,6 +116,108 @@ pub(super) async fn run_hindered(me: &Caller) -> Tried {
     let ticks = ticks.take();
     me.expect(ticks[0] == ticks[1] && ticks[1] < ticks[2], "only a failed tick runs again", ticks);
     Ok(())
+}
+
+/// Knows the very tick that is due after an absence, a change of the interval, and failures.
+pub(super) async fn keep_time(me: &Caller) -> Tried {
+    use MissedTicks::{RunAll, RunLatest, SkipAfter};
+    let skip = SkipAfter(millis(2_500));
+    let absences = [(RunAll, 8_300, 4), (RunLatest, 8_300, 8), (skip, 8_300, 8), (skip, 6_900, 8)];
+    let absences = absences.map(|(rule, away, due)| miss(me, rule, millis(away), secs(due)));
+    let failures = [RunAll, RunLatest].map(|rule| back_off(me, rule));
+    try_join!(all_of(absences), all_of(failures), change_interval(me), give_up(me)).map(drop)
+}
+
+/// Completes the tick that follows `last`, or else this call. Returns its time.
+async fn complete_next(
+    me: &Caller,
+    schedule: &Schedule,
+    gap: Duration,
+    last: Option<SystemTime>,
+) -> Tried<SystemTime> {
+    let asked = SystemTime::now();
+    let tick = me.within(gap + SLACK, "a schedule ticks", schedule.next()).await?;
+    let (after, until) = last.map_or((asked - CLOCK_ERROR, asked + SLACK), |it| (it, it));
+    let is_right = after < tick.time() && tick.time() <= until + gap;
+    me.expect(is_right, "an interval counts from its first use", (&tick, gap, last, asked));
+    tick.complete().await.map(|()| tick.time())
+}
+
+/// Stays away after a tick. Both times count from that.
+async fn miss(me: &Caller, rule: MissedTicks, away: Duration, due: Duration) -> Tried {
+    let name = unique().to_string();
+    let schedule = || Schedule::every(&me.own, &name, secs(4)).missed(rule);
+    let last = complete_next(me, &schedule(), secs(4), None).await?;
+    sleep(away.saturating_sub(last.elapsed().unwrap_or_default())).await;
+    let tick = me.within(secs(2), "a schedule ticks", schedule().next()).await?;
+    let found = (rule, away, last, &tick);
+    me.expect(tick.time() == last + due, "the rule decides which missed tick runs", found);
+    Ok(())
+}
+
+async fn change_interval(me: &Caller) -> Tried {
+    let every = |gap| Schedule::every(&me.own, "changed", gap).missed(MissedTicks::RunAll);
+    let (old_gap, gap) = (millis(600), millis(pick(&[300, 700])));
+    let old = every(old_gap);
+    complete_next(me, &old, old_gap, None).await?;
+    sleep(SLACK).await;
+    complete_next(me, &every(gap), gap, None).await?;
+    // A version is rolled back before its first tick.
+    drop(timeout(secs(2), every(FOR_LONG * 100_000).next()).await);
+    let last = complete_next(me, &every(gap), gap, None).await?;
+    sleep(SLACK).await;
+    let last = complete_next(me, &every(gap), gap, Some(last)).await?;
+    complete_next(me, &old, old_gap, Some(last)).await?;
+    me.own.delete("changed/last").await?;
+    complete_next(me, &old, old_gap, None).await.map(drop)
+}
+
+/// Fails each call of a task but the third one under `RunAll`.
+async fn back_off(me: &Caller, rule: MissedTicks) -> Tried {
+    let (db, _) = UnreliableBackend::wrap(&me.own);
+    let schedule = Schedule::every(&db, unique().to_string(), INTERVAL).missed(rule);
+    let (calls, runs_all) = (RefCell::new(Vec::new()), rule == MissedTicks::RunAll);
+    let running = schedule.claim_timeout(secs(3)).runner().timeout(millis(500));
+    let running = running.run(async |tick: &Tick| {
+        calls.borrow_mut().push((seconds(tick), now()));
+        let count = calls.borrow().len();
+        match count {
+            1 if runs_all => db.after(FOR_LONG).await,
+            3 if runs_all => Ok(()),
+            _ => Err(Error::NoLeader),
+        }
+    });
+    beside(running, async {
+        while calls.borrow().len() < 5 && me.is_calm() {
+            let count = calls.borrow().len();
+            let goes_on = async || Ok(calls.borrow().len() > count || !me.is_calm());
+            me.until(secs(5), "a schedule ticks", goes_on).await?;
+        }
+        if !runs_all {
+            expect_problem(me, &db, |it| matches!(it, WorkFault::Failing(1..)));
+        }
+        Ok(())
+    })
+    .await?;
+    let calls = calls.take();
+    let steps = if runs_all { [(0, 2_500), (0, 4_000), (2, 0), (0, 2_000)] } else { [(2, 0); 4] };
+    let is_right = calls.windows(2).zip(steps).all(|(pair, (step, wait_ms))| {
+        pair[1].0 == pair[0].0 + step && pair[1].1 + CLOCK_ERROR >= pair[0].1 + millis(wait_ms)
+    });
+    me.expect(is_right, "a failed tick backs off, and delays others only by rule", (rule, calls));
+    Ok(())
+}
+
+/// Drops a call whose claim is in flight.
+async fn give_up(me: &Caller) -> Tried {
+    let (distant, backend) = UnreliableBackend::at_distance(&me.own, millis(300));
+    let schedule = |db| Schedule::every(db, "dropped", secs(1)).missed(MissedTicks::RunAll);
+    let last = complete_next(me, &schedule(&me.own), secs(1), None).await?;
+    let mut next = schedule(&distant).next();
+    while !backend.has_writes() && timeout(millis(200), &mut next).await.is_err() {}
+    drop(next);
+    sleep(secs(1)).await;
+    complete_next(me, &schedule(&me.own), secs(1), Some(last)).await.map(drop)
 }
 
 fn seconds(tick: &Tick) -> u64 {

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use quorate::recipes::{Assignment, RecipeError, Shard, ShardRoute, Shards};
 use quorate::{Client, Error, Range, delete, put, range};
+use quorate_kv_api::KvError;
 use tokio::time::sleep;
+use tokio::try_join;
 
-use super::number_in;
+use super::staged_writes::{WriteStage, soon};
+use super::{keeps_waiting, number_in};
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate, unique,
 };
@@ -15,7 +18,7 @@ use crate::service::deployment::pods::{chance, pick};
 use crate::service::deployment::unreliable::UnreliableBackend;
 use crate::service::executor::now;
 use crate::service::journal::ensure;
-use crate::sim::secs;
+use crate::sim::{millis, secs};
 
 /// Returns the tokens of the shards of each replica, once they are spread evenly.
 async fn spread(me: &Caller, replicas: &[&Shards], limit: Duration) -> Tried<Vec<BTreeSet<i64>>> {
@@ -136,7 +139,7 @@ async fn leave_slowly(me: &Caller, shards: Shards) -> Tried {
         }
         Ok(())
     };
-    tokio::try_join!(shards.leave(), working)?;
+    try_join!(shards.leave(), working)?;
     let next = me.within(AT_ONCE, "a replica that has left gets no shard", shards.next()).await?;
     ensure(next.is_none(), "a replica that has left gets no shard", next);
     Ok(())
@@ -163,6 +166,104 @@ pub(super) async fn contend(me: &Caller) -> Tried {
         }
     }
     shards.leave().await
+}
+
+/// Plays the rarer ways in which shards move.
+pub(super) async fn rearrange(me: &Caller) -> Tried {
+    tokio::join!(tolerate(move_late(me)), tolerate(pass_singleton(me)), tolerate(shut_down(me)));
+    Ok(())
+}
+
+async fn next_shard(me: &Caller, shards: &Shards) -> Tried<Shard> {
+    soon(me, "a replica learns of each shard", shards.next()).await?.ok_or(Error::TimedOut)
+}
+
+/// Lets the requests that give and take a shard arrive when it has another owner.
+async fn move_late(me: &Caller) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let join = |db, name| Assignment::new(db, "shards", 2).join(name);
+    let first = join(&db, "first").await?;
+    next_shard(me, &first).await?;
+    next_shard(me, &first).await?;
+    let (mut give, second) = try_join!(stage.next("Txn"), join(&stage.direct, "second"))?;
+    give.respond(Err(Error::OutcomeUnknown));
+    next_shard(me, &second).await?;
+    let (mut take, ()) = try_join!(stage.next("Txn"), second.leave())?;
+    take.respond(Err(KvError::NoSpace.into()));
+    sleep(millis(100)).await;
+    let failure = first.failure();
+    next_shard(me, &first).await?;
+    let third = join(&stage.direct, "third").await?;
+    let shard = next_shard(me, &third).await?;
+    try_join!(give.apply(), take.apply())?;
+    drop(third.clone());
+    try_join!(keeps_waiting(me, shard.revoked()), keeps_waiting(me, first.next()))?;
+    let is_right = failure.is_some() && first.failure().is_none();
+    me.expect(is_right, "a replica reports a failure while it lasts", failure);
+    Ok(())
+}
+
+/// Moves a singleton away from an owner that is cut off, and back from one that keeps it too long.
+async fn pass_singleton(me: &Caller) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let join = |db: &Client, name, handover| {
+        let assignment = Assignment::singleton(&db.with_timeout(secs(3)), "single");
+        assignment.ttl_seconds(3).handover_timeout(handover).join(name)
+    };
+    let first = join(&db, "first", AT_ONCE).await?;
+    let old = next_shard(me, &first).await?;
+    let second = join(&stage.direct, "second", secs(7)).await?;
+    stage.cut(millis(3_500));
+    soon(me, "a shard is revoked before it moves", old.revoked()).await?;
+    sleep(secs(2)).await;
+    let kept = next_shard(me, &second).await?;
+    keeps_waiting(me, kept.revoked()).await?;
+    let leaving = second.leave();
+    let route = second.route("key").await?;
+    let is_right = matches!(&route, ShardRoute::There(it) if &**it == "first");
+    me.expect(is_right, "a route waits while its shard moves", route);
+    soon(me, "a replica that has left gets no shard", leaving).await?;
+    let new = next_shard(me, &first).await?;
+    me.expect(new.token() > kept.token(), "a former owner is fenced", (new, kept));
+    Ok(())
+}
+
+/// Stops the work of the only replica, as its shutdown does, and then lets another one join.
+async fn shut_down(me: &Caller) -> Tried {
+    let (db, stage) = WriteStage::open(me);
+    let count = if chance(15) { 260 } else { pick(&[3, 12, 17]) };
+    let assignment = |db| Assignment::new(db, "shards", count).handover_timeout(secs(30));
+    let first = assignment(&db).join("first").await?;
+    for _ in 0..count {
+        next_shard(me, &first).await?;
+    }
+    let ShardRoute::Here(kept) = first.route("123456789").await? else {
+        return Err(Error::TimedOut);
+    };
+    let numbers = [Some(kept.number()), first.owned("123456789").map(|it| it.number())];
+    let is_right =
+        numbers == [Some(0xE306_9283 % count); 2] && first.all_owned().len() == count as usize;
+    me.expect(is_right, "the shard of a key follows from its checksum", numbers);
+    if count > 100 {
+        drop(kept);
+        return first.leave().await;
+    }
+    let deadline = now() + secs(8);
+    db.stop_work(db.runtime().now() + secs(8));
+    keeps_waiting(me, kept.revoked()).await?;
+    let second = assignment(&stage.direct).join("second").await?;
+    soon(me, "a shard is revoked before it moves", kept.revoked()).await?;
+    sleep(millis(500)).await;
+    let waits = is_held(&db, &kept).await? && db.has_work();
+    me.expect(waits, "a revoked shard stays while its owner keeps it", &kept);
+    let kept = chance(50).then_some(kept);
+    if kept.is_some() {
+        sleep(deadline.saturating_sub(now())).await;
+    }
+    for _ in 0..count {
+        next_shard(me, &second).await?;
+    }
+    me.until(AT_ONCE, "a shutdown ends with the handover", async || Ok(!db.has_work())).await
 }
 
 const COUNT: u32 = 7;

@@ -1,18 +1,23 @@
 //! Permissions, limits and the history.
 
+mod repairs;
+
+use std::future::poll_fn;
+
 use quorate::auth::{Access, Permission};
 use quorate::history::Keys;
 use quorate::recipes::{Barrier, Job, Jobs, Mutex, Session};
-use quorate::{Client, Error, Range, Watch, add, delete, put};
+use quorate::{Client, Error, Range, Watch, add, delete, nested, put, value};
 use quorate_kv_api::{KvError, PrefixLimits};
 use tokio::time::sleep;
 use tokio::{join, try_join};
 
+pub(super) use self::repairs::revisit;
 use super::rest_of;
 use crate::service::deployment::caller::{
     AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique,
 };
-use crate::service::deployment::pods::chance;
+use crate::service::deployment::pods::{chance, pick};
 use crate::service::journal::ensure;
 use crate::sim::secs;
 
@@ -34,6 +39,8 @@ pub(super) async fn restrict(me: &Caller) -> Tried {
             counted.map(drop),
             reader.put("a/key", "").await.map(drop),
             reader.get("b").await.map(drop),
+            reader.watch(Watch::prefix("a").from_revision(pick(&[0, 1]))).await.map(drop),
+            reader.restricted_to("", Access::ReadWrite).delete("a/key").await.map(drop),
         ];
         for result in permitted.map(|_| results)? {
             ensure(is_denied(result)?, "a handle reaches only its keys", &name);
@@ -65,8 +72,45 @@ pub(super) async fn limit(me: &Caller) -> Tried {
             .map_err(|it| if is_limited(&it) { Error::Overloaded } else { it })?;
         linger().await;
     }
+    me.own.set_limits("a/", PrefixLimits::default().keys(2).watches(1)).await?;
+    let is_counted = async || {
+        let watch = || me.own.watch(Watch::key("a/1"));
+        is_refused(try_join!(watch(), watch()), is_limited)
+    };
+    me.until(secs(3), "a prefix keeps its limits", is_counted).await?;
     me.own.remove_limits("a/").await?;
     me.own.put("a/3", "").await.map(drop)
+}
+
+/// Makes requests of each kind in a namespace that has neighbours.
+pub(super) async fn confine(me: &Caller) -> Tried {
+    let outer = me.without_gaps();
+    let db = outer.namespaced("hidden/");
+    let lease = db.lease_grant(600).await?.id;
+    let mut watcher = db.watch(Watch::all().prev_kv()).await?;
+    db.set_limits("k", PrefixLimits::default()).await?;
+    let puts =
+        ["hidden.", "hidden/k1", "hidden/k2", "hidden0long"].map(|it| put(it, "1").lease(lease));
+    puts.into_iter().fold(outer.txn(), |txn, it| txn.then(it)).commit().await?;
+    let mut keys = db.lease_time_to_live(lease, true).await?.keys;
+    keys.sort();
+    let usage = db.list_usage("").await?;
+    let is_right = keys == ["k1", "k2"] && usage.iter().map(|it| &it.prefix).eq(["k"]);
+    ensure(is_right, "a namespace shows only its keys, without its prefix", (keys, usage));
+    let replaced = db.put_with(put("k1", "2").prev_kv()).await?;
+    let inner = db.txn().when(value("k1").equals("2")).then(put("k1", "3").prev_kv());
+    let txn = db.txn().then(nested(inner.then(delete("k2").prev_kv()))).then(Range::all());
+    let done = if chance(50) { txn.then(add("k3", 1)) } else { txn }.commit().await?;
+    let deleted = db.delete_with(delete("k1").prev_kv()).await?;
+    let events = poll_fn(|context| watcher.poll_next(context)).await.transpose()?;
+    let is_right = deleted.prev_kvs.iter().map(|it| &it.value).eq(["3"]);
+    let shown = format!("{replaced:?} {done:?} {deleted:?} {events:?}");
+    ensure(
+        is_right && !shown.contains("hidden"),
+        "a namespace shows only its keys, without its prefix",
+        shown,
+    );
+    db.remove_limits("k").await
 }
 
 /// Runs a job with one attempt, whose handler needs more room than its prefix has at first.

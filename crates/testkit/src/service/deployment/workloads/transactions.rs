@@ -1,5 +1,7 @@
 //! Closures that contend, and idempotency keys.
 
+mod programs;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -12,6 +14,7 @@ use quorate_kv_api::extended::parse_number;
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::programs::run_programs;
 use super::number_in;
 use crate::service::deployment::caller::{
     Caller, Tried, abandon, is_refused, linger, perhaps_dropped, some_time, unique,
@@ -32,10 +35,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
     let db = pick(&[&me.db, &me.own]);
     for _ in 0..4 {
         let call = async || perhaps_dropped(15, 5, change(me, db)).await.unwrap_or(Ok(()));
-        me.within(secs(30), "each transaction gets its turn", async {
-            try_join!(call(), call(), call())
-        })
-        .await?;
+        me.within(secs(30), TURN, async { try_join!(call(), call(), call()) }).await?;
         linger().await;
     }
     Ok(())
@@ -265,3 +265,101 @@ pub(super) async fn take_the_last(me: &Caller) -> Tried {
     }
     Ok(())
 }
+
+/// Lets a closure stall in its turn, and a distant process contend with a busy one.
+pub(super) async fn take_turns(me: &Caller) -> Tried {
+    let count = |db: &Client| db.transact(async |tx| tx.add(add("hot", 1)).await);
+    let (far, _) = UnreliableBackend::at_distance(&me.own, millis(100));
+    let (attempts, is_passed) = (Cell::new(0), Cell::new(false));
+    let stalling = pick(&[&me.own, &far]).transact(async |tx| {
+        let sum = tx.add(add("hot", 1)).await?;
+        if attempts.replace(attempts.get() + 1) < 2 {
+            count(&me.own).await?;
+        }
+        while attempts.get() > 2 && !is_passed.get() {
+            sleep(millis(100)).await;
+        }
+        Tried::Ok(sum)
+    });
+    let passing = async {
+        me.until(secs(10), TURN, async || Ok(attempts.get() > 2)).await?;
+        let done = me.within(secs(6), TURN, count(&me.own)).await;
+        is_passed.set(true);
+        done
+    };
+    let (last, first) = try_join!(stalling, passing)?;
+    ensure(last.value > first.value, "transactions are serializable", (first, last));
+    let busy = async {
+        loop {
+            count(&me.own).await?;
+            sleep(millis(30)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        failed = busy => failed,
+        done = me.within(secs(8), TURN, count(&far)) => done.map(drop),
+    }
+}
+
+/// Checks what counts as the same request, and as its result.
+pub(super) async fn repeat(me: &Caller) -> Tried {
+    let db = &me.own;
+    let [old, new] = [r#"{"a":[{"x":1}],"b":2}"#, r#"{"b":2,"a":[{"y":null,"x":1}],"c":null}"#];
+    let [one, same] = pick(&[[old, new], [new, old]]);
+    let call = async |db: &Client, prefix: &'static str, request: &str, result: Option<i64>| {
+        let request = serde_json::from_str::<serde_json::Value>(request).ok();
+        let key = IdempotencyKey::new("call").under(prefix);
+        db.transact_once(key, request, async |_| result.ok_or(Error::from(KvError::EmptyKey))).await
+    };
+    let failed = call(db, "p/", one, None).await;
+    let has_failed = is_refused(failed, |it| matches!(it, Error::Refused(KvError::EmptyKey)))?;
+    let both = [call(db, "p/", one, Some(1)).await?, call(db, "p/", same, Some(2)).await?];
+    ensure(has_failed && both[0] == both[1], "a repetition gets the first result", both);
+    let [left, right] = ["a", "b"].map(|it| db.restricted_to(it, Access::ReadWrite));
+    for (db, prefix, own) in [(db, "q/", 3), (&left, "p/", 4), (&right, "p/", 5)] {
+        let value = call(db, prefix, one, Some(own)).await?.value;
+        ensure(value == own, "callers and prefixes have their own results", (own, value));
+    }
+    let mut first = None;
+    for json in [one, same] {
+        // The options of each put must stay with it, in both branches and at any depth.
+        let inner = db.txn().when(create_revision("absent").greater(0)).then(put("x", "9"));
+        let txn = db.txn().when(create_revision("absent").equals(0));
+        let txn = txn.when(create_revision("stock").greater(0));
+        let txn = txn.then(add("x", 9)).then(put("y", json)).or_else(put("n/a", "1"));
+        let txn = txn.or_else(inner.or_else(add("n/b", 2))).or_else(add("n/c", 3));
+        let done = txn.run_once("branch").await?;
+        let sale = db.txn().then(add("stock", -1).at_least(0)).run_once("sale").await;
+        let is_kept = is_refused(sale, is_unmet)?
+            && (done.succeeded, done.failed_comparison) == (false, Some(1))
+            && done.is_repeated == first.is_some()
+            && *first.get_or_insert(done.header.revision) == done.header.revision;
+        ensure(is_kept, "a failed comparison and a refused addition are results", done);
+        db.put("stock", "5").await?;
+    }
+    let found = db.list(Range::prefix("n/")).await?;
+    let is_right = found.iter().map(|it| number_in(Some(it))).eq(1..=3);
+    ensure(is_right, "a transaction applies the operations of one branch", found);
+    reach_limits(db).await
+}
+
+async fn reach_limits(db: &Client) -> Tried {
+    let count = pick(&[129, 1_000, 1_001]);
+    let large = db.transact(async |tx| {
+        (0..=count).for_each(|it| tx.write(delete((it % count).to_string())));
+        Ok(())
+    });
+    let is_large = |it: &Error| matches!(it, Error::Refused(KvError::TooManyOperations { .. }));
+    let is_exact = is_refused(large.await, is_large)? == (count > 1_000);
+    ensure(is_exact, "a closure may write 1,000 keys", count);
+    let early = || {
+        let inner = db.txn().then(Range::key("any").at_least(1 << 50));
+        db.with_timeout(millis(300)).txn().then(inner).then(put("early", ""))
+    };
+    let sent = tokio::join!(early().commit(), early().run(), early().run_once("early"));
+    ensure(db.get("early").await?.is_none(), "a transaction waits for its least revision", sent);
+    Ok(())
+}
+
+const TURN: &str = "each transaction gets its turn";
