@@ -73,15 +73,15 @@ impl Caller {
         let begun = now();
         let mut future = pin!(future);
         loop {
-            let result = timeout(limit + SLACK, &mut future).await;
+            let result = woken_within(limit + SLACK, &mut future).await;
             let is_overdue = self.is_calm()
                 || now() > CALM_SINCE.get().max(begun).saturating_add(limit + RECOVERY_TIME);
             ensure(
-                result.is_ok() || !is_overdue,
+                result.is_some() || !is_overdue,
                 promise,
                 format_args!("nothing for {:?}", now() - begun),
             );
-            if let Ok(result) = result {
+            if let Some(result) = result {
                 return result;
             }
         }
@@ -102,6 +102,15 @@ impl Caller {
             Ok(())
         };
         self.within(limit + interval, promise, looking).await
+    }
+}
+
+/// Returns `None` after `limit`. A last poll, as that of `timeout`, would hide a missing wake-up.
+pub(super) async fn woken_within<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = sleep(limit) => None,
+        result = future => Some(result),
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::service::deployment::caller::{Caller, SLACK, Tried, unique};
+use crate::service::deployment::caller::{Caller, SLACK, Tried, unique, woken_within};
 use crate::service::deployment::intercept::{InnerBackend, Interceptor};
 use crate::service::executor::now;
 use crate::sim::millis;
@@ -139,8 +139,8 @@ pub(super) async fn soon<T>(
     promise: &'static str,
     call: impl Future<Output = Tried<T>>,
 ) -> Tried<T> {
-    let result = timeout(STEPS_TIME_MAX, call).await;
-    me.expect(result.is_ok(), promise, std::any::type_name::<T>());
+    let result = woken_within(STEPS_TIME_MAX, call).await;
+    me.expect(result.is_some(), promise, std::any::type_name::<T>());
     result.unwrap_or(Err(Error::TimedOut))
 }
 
