@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use self::arrival::{ArrivalQueue, CALL_WINDOW};
+use self::arrival::ArrivalQueue;
 use crate::metrics::{CountedCall, GatewayMetrics};
 use crate::{publication, refusal};
 
@@ -107,7 +107,7 @@ impl CallLimits {
     /// is no leader if its client requires one.
     pub(crate) async fn supervise<Reply: Future<Output = Response<Body>>>(
         self: Arc<Self>,
-        request: Request<Body>,
+        mut request: Request<Body>,
         reply: impl FnOnce(Request<Body>) -> Reply,
     ) -> Response<CallBody> {
         let mut call = self.metrics.start(request.uri().path(), request.headers());
@@ -118,9 +118,8 @@ impl CallLimits {
             let uri = request.uri().clone();
             let timeout = request.headers().get("grpc-timeout").and_then(|it| it.to_str().ok());
             let timeout = timeout.and_then(parse_timeout);
-            let has_own_window = request.extensions().get::<ArrivalQueue>().is_some();
             let reply = async {
-                match self.begin(uri.path(), wants_leader, has_own_window).await {
+                match self.begin(&mut request, wants_leader).await {
                     Ok(()) => reply(request).await,
                     Err(refused) => refused.into_http(),
                 }
@@ -146,20 +145,15 @@ impl CallLimits {
     }
 
     /// Waits until a call may start. Calls about the member itself start immediately.
-    async fn begin(
-        &self,
-        path: &str,
-        wants_leader: bool,
-        has_own_window: bool,
-    ) -> Result<(), Status> {
+    async fn begin(&self, request: &mut Request<Body>, wants_leader: bool) -> Result<(), Status> {
+        let path = request.uri().path();
         let is_early = !self.host.is_published() && !OF_THE_MEMBER.contains(&path);
         let waits = || is_early || wants_leader && self.host.leaderless_for().is_some();
-        // Meanwhile a write may fill its window.
-        let is_counted = has_own_window && large_request::is_write(path) && waits();
-        let mut account = is_counted.then(|| self.host.request_account());
-        if account.as_mut().is_some_and(|it| !it.receive_beginning(CALL_WINDOW as usize)) {
-            return Err(refusal::status(quorate::Error::Overloaded));
-        }
+        let has_own_window = request.extensions().get::<ArrivalQueue>().is_some();
+        let _account = match has_own_window && large_request::is_write(path) && waits() {
+            true => Some(Box::pin(arrival::count_unread(request.body_mut(), &self.host)).await?),
+            false => None,
+        };
         if is_early {
             publication::published(&self.host).await;
         }

@@ -3,10 +3,16 @@
 //! With HTTP/2 that needs a small window for each call, and one for the connection that the
 //! waiting calls cannot fill. So only the gateway's own server has this queue.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
+use http_body_util::{BodyStream, StreamBody};
 use quorate::gateway::GatewayHost;
+use quorate::simulation::RequestAccount;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+use tonic::body::Body;
 
 /// The queue of all connections. It is an extension of their requests.
 #[derive(Clone)]
@@ -34,6 +40,11 @@ impl ArrivalQueue {
         Self { turn: Arc::default(), ..self }
     }
 
+    /// Returns whether another call of this connection waits.
+    pub(super) fn has_waiter(&self) -> bool {
+        self.turn.try_lock().is_err()
+    }
+
     /// Returns a window of which waiting calls leave half to renewals and other small ones.
     pub(crate) fn connection_window(&self) -> u32 {
         2 * self.waiting_size_max
@@ -44,6 +55,22 @@ impl ArrivalQueue {
         let count = size.min((self.waiting_size_max / PARTS) as usize) as u32;
         let _turn = self.turn.lock().await;
         self.permits.acquire_many_owned(count).await.expect("the semaphore is never closed")
+    }
+}
+
+/// Counts what can arrive of a gRPC call that waits before it is read.
+pub(super) async fn count_unread(
+    body: &mut Body,
+    host: &GatewayHost,
+) -> Result<RequestAccount, Status> {
+    let mut frames = BodyStream::new(std::mem::take(body)).peekable();
+    let first = Pin::new(&mut frames).peek().await.and_then(|it| it.as_ref().ok()?.data_ref());
+    let stated = first.and_then(|it| it.get(1..)?.first_chunk().copied()).map(u32::from_be_bytes);
+    *body = Body::new(StreamBody::new(frames));
+    let mut account = host.request_account();
+    match account.receive_beginning(stated.unwrap_or(u32::MAX).min(CALL_WINDOW) as usize) {
+        true => Ok(account),
+        false => Err(crate::refusal::status(quorate::Error::Overloaded)),
     }
 }
 
@@ -64,6 +91,19 @@ mod tests {
     use quorate::{ByteSize, Config, MemoryData, Node};
 
     use super::*;
+
+    #[test]
+    fn an_unread_call_counts_with_its_size_up_to_its_window() {
+        let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
+        let host = node.operator().into();
+        for (start, size) in [("\0\0\0\0\x03abc", 3), ("\0\0\x10\0\0abc", 65_535)] {
+            let mut body = Body::new(start.to_owned());
+            let _account = count_unread(&mut body, &host).now_or_never().unwrap().unwrap();
+            assert_eq!(node.metrics().requests_size, size);
+            let read = http_body_util::BodyExt::collect(body).now_or_never().unwrap();
+            assert_eq!(read.unwrap().to_bytes(), start);
+        }
+    }
 
     #[test]
     fn only_little_memory_needs_a_queue_in_which_connections_take_turns() {

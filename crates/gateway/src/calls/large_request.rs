@@ -113,7 +113,13 @@ impl ReceivedRequest {
     ) -> Result<(), ReceiveFailure<E>> {
         let account = self.account.get_or_insert_with(|| host.request_account());
         let received_size = size.min(self.bytes.size() + CALL_WINDOW as usize);
-        if version >= Version::HTTP_2 && !account.receive_beginning(received_size) {
+        // One connection must not take the room in which the others queue.
+        let receive = if queue.has_waiter() {
+            RequestAccount::receive_beginning
+        } else {
+            RequestAccount::receive
+        };
+        if version >= Version::HTTP_2 && !receive(account, received_size) {
             return Err(ReceiveFailure::Overloaded);
         }
         let permit = tokio::time::timeout(host.timeout(), queue.clone().enter(size)).await;
@@ -136,6 +142,7 @@ impl ReceivedRequest {
     /// Counts a request that has arrived. One of HTTP/1 has had its wait, and is not refused now.
     fn whole<E>(mut self, version: Version, host: &GatewayHost) -> Result<Self, ReceiveFailure<E>> {
         let size = self.bytes.size();
+        self.permit = self.permit.map(|mut whole| whole.split(size).unwrap_or(whole));
         if self.account.is_none()
             && size >= COUNTED_SIZE_MIN
             && !self.account.insert(host.request_account()).receive(size)
