@@ -339,7 +339,7 @@ impl Node {
         self.end(false);
     }
 
-    /// Closes the member. After `timeout` it waits only for its disk.
+    /// Closes the member. After `timeout` it waits for no peer or client.
     pub(crate) fn close_within(self, timeout: Duration) -> Result<(), Error> {
         let member = Arc::downgrade(self.member());
         let mut closing = self.close();

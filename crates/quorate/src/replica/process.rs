@@ -219,6 +219,11 @@ impl Shared {
         left.saturating_sub(FLUSH_TIME.min(self.grace_period / 10))
     }
 
+    /// Returns the part of that for what is in flight.
+    fn time_to_drain(&self) -> Duration {
+        DRAIN_TIMEOUT.min(self.time_to_close() / 2)
+    }
+
     /// Returns how the replica stops if its last handle is dropped, as when `main` fails.
     pub(crate) fn mode_of_drop(&self) -> StopMode {
         let now = self.client.now();
@@ -367,7 +372,7 @@ impl Runner {
             shared.pause();
         };
         if supervisor.note().is_restoring {
-            host.end_restore(DRAIN_TIMEOUT);
+            host.end_restore(shared.time_to_drain());
         }
         let closed = end_member(&mut host, is_killed, &shared);
         failure.or(shared.switch.failure()).map_or(closed, Err)
@@ -479,11 +484,7 @@ impl Runner {
 
 /// Closes the member after its requests, or kills it. No wait for others outlasts the grace period.
 fn end_member(host: &mut ProcessHost, is_killed: bool, shared: &Shared) -> Result<(), Error> {
-    let node = host.take_node(if is_killed {
-        Duration::ZERO
-    } else {
-        DRAIN_TIMEOUT.min(shared.time_to_close())
-    });
+    let node = host.take_node(if is_killed { Duration::ZERO } else { shared.time_to_drain() });
     host.stop_listening();
     match node {
         Some(node) if !is_killed => node.close_within(shared.time_to_close()),

@@ -216,7 +216,9 @@ impl ReplicaHost for ProcessHost {
             self.shared.state.lock().readiness.is_ready() && !self.routes.has_left_member();
         MACHINE.get().into_iter().for_each(|machine| machine.note_close(is_in_use));
         // The supervisor has seen the cause if the member has stopped.
-        let _stopped = self.take_node(Duration::ZERO).map(|node| node.close().wait());
+        let _stopped = self
+            .take_node(Duration::ZERO)
+            .map(|node| node.close_within(self.shared.time_to_close()));
     }
 
     fn put_aside(&mut self, is_kept: bool) -> Result<(), String> {
