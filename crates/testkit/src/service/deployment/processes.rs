@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use quorate::error::{RemoteError, StopCause};
 use quorate::replicas::Readiness;
@@ -11,7 +12,7 @@ use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::caller::{Caller, perhaps_dropped, tolerate};
-use super::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
+use super::conditions::{CALM_SINCE, IDLE_UNTIL, IS_WORKING, is_calm_since};
 use super::ledger::{self, ledger};
 use super::pods::{pick, up_to, wanted};
 use super::roles::{ARE_VOTERS_DUE, VOTERS};
@@ -180,8 +181,9 @@ async fn repeat(env: Env, db: Client, workload: &Workload) {
         CALLERS.with_borrow_mut(|callers| callers.push(Rc::downgrade(&running)));
         env.reached(format!("begins {name}"));
         perhaps_dropped(10, 40, tolerate(round(&Caller::new(env, &db, workload.name, name)))).await;
-        // A long run would otherwise spend its time on the shortest rounds.
-        let pause = (now() / 6).clamp(secs(1), secs(10));
+        // A long run would otherwise spend its calm time on the shortest rounds.
+        let longest = secs(if CALM_SINCE.get() == Duration::MAX { 1 } else { 10 });
+        let pause = (now() / 6).clamp(secs(1), longest);
         sleep(up_to(pause + IDLE_UNTIL.get().saturating_sub(now()).min(secs(900)))).await;
     }
 }

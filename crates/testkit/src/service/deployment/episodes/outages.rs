@@ -228,6 +228,9 @@ pub(super) async fn stay_away() {
 }
 
 pub(super) async fn restart_all() {
+    wanted().for_each(pods::kill);
+    pause(secs(3)).await;
+    roles::settle().await;
     let voters = voter_pods();
     let signalled = now();
     wanted().for_each(pods::signal);
@@ -243,9 +246,6 @@ pub(super) async fn restart_all() {
             ensure(is_led, "no vote moves to a high ordinal when all pods stop", voters);
         }
     }
-    pause(secs(3)).await;
-    roles::settle().await;
-    wanted().for_each(pods::kill);
     pause(secs(3)).await;
 }
 
