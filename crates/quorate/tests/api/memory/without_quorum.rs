@@ -23,6 +23,10 @@ fn last_member_reports_what_it_knows_about_the_cluster() {
     }
     let [last, second, third] = nodes;
     let client = last.client().with_timeout(NEVER);
+    // The records change until the leader has registered each member.
+    while client.members().wait().unwrap().members.iter().any(|it| it.version == 0) {
+        client.after(Duration::from_millis(10)).wait().unwrap();
+    }
     let before = client.known_members().wait().unwrap();
     assert_eq!((before.members.len(), before.is_current), (3, true));
     second.kill();
