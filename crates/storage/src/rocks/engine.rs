@@ -255,12 +255,16 @@ impl OpenEngine {
         self.persist(unflushed, Generation::wait_until_writable)?;
         // Earlier batches must not be lost in a crash that these changes survive.
         self.flush(unflushed)?;
+        let size = || ops.iter().map(|op| op.size() as u64).sum();
         // Incomplete files must not keep a disk full.
         let write = || {
-            let written = Ingestion::write(&self.path, &self.options.table, ops);
+            // Split files take twice the room, and the log must keep its own.
+            let has_room = free_space(&self.path).is_ok_and(|(free, _)| free / 8 >= size());
+            let current = has_room.then(|| Arc::clone(&self.current.read()));
+            let written =
+                Ingestion::write(&self.path, &self.options.table, current.as_deref(), ops);
             written.inspect_err(|_| _ = Ingestion::remove(&self.path))
         };
-        let size = || ops.iter().map(|op| op.size() as u64).sum();
         let ingestion = waits.repeat_with_room(size, write)?;
         let count = Some(ingestion.files_count());
         self.persist(unflushed, |current| self.write_pointer(current, count))?;

@@ -27,6 +27,9 @@ use crate::reserve::free_space;
 use crate::space::{fits, is_full};
 use crate::{ContentBound, KeyRange, StorageError, Table, WriteOp};
 
+/// RocksDB never merges the files of its last level only because they are small.
+const SHALLOW_FILES_MAX: u64 = 512;
+
 /// A database in a folder of its own. When a retired generation is dropped, its folder is removed.
 pub(super) struct Generation {
     /// `None` only during `drop`.
@@ -99,6 +102,13 @@ impl Generation {
     /// Returns where the tables end now.
     pub(super) fn ends(&self) -> Arc<TableEnds> {
         Arc::clone(&self.ends.lock())
+    }
+
+    /// Returns whether a table has few files, and only one level below level 0. In a level between
+    /// those, a file of deletions could wait for long, whatever space it would free.
+    pub(super) fn is_shallow(&self, table: Table) -> bool {
+        self.property(table, "rocksdb.base-level") == 6
+            && self.property(table, "rocksdb.num-files-at-level6") < SHALLOW_FILES_MAX
     }
 
     /// Moves the ends of the tables beyond their files.

@@ -4,6 +4,10 @@
 //! the files are made durable first, then the pointer file records their number, and they stay
 //! until all are ingested. After a crash they are all ingested again. That does no harm, because
 //! nothing was written in between.
+//!
+//! A table that grows at its end and loses old rows would get files that span all rows between, and
+//! each compaction would rewrite those. So RocksDB gets such a file in two parts. The whole file is
+//! for a crash, after which an earlier release may open the folder.
 
 use std::fs;
 use std::hint::black_box;
@@ -22,8 +26,14 @@ use crate::{StorageError, WriteOp};
 /// Durable files that belong together, each named after its table.
 pub(super) struct Ingestion {
     folder: PathBuf,
-    /// Each with the first key of its file, if that is known.
-    tables: Vec<(String, Option<Vec<u8>>)>,
+    /// The files that RocksDB gets for each table.
+    tables: Vec<(String, Vec<SortedFile>)>,
+}
+
+struct SortedFile {
+    path: PathBuf,
+    /// `None` if it is unknown.
+    first_key: Option<Vec<u8>>,
 }
 
 /// Returns whether sorted changes should be ingested: they put at least `size_min` bytes, and
@@ -50,10 +60,12 @@ pub(super) fn repeated_deletions<'a>(
 }
 
 impl Ingestion {
-    /// Writes changes that [`is_worthwhile`] accepts to files in the folder `state`.
+    /// Writes changes that [`is_worthwhile`] accepts to files in the folder `state`. Without
+    /// `split_for`, it splits no file.
     pub(super) fn write(
         state: &Path,
         table_options: &Options,
+        split_for: Option<&Generation>,
         ops: &[WriteOp<'_>],
     ) -> Result<Self, StorageError> {
         // A file that is left may share its content with one of the database.
@@ -63,14 +75,25 @@ impl Ingestion {
         for of_table in ops.chunk_by(|a, b| a.table() == b.table()) {
             let table = of_table[0].table().0;
             let path = ingestion.file(table);
-            let written = write_file(&path, table_options, of_table);
-            written.map_err(|error| translate("write", &ingestion.folder, &error))?;
-            load_into_cache(&path).map_err(|error| StorageError::io("read", &path, error))?;
-            let first = match of_table[0] {
-                WriteOp::Put { key, .. } | WriteOp::Delete { key, .. } => Some(key.to_vec()),
-                WriteOp::DeleteRange { .. } => None,
+            let write = |path: PathBuf, ops: &[WriteOp<'_>]| {
+                let written = write_file(&path, table_options, ops);
+                written.map_err(|error| translate("write", &ingestion.folder, &error))?;
+                Ok::<_, StorageError>(SortedFile {
+                    path,
+                    first_key: Some(key_of(&ops[0]).to_vec()),
+                })
             };
-            ingestion.tables.push((table.to_owned(), first));
+            let mut files = vec![write(path.clone(), of_table)?];
+            if let Some((old, new)) = split_for.and_then(|it| split_at_end(of_table, it)) {
+                files = vec![
+                    write(path.with_extension("old"), old)?,
+                    write(path.with_extension("new"), new)?,
+                ];
+            }
+            for SortedFile { path, .. } in &files {
+                load_into_cache(path).map_err(|error| StorageError::io("read", path, error))?;
+            }
+            ingestion.tables.push((table.to_owned(), files));
         }
         sync_folder(&ingestion.folder)?;
         Ok(ingestion)
@@ -83,9 +106,10 @@ impl Ingestion {
         if folder.is_dir() {
             refuse_links(&folder)?;
             let names = entries(&folder)?.into_iter().flat_map(|it| it.file_name().into_string());
-            tables.extend(
-                names.filter_map(|name| Some((name.strip_suffix(SUFFIX)?.to_owned(), None))),
-            );
+            tables.extend(names.filter_map(|name| {
+                let file = SortedFile { path: folder.join(&name), first_key: None };
+                Some((name.strip_suffix(SUFFIX)?.to_owned(), vec![file]))
+            }));
         }
         if tables.len() != count {
             let detail = format!("expected {count} table files, found {}", tables.len());
@@ -101,14 +125,16 @@ impl Ingestion {
     /// Adds the files to the database, durably. May be repeated.
     pub(super) fn ingest(&self, generation: &Generation) -> Result<(), StorageError> {
         let database = generation.database();
-        for (table, first) in &self.tables {
-            let file = self.file(table);
+        for (table, files) in &self.tables {
             let Some(family) = database.cf_handle(table) else {
                 let detail = "the database has no such table".to_owned();
-                return Err(StorageError::Corrupt { path: file, offset: 0, detail });
+                return Err(StorageError::Corrupt { path: self.file(table), offset: 0, detail });
             };
-            let is_appended = first.as_ref().is_some_and(|it| !generation.ends().covers(table, it));
-            add_files(generation, family, &[file], is_appended)?;
+            for SortedFile { path, first_key } in files {
+                let is_appended =
+                    first_key.as_ref().is_some_and(|it| !generation.ends().covers(table, it));
+                add_files(generation, family, std::slice::from_ref(path), is_appended)?;
+            }
         }
         Ok(())
     }
@@ -120,6 +146,25 @@ impl Ingestion {
 
     fn file(&self, table: &str) -> PathBuf {
         self.folder.join(format!("{table}{SUFFIX}"))
+    }
+}
+
+/// Returns the changes before and after the end of their table, if they are worth two files.
+fn split_at_end<'a, 'b>(
+    ops: &'a [WriteOp<'b>],
+    generation: &Generation,
+) -> Option<(&'a [WriteOp<'b>], &'a [WriteOp<'b>])> {
+    let ends = generation.ends();
+    let (old, new) = ops.split_at(ops.partition_point(|op| ends.covers(op.table().0, key_of(op))));
+    let size = |ops: &[WriteOp<'_>]| ops.iter().map(WriteOp::size).sum::<usize>();
+    let mostly_grows = !old.is_empty() && size(new) >= SPLIT_SIZE_MIN && size(new) > size(old);
+    (mostly_grows && generation.is_shallow(ops[0].table())).then_some((old, new))
+}
+
+fn key_of<'a>(op: &WriteOp<'a>) -> &'a [u8] {
+    match *op {
+        WriteOp::Put { key, .. } | WriteOp::Delete { key, .. } => key,
+        WriteOp::DeleteRange { .. } => unreachable!("deleted ranges are not ingested"),
     }
 }
 
@@ -180,5 +225,7 @@ fn load_into_cache(path: &Path) -> io::Result<()> {
 
 const FOLDER: &str = "ingest";
 const SUFFIX: &str = ".sst";
+/// Fewer bytes are not worth a file that may never be merged.
+const SPLIT_SIZE_MIN: usize = 256 << 10;
 const PRELOADED_COUNT: usize = 32;
 const READ_SIZE: usize = 64 << 10;

@@ -153,3 +153,42 @@ fn a_scattered_table_is_merged_later() {
         [1, 7, 1]
     );
 }
+
+#[test]
+fn a_table_that_grows_and_loses_its_oldest_rows_keeps_the_files_between() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), &[FIRST]).unwrap();
+    let begun = Instant::now();
+    let append = |number: u8| {
+        let (old, new) = ([number.saturating_sub(12)], [number]);
+        let ops = [
+            WriteOp::Delete { table: FIRST, key: &old },
+            WriteOp::Put { table: FIRST, key: &new, value: &VALUE },
+        ];
+        let view = engine.view().unwrap();
+        engine.write_sorted(&ops[usize::from(number < 12)..]).unwrap();
+        assert_eq!(view.get(FIRST, &new).unwrap(), None);
+        assert!(number == 0 || view.get(FIRST, &old).unwrap().is_some());
+        drop(view);
+        while engine.is_reclaiming() {
+            assert!(begun.elapsed() < Duration::from_secs(120));
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    };
+    let files = || {
+        let paths = fs::read_dir(folder.path().join("generation-0000000000000001"))
+            .unwrap()
+            .map(|it| it.unwrap().path());
+        BTreeSet::from_iter(paths.filter(|it| it.extension() == Some("sst".as_ref())))
+    };
+    (0..12).for_each(append);
+    let before = files();
+    (12..20).for_each(append);
+    let view = engine.view().unwrap();
+    let keys = view.scan(FIRST, &KeyRange::all(), Direction::Forward).map(|it| it.unwrap().0[0]);
+    assert!(keys.eq(8..20));
+    drop((view, engine));
+    // Up to three files of deletions wait for a compaction.
+    let kept = files().intersection(&before).count();
+    assert!((4..=7).contains(&kept), "{kept} of {} files are kept", before.len());
+}
