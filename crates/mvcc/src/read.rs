@@ -140,9 +140,9 @@ impl Reader {
 
     /// Reads a range. The request is not validated: call [`RangeRequest::validate`] first.
     ///
-    /// A single key at the current revision takes one lookup in the engine. Otherwise every key of
-    /// the range is visited, even beyond the limit, because the response contains their number: see
-    /// [`Self::ranging`].
+    /// A single key takes one lookup in the engine, unless it may have changed since the requested
+    /// revision. Otherwise every key of the range is visited, even beyond the limit, because the
+    /// response contains their number: see [`Self::ranging`].
     ///
     /// # Errors
     ///
@@ -286,16 +286,18 @@ impl Reader {
         Ok((ViewSource { view, key_counts }, head))
     }
 
-    /// Reads a single key at the current revision without creating a view. Returns `None` if the
-    /// request needs a view, or if a concurrent write makes the result uncertain.
+    /// Reads a single key without creating a view. Returns `None` if the request needs a view, or
+    /// if a concurrent write makes the result uncertain.
     ///
     /// A found record was current in the engine at some revision E after `published` was read, so E
     /// is at least `published`. If the record is not newer than `published`, it was also current at
     /// `published`; if it is newer, it was current at its own revision. The response is therefore
     /// correct at the larger of the two revisions. If no record is found, this is only known to be
     /// correct at `published` if no later revision has been started.
+    ///
+    /// By the same rules, a read at a published revision needs no view if the record is not newer.
     fn current_key(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, StoreError> {
-        if !request.range_end.is_empty() || request.revision > 0 {
+        if !request.range_end.is_empty() {
             return Ok(None);
         }
         self.check_intact()?;
@@ -305,14 +307,23 @@ impl Reader {
             return Ok(None);
         }
         let mut revision = self.revision();
+        let pinned = Some(request.revision).filter(|it| *it > 0);
+        if pinned.is_some_and(|it| it > revision || it < self.compact_revision()) {
+            return Ok(None);
+        }
         let mut found = FoundKeys::new(request, ResponseRoom::new(true));
         match self.shared.engine().get(LIVE, &request.key)? {
             Some(record) => {
                 let header = decode_live(&request.key, &record)?;
+                if pinned.is_some_and(|it| it < header.revision.main) {
+                    return Ok(None);
+                }
                 revision = revision.max(header.revision.main);
                 found.add_live(request.key.clone(), record)?;
             }
-            None if self.shared.begun.load(Ordering::SeqCst) != revision => return Ok(None),
+            None if self.shared.begun.load(Ordering::SeqCst) != pinned.unwrap_or(revision) => {
+                return Ok(None);
+            }
             None => {}
         }
         Ok(Some(response::respond(request, revision, found)))

@@ -104,3 +104,58 @@ fn incremental_hashes_equal_complete_ones() {
         steps
     });
 }
+
+#[test]
+fn pinned_reads_of_one_key_equal_incremental_ones() {
+    use quorate_kv_api::{CompactionRequest, KvError};
+    use quorate_mvcc::RequestError;
+
+    fn refusal(error: RequestError) -> KvError {
+        let RequestError::Refused(cause) = error else { panic!("memory does not fail") };
+        cause
+    }
+    let check = |single: &TestStore| {
+        let reader = single.store.reader();
+        for revision in -1..=reader.revision() + 2 {
+            for key in ["kept", "overwritten", "deleted", "back", "late", "never"] {
+                let plain = RangeRequest { revision, ..RangeRequest::key(key) };
+                for request in [
+                    RangeRequest { keys_only: true, ..plain.clone() },
+                    RangeRequest { count_only: true, ..plain.clone() },
+                    RangeRequest { min_mod_revision: 5, ..plain.clone() },
+                    plain,
+                ] {
+                    let ranging = reader.ranging(&request, false).map_err(refusal);
+                    let expected = ranging.map(|mut it| to_end(|| it.step(0)).0);
+                    assert_eq!(reader.range(&request).map_err(refusal), expected, "{request:?}");
+                }
+            }
+        }
+    };
+    let mut single = TestStore::new();
+    check(&single);
+    for (key, value) in [
+        ("kept", Some("1")),
+        ("overwritten", Some("2")),
+        ("deleted", Some("3")),
+        ("back", Some("4")),
+        ("overwritten", Some("5")),
+        ("back", None),
+        ("late", Some("6")),
+        ("back", Some("7")),
+        ("deleted", None),
+    ] {
+        let result = match value {
+            Some(value) => single.apply(PutRequest::new(key, value)),
+            None => single.apply(DeleteRangeRequest::key(key)),
+        };
+        result.expect("nothing is against it");
+        check(&single);
+    }
+    for revision in 1..=single.store.reader().revision() {
+        single.apply(CompactionRequest { revision, physical: false }).expect("it is readable");
+        check(&single);
+        while single.store.garbage_collector().step(2).expect("memory does not fail") {}
+        check(&single);
+    }
+}
