@@ -203,6 +203,19 @@ impl PutOptions {
         self.is_next.then(|| &key[..key.len().saturating_sub(self.suffix_size())])
     }
 
+    fn check(&self, put: &PutRequest) -> Result<(), KvError> {
+        self.ttl_ms.map_or(Ok(()), check_ttl)?;
+        // Permissions are checked before a next key is known, so it must not be read.
+        let is_valid = match self.is_next {
+            true => self.addition.is_none() && !put.prev_kv && put.lease == 0,
+            false => !self.is_job && (!self.is_label || put.value.len() == SEQUENCE_SIZE),
+        };
+        if !is_valid || put.key.len() < self.suffix_size() {
+            return Err(KvError::MalformedCommand);
+        }
+        Ok(())
+    }
+
     fn suffix_size(&self) -> usize {
         usize::from(self.is_next) * SEQUENCE_SIZE + usize::from(self.is_job) * jobs::READY.len()
     }
@@ -218,7 +231,10 @@ impl ExtendedRequest {
             let Some(options) = remaining.next() else { return };
             if options.is_next {
                 number += u32::from(!options.is_job);
-                put.key = [&put.key[..], sequence(0, number).as_bytes()].concat().into();
+                let mut end = [b'0'; SEQUENCE_SIZE];
+                end[REVISION_DIGITS] = b'-';
+                fill_digits(&mut end[REVISION_DIGITS + 1..], number.into());
+                put.key = [&put.key[..], &end].concat().into();
             } else if options.is_label {
                 put.value = sequence(0, number).into();
             }
@@ -287,17 +303,16 @@ impl ExtendedRequest {
     ///
     /// [`KvError::InvalidTtl`], [`KvError::MalformedCommand`].
     pub fn check_options(&self) -> Result<(), KvError> {
-        for (put, options) in self.puts() {
-            options.ttl_ms.map_or(Ok(()), check_ttl)?;
-            // Permissions are checked before a next key is known, so it must not be read.
-            let is_valid = match options.is_next {
-                true => options.addition.is_none() && !put.prev_kv && put.lease == 0,
-                false => !options.is_job && (!options.is_label || put.value.len() == SEQUENCE_SIZE),
-            };
-            if !is_valid || put.key.len() < options.suffix_size() {
-                return Err(KvError::MalformedCommand);
-            }
+        let mut options = self.options.iter();
+        let mut result = Ok(());
+        for ops in [&self.txn.success, &self.txn.failure] {
+            visit_puts(ops, &mut |put| {
+                if let Some(options) = options.next().filter(|_| result.is_ok()) {
+                    result = options.check(put);
+                }
+            });
         }
+        result?;
         self.indexes().iter().try_for_each(KeptIndex::check)?;
         self.receipt.as_ref().map_or(Ok(()), |receipt| check_ttl(receipt.ttl_ms))
     }
@@ -369,12 +384,16 @@ pub fn sequence(revision: i64, number: u32) -> String {
 pub fn key_at_revision(key: &[u8], revision: i64) -> Bytes {
     let start = key.len() - SEQUENCE_SIZE;
     let mut key = key.to_vec();
-    let mut rest = revision.unsigned_abs();
-    for digit in key[start..][..REVISION_DIGITS].iter_mut().rev() {
-        *digit = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
+    fill_digits(&mut key[start..][..REVISION_DIGITS], revision.unsigned_abs());
     key.into()
+}
+
+/// Writes the last decimal digits of a number, with leading zeros.
+pub(crate) fn fill_digits(digits: &mut [u8], mut number: u64) {
+    for digit in digits.iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
 }
 
 /// Reads a decimal number, which may have a sign and white space around it.

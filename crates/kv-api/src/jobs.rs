@@ -12,7 +12,7 @@ pub mod labels;
 use bytes::Bytes;
 
 use crate::expiry::check_ttl;
-use crate::extended::{SEQUENCE_SIZE, parse_number, sequence};
+use crate::extended::{SEQUENCE_SIZE, fill_digits, parse_number, sequence};
 use crate::validate::check_key;
 use crate::{CommandRequest, KeyVisitor, KvError, Limits, key_after};
 
@@ -182,7 +182,9 @@ pub fn postponed_key(folder: &[u8], id: &[u8]) -> Bytes {
 
 /// Returns the value of a state. Its size does not depend on the attempts.
 pub fn encode_state(attempts: u32, reason: &str) -> Bytes {
-    format!("{:0ATTEMPTS_DIGITS$}{reason}", attempts.min(ATTEMPTS_MAX)).into()
+    let mut digits = [0; ATTEMPTS_DIGITS];
+    fill_digits(&mut digits, attempts.min(ATTEMPTS_MAX).into());
+    [&digits, reason.as_bytes()].concat().into()
 }
 
 /// Returns the attempts and the reason in a state; no attempts for a malformed one.

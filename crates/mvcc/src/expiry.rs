@@ -7,7 +7,7 @@ mod records;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
@@ -25,6 +25,8 @@ use crate::{META, StoreError};
 pub(crate) struct ExpiryTable {
     clock: ExpiryClock,
     rows: RowChanges<Bytes>,
+    /// The memory of further rows.
+    block: BytesMut,
     /// The clock before the running command, and the former content of the rows that it changed.
     clock_before: ExpiryClock,
     undo: Vec<(Bytes, Option<Bytes>)>,
@@ -94,7 +96,7 @@ impl ExpiryTable {
     /// Adds a new timer, or one that the running command has removed.
     pub(crate) fn insert(&mut self, key: &[u8], timer: KeyTimer) {
         self.clock.count += 1;
-        for (row, content) in timer.rows(key) {
+        for (row, content) in timer.rows(key, &mut self.block) {
             self.undo.push((row.clone(), None));
             self.rows.set(row, Some(content));
         }
@@ -108,7 +110,7 @@ impl ExpiryTable {
 
     pub(crate) fn remove(&mut self, key: &[u8], timer: KeyTimer) {
         self.clock.count = self.clock.count.saturating_sub(1);
-        for (row, content) in timer.rows(key) {
+        for (row, content) in timer.rows(key, &mut self.block) {
             self.undo.push((row.clone(), Some(content)));
             self.rows.set(row, None);
         }

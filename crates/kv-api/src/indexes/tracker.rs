@@ -19,13 +19,14 @@ pub struct IndexTracker {
     /// Those keys, by the prefixes of values and of entries.
     records: BTreeMap<Bytes, Vec<Bytes>>,
     running: Option<Box<CommandNotes>>,
+    /// The records that the running command knows, each with one of its keys or `None` for all.
+    /// Sorted.
+    kept: Vec<(Bytes, Option<Bytes>)>,
 }
 
 /// All by the keys of records.
 #[derive(Debug, Default)]
 struct CommandNotes {
-    /// The keys whose writer knows the index, sorted; `None` for all.
-    kept: BTreeMap<Bytes, Option<Vec<Bytes>>>,
     offered: BTreeMap<Bytes, IndexLayout>,
     layouts: BTreeMap<Bytes, Option<IndexLayout>>,
     indexes: BTreeMap<Bytes, IndexNotes>,
@@ -78,11 +79,11 @@ impl IndexTracker {
             OpRequest::Range(_) | OpRequest::Txn(_) => None,
         };
         for index in request.indexes() {
-            let running = self.running.get_or_insert_default();
-            let mut keys = Vec::from_iter(index.ops.iter().filter_map(key_at));
-            keys.sort_unstable();
-            running.kept.insert(index.record.clone(), (!index.ops.is_empty()).then_some(keys));
+            let keys = index.ops.iter().filter_map(key_at).map(Some);
+            let keys = keys.chain(index.ops.is_empty().then_some(None));
+            self.kept.extend(keys.map(|key| (index.record.clone(), key)));
             let Some(layout) = &index.layout else { continue };
+            let running = self.running.get_or_insert_default();
             if self.layouts.len() + running.offered.len() >= TRACKED_MAX
                 && !self.layouts.contains_key(&index.record)
             {
@@ -90,6 +91,7 @@ impl IndexTracker {
             }
             running.offered.insert(index.record.clone(), layout.clone());
         }
+        self.kept.sort_unstable();
         Ok(())
     }
 
@@ -110,13 +112,14 @@ impl IndexTracker {
             self.running.get_or_insert_default().layouts.insert(key.clone(), layout);
         }
         for record in covering(&self.records, key) {
-            let running = self.running.get_or_insert_default();
-            let kept = running.kept.get(record);
-            let is_kept = kept
-                .is_some_and(|keys| keys.as_ref().is_none_or(|it| it.binary_search(key).is_ok()));
+            let has = |key| {
+                self.kept.binary_search_by_key(&(record, key), |it| (&it.0, it.1.as_ref())).is_ok()
+            };
+            let is_kept = has(Some(key)) || has(None);
             if is_kept && new.is_some() {
                 continue;
             }
+            let running = self.running.get_or_insert_default();
             let layout = &self.layouts[record];
             let notes = running.indexes.entry(record.clone()).or_default();
             if notes.is_lost {
@@ -178,6 +181,8 @@ impl IndexTracker {
 
     /// Ends the running command. Returns the layouts that it has changed.
     pub fn end(&mut self, is_applied: bool) -> BTreeMap<Bytes, Option<IndexLayout>> {
+        self.kept.clear();
+        self.kept.shrink_to(KEPT_CAPACITY);
         let layouts =
             self.running.take().filter(|_| is_applied).map(|it| it.layouts).unwrap_or_default();
         layouts.iter().for_each(|(record, layout)| self.set(record, layout.as_ref()));
@@ -231,3 +236,6 @@ fn covering<'a>(
 /// A command that would need more memory for its marks, about 40,000, loses the index instead.
 const MARKS_SIZE_MAX: usize = 8 << 20;
 const MARK_OVERHEAD: usize = 160;
+
+/// The memory for so many keys stays for the next command.
+const KEPT_CAPACITY: usize = 256;

@@ -198,6 +198,15 @@ impl<'a> Changeset<'a> {
         Some(self.block)
     }
 
+    /// Returns whether the key exists that consists of these parts.
+    pub(crate) fn has_joined(&mut self, parts: &[&[u8]]) -> Result<bool, StoreError> {
+        self.make_room(parts.iter().map(|it| it.len()).sum());
+        parts.iter().for_each(|part| self.block.extend_from_slice(part));
+        let found = self.live_header(self.block);
+        self.block.clear();
+        Ok(found?.is_some())
+    }
+
     fn make_room(&mut self, size: usize) {
         if self.block.capacity() < size {
             let usual = self.bytes.clamp(BLOCK_SIZE_MIN, BLOCK_SIZE_MAX);

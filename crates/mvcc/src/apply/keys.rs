@@ -215,7 +215,9 @@ impl Execution<'_, '_> {
         let end = VersionRow(revision.main, self.end_timer(key, header)?);
         self.changeset.add_version(key, header.revision, end);
         self.changeset.keep_value(key, header, record);
-        self.changeset.add_history(revision, HistoryRecord::delete(key, header.revision));
+        let block = self.changeset.block_for_record(key.len());
+        let history = HistoryRecord::delete_in(block, key, header.revision);
+        self.changeset.add_history(revision, history);
         self.changeset.shared.key_counts.change(key, false, revision.main);
         self.count(key, Some(header.value_size), None);
         self.changeset.set_live(key, None);

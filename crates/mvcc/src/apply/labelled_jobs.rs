@@ -7,7 +7,6 @@ use quorate_kv_api::jobs::labels::{JobLabel, LABEL};
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, LATER, encode_state};
 
 use crate::apply::execute::Execution;
-use crate::keys::source::Source as _;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -23,7 +22,7 @@ impl Execution<'_, '_> {
     /// Notes the change of any key.
     pub(super) fn note_job(&mut self, changed: &[u8]) -> Result<(), StoreError> {
         if let Some((folder, id)) = JobChanges::job_of(changed).filter(|_| self.has_labels())
-            && self.changeset.live_header(&jobs::key(folder, LABEL, id))?.is_some()
+            && self.changeset.has_joined(&[folder, LABEL.as_bytes(), id])?
         {
             self.jobs.note_job(folder, id);
         }

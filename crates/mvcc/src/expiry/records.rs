@@ -13,6 +13,7 @@ pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
 const TIMERS: &[u8] = b"@ttl/key/";
 const SLOTS: &[u8] = b"@ttl/due/";
 const SLOT_SIZE: usize = SLOTS.len() + 16;
+const BLOCK_SIZE: usize = 4 << 10;
 
 /// The clock by which keys expire. It counts only time that a leader has measured. Not for
 /// applications.
@@ -71,14 +72,16 @@ impl KeyTimer {
     }
 
     /// Returns the rows by which the timer is found: by its key, and by its deadline.
-    pub(super) fn rows(&self, key: &[u8]) -> [(Bytes, Bytes); 2] {
-        let mut all =
-            BytesMut::with_capacity(TIMERS.len() + key.len() + self.encoded_len() + SLOT_SIZE);
-        all.extend_from_slice(&slot_key(self.slot()));
-        all.extend_from_slice(TIMERS);
-        all.extend_from_slice(key);
-        self.encode_raw(&mut all);
-        let mut rest = all.freeze();
+    pub(super) fn rows(&self, key: &[u8], block: &mut BytesMut) -> [(Bytes, Bytes); 2] {
+        let size = TIMERS.len() + key.len() + self.encoded_len() + SLOT_SIZE;
+        if !block.try_reclaim(size) {
+            *block = BytesMut::with_capacity(size.max(BLOCK_SIZE));
+        }
+        block.extend_from_slice(&slot_key(self.slot()));
+        block.extend_from_slice(TIMERS);
+        block.extend_from_slice(key);
+        self.encode_raw(block);
+        let mut rest = block.split().freeze();
         let slot = rest.split_to(SLOT_SIZE);
         let row = rest.split_to(TIMERS.len() + key.len());
         let key = row.slice(TIMERS.len()..);

@@ -240,8 +240,17 @@ impl HistoryRecord {
 
     /// Encodes a deletion.
     pub(crate) fn delete(key: &[u8], superseded: Revision) -> Self {
+        Self::delete_in(None, key, superseded)
+    }
+
+    /// Does the same at the end of a block, if one is given.
+    pub(crate) fn delete_in(
+        block: Option<&mut BytesMut>,
+        key: &[u8],
+        superseded: Revision,
+    ) -> Self {
         let numbers = [superseded.main as u64, superseded.sub as u64, key.len() as u64];
-        Self::encode(None, (KIND_DELETE, &numbers), key, &[], (superseded, KeyChange::Delete))
+        Self::encode(block, (KIND_DELETE, &numbers), key, &[], (superseded, KeyChange::Delete))
     }
 
     /// Encodes a record with exactly the required capacity.

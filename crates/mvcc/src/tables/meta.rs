@@ -146,7 +146,8 @@ impl Head {
         get: impl Fn(&[u8]) -> Result<Option<Bytes>, StorageError>,
     ) -> Result<Self, StoreError> {
         let record = get(HEAD_KEY)?;
-        let record = record.ok_or(StoreError::corrupt(META, HEAD_KEY, "record is missing"))?;
+        let record =
+            record.ok_or_else(|| StoreError::corrupt(META, HEAD_KEY, "record is missing"))?;
         Self::decode(&record).map_err(|detail| StoreError::corrupt(META, HEAD_KEY, detail))
     }
 }
