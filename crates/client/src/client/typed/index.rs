@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_kv_api::indexes::{IndexLayout, joined};
 
 use super::Malformed;
@@ -64,29 +64,30 @@ impl IndexKeys {
     ) -> Self {
         let folder = escaped(name);
         let kind = if is_unique { "unique" } else { "index" };
-        // No escaped name has "%i" or "%%".
-        let own = |part| {
-            [prefix, "%index/", part, "/", &folder, "/", kind, "-", shape, "/"].concat().into()
+        // They share one block, because a handle may be made for each call.
+        let size = values.len() + 5 * (prefix.len() + folder.len() + shape.len() + 24);
+        let mut block = BytesMut::with_capacity(size);
+        let mut key = |parts: &[&str]| {
+            parts.iter().for_each(|part| block.extend_from_slice(part.as_bytes()));
+            block.split().freeze()
         };
-        let entries =
-            [prefix, &folder, if shape.is_empty() { "" } else { "%%" }, shape, "/"].concat();
+        // No escaped name has "%i" or "%%".
+        let own = |part| key(&[prefix, part, &folder, "/", kind, "-", shape, "/"]);
+        let [marks, record, shared] = ["%index/marks/", STATES, "%index/shared/"].map(own);
+        let entries = key(&[prefix, &folder, if shape.is_empty() { "" } else { "%%" }, shape, "/"]);
         Self {
             name: name.to_owned(),
             is_unique,
             shape: shape.to_owned(),
-            layout: IndexLayout {
-                values: values.to_owned().into(),
-                entries: entries.into(),
-                marks: own("marks"),
-            },
-            states: Self::states(prefix),
-            record: own("state"),
-            shared: own("shared"),
+            layout: IndexLayout { values: key(&[values]), entries, marks },
+            states: key(&[prefix, STATES]),
+            record,
+            shared,
         }
     }
 
     pub(super) fn states(prefix: &str) -> Bytes {
-        joined(prefix.as_bytes(), "%index/state/")
+        joined(prefix.as_bytes(), STATES)
     }
 
     /// Returns the index to which a record or a flag belongs.
@@ -143,3 +144,5 @@ impl<T> std::fmt::Debug for Index<T> {
         f.debug_tuple("Index").field(&self.keys.layout.entries).finish()
     }
 }
+
+const STATES: &str = "%index/state/";

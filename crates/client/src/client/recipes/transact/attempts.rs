@@ -1,5 +1,6 @@
 //! Decides how each attempt of a transaction begins, and what follows its end.
 
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -319,7 +320,8 @@ impl TxnState {
                 return CommitVerdict::Repeat;
             }
         }
-        commit::send_one(client, &draft.request(client), may_yield.then(Turn::default)).await.0
+        let txn = Cow::Owned(draft.request(client));
+        commit::send_one(client, txn, may_yield.then(Turn::default)).await.0
     }
 }
 

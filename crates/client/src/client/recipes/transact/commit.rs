@@ -1,5 +1,6 @@
 //! Sends transactions, and waits for their turn among the processes.
 
+use std::borrow::Cow;
 use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
@@ -118,7 +119,7 @@ async fn send(
     turn: Turn,
 ) -> (Vec<CommitVerdict>, Option<TurnWait>) {
     if let [only] = group {
-        let (verdict, wait) = send_one(client, only, Some(turn)).await;
+        let (verdict, wait) = send_one(client, Cow::Borrowed(only), Some(turn)).await;
         return (vec![verdict], wait);
     }
     let for_all = |verdict| vec![verdict; group.len()];
@@ -146,12 +147,12 @@ async fn send(
 /// Sends a transaction without sources once.
 pub(super) async fn send_one(
     client: &Client,
-    txn: &PreparedTxn,
+    mut txn: Cow<'_, PreparedTxn>,
     turn: Option<Turn>,
 ) -> (CommitVerdict, Option<TurnWait>) {
     assert!(txn.grouped.sources.is_empty(), "only a group has sources");
-    match submit(client, txn, turn).await {
-        Ok(response) => (verdict_of(txn, &response), response.yielded),
+    match submit(client, &mut txn, turn).await {
+        Ok(response) => (verdict_of(&txn, &response), response.yielded),
         Err(error) => (CommitVerdict::Failed(error), None),
     }
 }
@@ -183,13 +184,23 @@ pub(super) fn leave_turn(client: &Client, waiter: u64) {
 }
 
 /// Sends a request; as an ordinary transaction if that suffices and some members know no other.
+/// Only its comparisons are sure to stay in `txn`.
 async fn submit(
     client: &Client,
-    txn: &PreparedTxn,
+    txn: &mut Cow<'_, PreparedTxn>,
     turn: Option<Turn>,
 ) -> Result<ExtendedResponse, Error> {
-    let request = ExtendedRequest { turn, ..txn.grouped.request.clone() };
-    let is_ordinary = request.options.is_empty() && request.receipt.is_none();
+    let is_ordinary =
+        txn.grouped.request.options.is_empty() && txn.grouped.request.receipt.is_none();
+    let mut request = match txn {
+        Cow::Owned(txn) if !is_ordinary => {
+            let request = std::mem::take(&mut txn.grouped.request);
+            txn.grouped.request.txn.compare.clone_from(&request.txn.compare);
+            request
+        }
+        _ => txn.grouped.request.clone(),
+    };
+    request.turn = turn;
     let response = if !is_ordinary {
         client.write(request).await
     } else if client.backend.cluster_version() < ExtendedRequest::SINCE {

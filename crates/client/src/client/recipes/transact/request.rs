@@ -39,6 +39,7 @@ use crate::client::request::mod_revision;
 use crate::client::txn::Txn;
 
 /// A transaction that is ready to be sent.
+#[derive(Clone)]
 pub(super) struct PreparedTxn {
     pub(super) grouped: GroupedTxn,
     /// The index of the first comparison that is a requirement.
