@@ -10,6 +10,7 @@
 //! | `rates` | 64 callers, for `N` seconds each; default 30 |
 //! | `single` | one caller |
 //! | `distance` | 64 callers, with round trips of 2 ms between machines |
+//! | `bare` | only the writes of an order and a job, with 64 callers and with one |
 //! | `long` | orders in each of five minutes |
 
 mod chart;
@@ -29,7 +30,7 @@ use quorate_benches::error::Outcome;
 use self::distance::Distance;
 use self::replicas::ReplicaSet;
 use self::server::Postgres;
-use self::workloads::Workload::{self, Job, Order, Put, Transfer};
+use self::workloads::Workload::{self, BareJob, BareOrder, Job, Order, Put, Transfer};
 
 /// The load of one measurement.
 #[derive(Clone, Copy)]
@@ -76,6 +77,7 @@ fn main() -> Outcome {
             "distance" => {
                 _ = compare(&[Transfer, Order(10_000), Job], CALLERS, time, Distance::Zones)?
             }
+            "bare" => bare_writes(time)?,
             _ => five_minutes()?,
         }
     }
@@ -118,6 +120,21 @@ fn compare(
     Ok(rows)
 }
 
+/// Measures what no order and no job can exceed.
+fn bare_writes(time: Duration) -> Outcome {
+    for callers in [CALLERS, 1] {
+        for workload in [BareOrder, BareJob] {
+            let (rate, cost) =
+                ReplicaSet::start(Distance::None)?.run(Load { workload, callers, time })?;
+            println!(
+                "{workload}, {callers} callers: {rate:.0} a second, {} µs each",
+                cost.as_micros()
+            );
+        }
+    }
+    Ok(())
+}
+
 fn five_minutes() -> Outcome {
     let load = Load { workload: Order(10_000), callers: CALLERS, time: Duration::from_secs(60) };
     let mut replicas = ReplicaSet::start(Distance::None)?;
@@ -136,5 +153,5 @@ fn five_minutes() -> Outcome {
     Ok(())
 }
 
-const PARTS: [&str; 4] = ["rates", "single", "distance", "long"];
+const PARTS: [&str; 5] = ["rates", "single", "distance", "bare", "long"];
 const CALLERS: u64 = 64;

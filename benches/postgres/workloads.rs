@@ -1,9 +1,10 @@
 //! The calls of a service. The tests `allocations` and `storage_tier` count what they cost.
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate::recipes::Jobs;
-use quorate::{Client, Error, add};
+use quorate::{Client, Error, Txn, add, delete, put};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Workload {
@@ -15,6 +16,10 @@ pub(crate) enum Workload {
     Order(u64),
     /// A job is enqueued, claimed and acknowledged.
     Job,
+    /// The seven keys of an order as plain puts, without reads, comparisons or a timer.
+    BareOrder,
+    /// The six changes of a job in three plain transactions, without a search or a timer.
+    BareJob,
 }
 
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -28,7 +33,7 @@ impl Workload {
     /// Returns the number of keys from which a call picks.
     pub(crate) fn key_count(self) -> u64 {
         match self {
-            Self::Put | Self::Job => 10_000,
+            Self::Put | Self::Job | Self::BareOrder | Self::BareJob => 10_000,
             Self::Transfer => 100,
             Self::Order(counters) => counters,
         }
@@ -53,6 +58,8 @@ impl Workload {
                 jobs.enqueue(&random.to_string()).await?;
                 jobs.claim().await?.acknowledge().await
             }
+            Self::BareOrder => bare_order(db, key, random).await,
+            Self::BareJob => bare_job(db, random).await,
         }
     }
 }
@@ -85,6 +92,38 @@ async fn order(db: &Client, jobs: &Jobs<String>, stock: String, random: u64) -> 
     sale.await.map(drop)
 }
 
+async fn bare_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
+    let id = random.to_string();
+    let customer = random % 9_973;
+    let order = format!(r#"{{"customer":"{customer}","reference":"{id}","note":"{random:0200}"}}"#);
+    let [payload, ready] = job_keys(["job", "ready"]);
+    let puts = [
+        put(format!("bare/kept/result/{id}"), format!("{random:040}")),
+        put(format!("bare/{stock}"), "-1"),
+        put(format!("bare/o/{id}"), order),
+        put(format!("bare/client/{customer}/{id}"), id.clone()),
+        put(format!("bare/referer/{id}/"), id.clone()),
+        put(payload, id),
+        put(ready, "000000"),
+    ];
+    puts.into_iter().fold(db.txn(), Txn::then).commit().await.map(drop)
+}
+
+async fn bare_job(db: &Client, random: u64) -> Result<(), Error> {
+    let [payload, ready, taken] = job_keys(["job", "ready", "taken"]);
+    let enqueue = db.txn().then(put(payload.clone(), random.to_string()));
+    enqueue.then(put(ready.clone(), "000000")).commit().await?;
+    db.txn().then(delete(ready)).then(put(taken.clone(), "000001")).commit().await?;
+    db.txn().then(delete(taken)).then(delete(payload)).commit().await.map(drop)
+}
+
+/// Returns keys that ascend like those of jobs and are as long, but mean nothing to the store.
+fn job_keys<const COUNT: usize>(kinds: [&str; COUNT]) -> [String; COUNT] {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    kinds.map(|kind| format!("bare/{kind}-{number:027}"))
+}
+
 impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -92,6 +131,8 @@ impl fmt::Display for Workload {
             Self::Transfer => write!(f, "transfer"),
             Self::Order(counters) => write!(f, "order, {counters} counters"),
             Self::Job => write!(f, "job"),
+            Self::BareOrder => write!(f, "bare order"),
+            Self::BareJob => write!(f, "bare job"),
         }
     }
 }

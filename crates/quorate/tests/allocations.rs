@@ -44,13 +44,21 @@ fn requests_stay_within_their_allocations() {
 /// A single caller pays for a whole log entry with each command, which the put shows.
 #[cfg(all(feature = "serde", feature = "rocksdb"))]
 fn check_calls_of_a_service() {
-    use workloads::Workload::{Job, Order, Put, Transfer};
+    use workloads::Workload::{BareJob, BareOrder, Job, Order, Put, Transfer};
     let folder = tempfile::tempdir().expect("there is a temporary folder");
     let config = Config::new(folder.path().join("data")).request_timeout(Duration::from_secs(600));
     let node = Node::open(config).expect("the folder is new");
     let jobs = quorate::recipes::Jobs::json(&node, "jobs");
     let mut random = SplitMix64::new(1);
-    for (workload, limit) in [(Put, 52.0), (Transfer, 105.0), (Job, 290.0), (Order(100), 315.0)] {
+    let limits = [
+        (Put, 52.0),
+        (Transfer, 105.0),
+        (Job, 290.0),
+        (Order(100), 315.0),
+        (BareJob, 290.0),
+        (BareOrder, 315.0),
+    ];
+    for (workload, limit) in limits {
         let call = || {
             pollster::block_on(workload.call(&node, &jobs, random.draw())).expect("the member runs")
         };

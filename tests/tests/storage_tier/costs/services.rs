@@ -33,11 +33,13 @@ struct Traffic {
 
 /// For one call: quorum reads, commands, their bytes, rows that are read, skipped and written, and
 /// lookups and seeks in RocksDB.
-const LIMITS: [(Workload, [f64; 7]); 4] = [
+const LIMITS: [(Workload, [f64; 7]); 6] = [
     (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
     (Workload::Transfer, [1.0, 1.0, 105.0, 3.1, 0.0, 8.1, 0.2]),
     (Workload::Order(100), [1.0, 1.0, 1_070.0, 24.1, 0.0, 23.1, 0.4]),
     (Workload::Job, [0.0, 3.0, 335.0, 10.1, 25.0, 27.1, 0.3]),
+    (Workload::BareOrder, [0.0, 1.0, 700.0, 7.1, 0.0, 17.1, 0.4]),
+    (Workload::BareJob, [0.0, 3.0, 335.0, 3.1, 0.0, 21.1, 0.3]),
 ];
 const CALLS: u32 = 2_000;
 
@@ -51,7 +53,7 @@ fn the_calls_of_a_service_stay_within_their_counts() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut random = SplitMix64::new(1);
     let mut round = |workload: Workload| {
-        let jobs = Jobs::json(&db, format!("jobs/{workload}"));
+        let jobs = Jobs::json(&db, if matches!(workload, Workload::Job) { "work" } else { "jobs" });
         for number in 1..=CALLS {
             runtime.block_on(workload.call(&db, &jobs, random.draw())).unwrap();
             if number % 200 == 0 {
