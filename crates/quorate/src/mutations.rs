@@ -58,8 +58,8 @@ seed! { in rejoin_if_led:
 // replica/supervisor/leading.rs
 seed! { in is_stalled: mutant!(M415, !has_recorded_votes(view), false) }
 
-// replica/supervisor/history.rs
-seed! { in keep_own_side: mutant!(M417, Disposal::Keep, Disposal::Damaged) }
+// replica/supervisor/state.rs
+seed! { in put_aside: mutant!(M417, disposal == Disposal::Keep, false) }
 
 // replica/supervisor/seats.rs
 seed! { in note_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }

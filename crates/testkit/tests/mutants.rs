@@ -36,18 +36,20 @@ fn find(mutant: Mutant, options: &Options) -> BugSearch {
 
 #[test]
 fn bugs_of_replicas_are_found_and_shrunk() {
+    let mut missed = Vec::new();
     for row in TABLE.iter().filter(|it| it.scenario == Scenario::Platform && it.class == Class::M) {
         let _selected = select(Selection::of(row.mutant));
         let sim =
             platform::simulation(platform::episode_for(row.mutant)).seeds(1..row.class.seeds());
-        let Err(finding) = sim.try_run() else { panic!("{:?} is not found", row.mutant) };
-        let text = finding.to_string();
-        assert!(
-            text.contains("Quorate promises") && finding.timeline.faults.len() <= 4,
-            "{:?}: {text}",
-            row.mutant
-        );
+        match sim.try_run() {
+            Err(it)
+                if it.to_string().contains("Quorate promises") && it.timeline.faults.len() <= 4 => {
+            }
+            Err(finding) => missed.push(format!("{:?}: {finding}", row.mutant)),
+            Ok(_) => missed.push(format!("{:?} is not found", row.mutant)),
+        }
     }
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
 }
 
 #[test]

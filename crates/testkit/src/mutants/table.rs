@@ -269,7 +269,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M414, M, "", "quorate/src/replica/supervisor/folder.rs", Platform),
     recipe(Mutant::M415, M, "", "quorate/src/replica/supervisor/leading.rs", Platform),
     recipe(Mutant::M416, L, "", "quorate/src/member/roles.rs", Platform),
-    recipe(Mutant::M417, M, "", "quorate/src/replica/supervisor/history.rs", Platform),
+    recipe(Mutant::M417, M, "", "quorate/src/replica/supervisor/state.rs", Platform),
     recipe(Mutant::M418, M, "", "raft-node/src/core/history.rs", Platform),
     recipe(Mutant::M419, M, "", "quorate/src/replica/supervisor/seats.rs", Platform),
     recipe(Mutant::M420, L, "", "raft-node/src/core/history.rs", Platform),

@@ -41,12 +41,15 @@ pub fn episode(name: &str) -> Option<usize> {
 #[cfg(feature = "mutants")]
 pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
-        M161, M163, M411, M415, M416, M417, M418, M419, M420, M421, M422, M470, M471, M472, M473,
-        M474, M475, M476, M477,
+        M161, M163, M411, M412, M413, M414, M415, M416, M417, M418, M419, M420, M421, M422, M470,
+        M471, M472, M473, M474, M475, M476, M477,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
         M411 | M416 => "scale",
+        M412 => "lose a zone",
+        M413 => "cut a link",
+        M414 => "damage a volume",
         M415 => "interrupt a promotion",
         M417 | M418 | M420 | M421 => "set a quorum back",
         M422 => "meet another service",

@@ -55,6 +55,15 @@ fn replicas_keep_their_promises() {
     for report in sampling::seeds(0..120).map(|seed| check(seed, None)).chain(stateless) {
         unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
     }
+    // Few runs of these episodes reach all of their checks.
+    for (seed, episode) in
+        (0..40).zip(["set a quorum back", "return after a purge"].into_iter().cycle())
+    {
+        if sampling::is_whole() && !unchecked.is_empty() {
+            let report = check(seed | 1, Some(episode));
+            unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
+        }
+    }
     assert!(unchecked.is_empty() || !sampling::is_whole(), "no seed checks {unchecked:#?}");
 }
 

@@ -136,7 +136,6 @@ impl Supervisor {
     }
 
     /// Keeps data without which the cluster goes on, and reports how they differ.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M417))]
     pub(super) fn keep_own_side(&mut self, step: &mut Step<'_>) {
         let leader = self.verdict(step.now).and_then(|it| it.lineage.clone()).map(Lineage::from);
         let conflict = leader.and_then(|it| self.histories.own.conflict_with(&it));

@@ -118,6 +118,7 @@ impl Supervisor {
     }
 
     /// Moves the data into a subfolder. Returns whether the replica is empty afterwards.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M417))]
     pub(super) fn put_aside(&mut self, disposal: Disposal, step: &mut Step<'_>) -> bool {
         let is_rejected = matches!(self.state, FolderState::Rejected { .. });
         let is_sound = match disposal {
