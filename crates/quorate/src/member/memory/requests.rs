@@ -202,6 +202,14 @@ mod tests {
     }
 
     #[test]
+    fn requests_that_wait_at_their_senders_leave_a_quarter_to_others() {
+        let [mut waiting, mut late, mut whole] = accounts();
+        let quarter = waiting.received_size_max() / 4;
+        assert!(waiting.receive_beginning(3 * quarter) && !late.receive_beginning(1));
+        assert!(whole.receive(quarter) && !late.receive(1));
+    }
+
+    #[test]
     fn received_bytes_are_limited_unless_they_are_of_one_request() {
         let [mut huge, mut other] = accounts();
         assert!(huge.receive(1 << 30) && !other.receive(1));
