@@ -52,11 +52,11 @@ fn check_calls_of_a_service() {
     let mut random = SplitMix64::new(1);
     let limits = [
         (Put, 52.0),
-        (Transfer, 105.0),
-        (Job, 290.0),
-        (Order(100), 315.0),
-        (BareJob, 290.0),
-        (BareOrder, 315.0),
+        (Transfer, 103.0),
+        (Job, 270.0),
+        (Order(100), 275.0),
+        (BareJob, 175.0),
+        (BareOrder, 106.0),
     ];
     for (workload, limit) in limits {
         let call = || {

@@ -35,11 +35,11 @@ struct Traffic {
 /// lookups and seeks in RocksDB.
 const LIMITS: [(Workload, [f64; 7]); 6] = [
     (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
-    (Workload::Transfer, [1.0, 1.0, 105.0, 3.1, 0.0, 8.1, 0.2]),
-    (Workload::Order(100), [1.0, 1.0, 1_070.0, 24.1, 0.0, 23.1, 0.4]),
-    (Workload::Job, [0.0, 3.0, 335.0, 10.1, 25.0, 27.1, 0.3]),
-    (Workload::BareOrder, [0.0, 1.0, 700.0, 7.1, 0.0, 17.1, 0.4]),
-    (Workload::BareJob, [0.0, 3.0, 335.0, 3.1, 0.0, 21.1, 0.3]),
+    (Workload::Transfer, [1.0, 1.0, 105.0, 2.1, 0.0, 8.1, 0.2]),
+    (Workload::Order(100), [1.0, 1.0, 1_025.0, 21.1, 0.0, 23.1, 0.4]),
+    (Workload::Job, [0.0, 3.0, 310.0, 10.1, 25.0, 27.1, 0.3]),
+    (Workload::BareOrder, [0.0, 1.0, 655.0, 7.1, 0.0, 16.5, 0.4]),
+    (Workload::BareJob, [0.0, 3.0, 310.0, 3.1, 0.0, 21.1, 0.3]),
 ];
 const CALLS: u32 = 2_000;
 
