@@ -9,6 +9,9 @@ use quorate_testkit::{Report, platform};
 
 use crate::sampling;
 
+/// A seed for which `simulate platform` counts the exemption "old copies have removed a member".
+const SEED_OF_KEPT_FORK: u64 = 170;
+
 fn check(seed: u64, episode: Option<&str>) -> Report {
     let only = episode.map(|name| platform::episode(name).expect("the episode exists"));
     platform::run(seed, only, 0).unwrap_or_else(|failure| panic!("{}", failure.report()))
@@ -55,12 +58,11 @@ fn replicas_keep_their_promises() {
     for report in sampling::seeds(0..120).map(|seed| check(seed, None)).chain(stateless) {
         unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
     }
-    // Few runs of these episodes reach all of their checks.
-    for (seed, episode) in
-        (0..40).zip(["set a quorum back", "return after a purge"].into_iter().cycle())
-    {
+    // Few runs reach all checks of a fork, or of a return.
+    let returns = (0..20).map(|seed| (2 * seed + 1, Some("return after a purge")));
+    for (seed, episode) in [(SEED_OF_KEPT_FORK, None)].into_iter().chain(returns) {
         if sampling::is_whole() && !unchecked.is_empty() {
-            let report = check(seed | 1, Some(episode));
+            let report = check(seed, episode);
             unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
         }
     }
@@ -75,6 +77,12 @@ fn a_run_repeats_exactly() {
 #[test]
 fn old_copies_are_recognized() {
     check_episode("set a quorum back", 0..30);
+}
+
+#[test]
+fn a_member_that_old_copies_have_removed_reports_the_fork() {
+    let checked = check(SEED_OF_KEPT_FORK, None).features;
+    assert!(checked.contains_key("a fork is reported with both of its sides"), "pick another seed");
 }
 
 #[test]
