@@ -1,6 +1,6 @@
 //! Atomic changes of an engine.
 
-use crate::{KeyRange, Table};
+use crate::{KeyRange, Table, reserve_in_own_heap};
 
 /// One change of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,15 +78,17 @@ impl WriteBatch {
     }
 
     /// Reserves memory for this many further changes, with this many bytes of keys and values.
+    #[inline]
     pub fn reserve(&mut self, changes: usize, bytes: usize) {
-        self.changes.reserve(changes);
-        self.bytes.reserve(bytes);
+        reserve_in_own_heap(&mut self.changes, changes);
+        reserve_in_own_heap(&mut self.bytes, bytes);
     }
 
     /// Sets `key` to `value`.
     pub fn put(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         let key = key.as_ref();
         let value = value.as_ref();
+        self.reserve(1, key.len() + value.len());
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.changes.push((table, BatchEntry::Put { key_len: key.len(), value_len: value.len() }));
@@ -95,6 +97,7 @@ impl WriteBatch {
     /// Sets `key` to the bytes that `append` adds to its argument. Not for applications.
     #[doc(hidden)]
     pub fn put_with(&mut self, table: Table, key: &[u8], append: impl FnOnce(&mut Vec<u8>)) {
+        self.reserve(1, key.len());
         self.bytes.extend_from_slice(key);
         let start = self.bytes.len();
         append(&mut self.bytes);
@@ -116,6 +119,7 @@ impl WriteBatch {
     /// Removes `key`.
     pub fn delete(&mut self, table: Table, key: impl AsRef<[u8]>) {
         let key = key.as_ref();
+        self.reserve(1, key.len());
         self.bytes.extend_from_slice(key);
         self.changes.push((table, BatchEntry::Delete { key_len: key.len() }));
     }

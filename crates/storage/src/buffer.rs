@@ -13,6 +13,7 @@
 //! consists of whole batches, so the engine below always holds a prefix of them.
 
 mod arena;
+mod chunks;
 mod engine;
 mod filter;
 mod layer;

@@ -31,6 +31,7 @@ mod descriptors;
 mod engine;
 #[cfg(feature = "durable")]
 pub mod files;
+mod growth;
 #[cfg(feature = "durable")]
 mod job_thread;
 mod key_index;
@@ -57,6 +58,8 @@ mod threads;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
+#[doc(hidden)]
+pub use growth::reserve_in_own_heap;
 #[doc(hidden)]
 pub use key_index::KeyIndex;
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};

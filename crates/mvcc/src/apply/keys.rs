@@ -157,6 +157,7 @@ impl Execution<'_, '_> {
                     && !self.room.is_futile(listed_size)
                 {
                     listed_size += kv.key.len() + kv.value.len();
+                    quorate_storage::reserve_in_own_heap(&mut prev_kvs, 1);
                     prev_kvs.push(kv);
                 }
                 self.delete(&key, &header, &record)?;

@@ -7,7 +7,7 @@ use quorate_kv_api::{
     KeySpan, KeyValue, KvError, Limits, RangeRequest, RangeResponse, ResponseHeader, SortOrder,
     SortTarget, key_after,
 };
-use quorate_storage::KeyRange;
+use quorate_storage::{KeyRange, reserve_in_own_heap};
 
 use crate::keys::record::{Attributes, HistoryRecord, KeyChange, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
@@ -229,12 +229,8 @@ impl FoundKeys {
                 if !self.room.is_wanted || self.room.is_futile(self.listed_size.unwrap_or(0)) => {}
             Ok(()) => {
                 self.listed_size = self.listed_size.map(|it| it + kv.key.len() + kv.value.len());
-                // Most reads are of one key.
-                if self.kvs.capacity() == 0 {
-                    self.kvs = vec![kv]
-                } else {
-                    self.kvs.push(kv)
-                }
+                reserve_in_own_heap(&mut self.kvs, 1);
+                self.kvs.push(kv);
                 self.selection.iter_mut().for_each(|it| it.thin(&mut self.kvs, size));
             }
             Err(refused) => {

@@ -68,6 +68,9 @@ impl<'a> RowsBlock<'a> {
     }
 }
 
+/// The lengths before the key and the value of a row.
+const LENGTHS_SIZE_MAX: usize = 20;
+
 /// Builds one block.
 pub(crate) struct BlockBuilder {
     bytes: Vec<u8>,
@@ -104,6 +107,10 @@ impl BlockBuilder {
     }
 
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
+        quorate_storage::reserve_in_own_heap(
+            &mut self.bytes,
+            key.len() + value.len() + LENGTHS_SIZE_MAX,
+        );
         self.put_sized(key);
         self.put_sized(value);
     }

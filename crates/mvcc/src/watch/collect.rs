@@ -85,6 +85,7 @@ impl<'a> BatchBuilder<'a> {
             self.refused = Some(at);
             return Ok(false);
         }
+        quorate_storage::reserve_in_own_heap(&mut self.events, 1);
         self.events.push(event);
         self.size += size;
         self.revisions += usize::from(is_next);

@@ -4,6 +4,7 @@ use std::hint::black_box;
 use std::ops::Range;
 
 use super::arena::{Arena, ArenaSpan};
+use super::chunks::ChunkList;
 use crate::KeyIndex;
 
 /// The number of a batch within its layer, from 1.
@@ -22,11 +23,11 @@ pub(super) struct RowStore {
     keys: Arena,
     keys_size: usize,
     values: Arena,
-    rows: Vec<BufferRow>,
+    rows: ChunkList<BufferRow>,
     /// Versions that later batches have replaced. Older views still need them.
-    replaced: Vec<RowVersion>,
+    replaced: ChunkList<RowVersion>,
     /// The batch and the row of each change, in order.
-    changes: Vec<(BatchNumber, RowNumber)>,
+    changes: ChunkList<(BatchNumber, RowNumber)>,
     index: KeyIndex,
 }
 
@@ -71,18 +72,13 @@ impl RowStore {
 
     /// Removes all rows, and keeps the memory for about as many.
     pub(super) fn clear(&mut self) {
-        fn clear<T>(list: &mut Vec<T>) {
-            let capacity = 2 * list.len();
-            list.clear();
-            list.shrink_to(capacity);
-        }
         self.index.clear(self.rows.len());
         self.keys.clear();
         self.keys_size = 0;
         self.values.clear();
-        clear(&mut self.rows);
-        clear(&mut self.replaced);
-        clear(&mut self.changes);
+        self.rows.clear();
+        self.replaced.clear();
+        self.changes.clear();
     }
 
     fn set_hashed(&mut self, hash: u32, key: &[u8], change: RowChange<'_>, batch: BatchNumber) {

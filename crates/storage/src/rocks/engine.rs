@@ -387,9 +387,18 @@ impl Engine for RocksEngine {
             || free_space(&shared.path).map_or(true, |(free, _)| free / 2 >= self.size_bytes());
         shared.change(|unflushed| {
             match ingest::is_worthwhile(ops, shared.options.ingested_size_min) && has_room() {
-                true => shared.ingest(unflushed, ops),
-                false => shared.write(unflushed, &ops.iter().copied()),
+                true => shared.ingest(unflushed, ops)?,
+                false => shared.write(unflushed, &ops.iter().copied())?,
             }
+            // Sorted changes come from a write buffer, whose layers take the memory for writes.
+            // A disk that is nearly full keeps its room for the log.
+            let memory = 2 * unflushed.size() + UNFLUSHED_OVERHEAD * unflushed.ops().len();
+            let may_flush =
+                || free_space(&shared.path).is_ok_and(|(free, _)| free / 8 >= memory as u64);
+            if memory > shared.options.memory.unflushed_size_max() / 2 && may_flush() {
+                shared.flush(unflushed)?;
+            }
+            Ok(())
         })
     }
 
@@ -453,6 +462,9 @@ impl Engine for RocksEngine {
 
 /// Threads that RocksDB starts besides those for background jobs: one for periodic tasks.
 const OTHER_THREADS: u32 = 1;
+
+/// The memory of an unflushed change besides its bytes, in the memtable and in the copy together.
+const UNFLUSHED_OVERHEAD: usize = 72;
 
 /// How many files a flush may open: it writes one file after another, and updates the manifest.
 const FILES_OF_FLUSH: usize = 8;

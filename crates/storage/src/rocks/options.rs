@@ -87,7 +87,7 @@ pub(super) struct DbOptions {
     pub(super) ingested_size_min: usize,
     /// Whether the folder is a temporary copy with symbolic links to the original table files.
     pub(super) has_links: bool,
-    /// The size in bytes at which a compaction begins another file.
+    /// The size in bytes at which a compaction begins another file, at the latest.
     pub(super) file_size: u64,
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
@@ -117,6 +117,8 @@ impl DbOptions {
         // start them.
         database.set_max_file_opening_threads(1);
         database.set_db_write_buffer_size(in_bytes(write_buffer_size));
+        // The default of 1 MiB would stay with each thread that writes table files.
+        database.set_writable_file_max_buffer_size(256 << 10);
         // Manifests are small, and preallocated space for them would be missing on a full disk.
         database.set_manifest_preallocation_size(64 << 10);
         // The manifest is read completely at each flush.
@@ -145,7 +147,9 @@ impl DbOptions {
         table.set_block_based_table_factory(&block_options(&memory.blocks));
         // Small files keep compactions small. From 16 GiB on, these are RocksDB's defaults.
         let file_size = (capacity / FILES_PER_DISK).clamp(FILE_SIZE_MIN, FILE_SIZE_MAX);
-        table.set_target_file_size_base(file_size);
+        // The index and the filter of a file stay in memory until it is complete.
+        let fitting_memory = (2 * write_buffer_size.bytes()).max(FILE_SIZE_MAX / 4);
+        table.set_target_file_size_base(file_size.min(fitting_memory));
         table.set_max_bytes_for_level_base(4 * file_size);
         table.set_max_compaction_bytes(FILES_PER_MERGE * file_size);
         Self {

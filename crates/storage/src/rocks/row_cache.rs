@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::memory::{CacheRoom, CacheVerdict};
-use crate::{KeyIndex, Table};
+use crate::{KeyIndex, Table, reserve_in_own_heap};
 
 pub(super) struct RowCache {
     content: RwLock<(CachedRows, CacheRoom)>,
@@ -56,6 +56,8 @@ impl RowCache {
             CacheVerdict::Restart => return *cached = CachedRows::default(),
         };
         index.insert(index.hash(key), rows.len() as u32);
+        reserve_in_own_heap(rows, 1);
+        reserve_in_own_heap(bytes, size);
         rows.push(CachedRow {
             table,
             key: bytes.len()..bytes.len() + key.len(),

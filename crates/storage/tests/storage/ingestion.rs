@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
 use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
-use quorate_types::SplitMix64;
+use quorate_types::{ByteSize, SplitMix64};
 
 const FIRST: Table = Table("first");
 const SECOND: Table = Table("second");
@@ -191,4 +191,20 @@ fn a_table_that_grows_and_loses_its_oldest_rows_keeps_the_files_between() {
     // Up to three files of deletions wait for a compaction.
     let kept = files().intersection(&before).count();
     assert!((4..=7).contains(&kept), "{kept} of {} files are kept", before.len());
+}
+
+#[test]
+fn sorted_deletions_of_short_keys_take_little_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = RocksOptions { write_buffer_size: ByteSize::mib(16), ..RocksOptions::default() };
+    let engine = RocksEngine::open(folder.path(), &[FIRST], options).unwrap();
+    let keys: Vec<[u8; 8]> = (0..400_000).map(u64::to_be_bytes).collect();
+    let mut peak = 0;
+    for keys in keys.chunks(40_000) {
+        let deletions = keys.iter().map(|key| WriteOp::Delete { table: FIRST, key });
+        engine.write_sorted(&Vec::from_iter(deletions)).unwrap();
+        peak = engine.memory_bytes().max(peak);
+    }
+    // Those of a single call are not worth a file.
+    assert!((1 << 20..6 << 20).contains(&peak), "{peak} bytes");
 }

@@ -17,13 +17,16 @@ pub(super) fn read_block(source: &mut dyn BulkSource) -> Result<Option<Vec<u8>>,
         return Err(format!("block of {length} bytes exceeds the limit of {BLOCK_SIZE_MAX}"));
     }
     // Memory grows with the bytes that arrive, not with the announced length.
-    let mut block = Vec::new();
+    let mut block = Vec::with_capacity(length.min(FIRST_CAPACITY) as usize);
     let read = source.take(length.into()).read_to_end(&mut block).map_err(|e| e.to_string())?;
     if read < length as usize {
         return Err("the stream ended within a block".to_owned());
     }
     Ok(Some(block))
 }
+
+/// A smaller buffer might grow in the heap of another thread, which would keep that memory.
+const FIRST_CAPACITY: u32 = 4 << 10;
 
 /// The size of the length before each block.
 pub(super) const LENGTH_SIZE: usize = 4;
