@@ -127,8 +127,11 @@ impl MemoryBudget {
         self.part(if matches!(self, Self::Container { .. }) { 2 } else { 4 }, MEMORY_MAX)
     }
 
+    /// Returns the size of the responses in flight. Two large ones come on top, and a read needs
+    /// room for one step in half of it.
     pub(crate) fn for_responses(self) -> ByteSize {
-        self.buffer(8, MEMORY_MAX)
+        let parts = if self == Self::Unlimited { 8 } else { 16 };
+        self.buffer(parts, MEMORY_MAX).max(ByteSize::mib(4))
     }
 
     /// Returns the memory of the default history on an engine that keeps it in memory.
