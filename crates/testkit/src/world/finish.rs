@@ -149,6 +149,9 @@ impl World<'_> {
         if self.actors_play()? || self.end_check_runs()? {
             return Ok(());
         }
+        if let Some(since) = self.recovery.as_ref().filter(|it| it.complete).map(|it| it.since) {
+            self.time_out_unrepaired(self.now - since);
+        }
         let Some(mut recovery) = self.recovery.take() else { return Ok(()) };
         if Exemption::QuorumChanged.applies(!self.follow_members(&mut recovery)) {
             return self.next_phase(recovery);

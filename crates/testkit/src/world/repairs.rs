@@ -1,15 +1,18 @@
 //! Members whose log is damaged, or whose state waits for a snapshot from a peer.
 
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use quorate_raft_node::{MachineError, RepairOrder, StateMachine};
 use quorate_storage::{LogEntry, LogStore, StorageError};
 use quorate_types::LogIndex;
 
 use super::World;
+use super::memberships::slot_of;
 use crate::counts::FaultKind;
 use crate::member::ApplyTask;
 use crate::member::machine::new_engine;
+use crate::oracle::history::CallEnd;
 use crate::plan::DiskOperation;
 use crate::violation::Violation;
 
@@ -153,6 +156,23 @@ impl World<'_> {
         self.serve_again(slot)
     }
 
+    /// Lets the calls time out that wait for the repair of a removed member. It gets no snapshot,
+    /// and never learns why if the others have moved. Other members must serve their calls.
+    pub(super) fn time_out_unrepaired(&mut self, healed_for: Duration) {
+        if healed_for < REPAIR_TIMEOUT {
+            return;
+        }
+        for index in self.applied.model().cluster().removed.clone().into_iter().map(slot_of) {
+            let running = self.members.get_mut(index).and_then(|it| it.running.as_mut());
+            let Some(running) = running.filter(|it| it.machine.awaits_repair()) else { continue };
+            let held = std::mem::take(&mut running.repair.held_reads);
+            for ticket in self.parked.tickets_of(index).into_iter().chain(held) {
+                self.parked.calls.remove(&ticket);
+                self.end_call(ticket, CallEnd::Failed);
+            }
+        }
+    }
+
     fn serve_again(&mut self, slot: usize) -> Result<(), Violation> {
         let Some(running) = self.running(slot) else { return Ok(()) };
         running.repair.is_damage_known = false;
@@ -163,3 +183,6 @@ impl World<'_> {
         held.into_iter().try_for_each(|ticket| self.serve(slot, ticket))
     }
 }
+
+/// A real call waits for a repair only until its timeout.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
