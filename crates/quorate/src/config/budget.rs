@@ -127,8 +127,8 @@ impl MemoryBudget {
         self.part(if matches!(self, Self::Container { .. }) { 2 } else { 4 }, MEMORY_MAX)
     }
 
-    /// Returns the size of the responses in flight. Two large ones come on top, and a read needs
-    /// room for one step in half of it.
+    /// Returns the size of the responses in flight, besides the oldest read and the largest unsent
+    /// response. Reads get half of it, which must hold one step of 2 MiB.
     pub(crate) fn for_responses(self) -> ByteSize {
         let parts = if self == Self::Unlimited { 8 } else { 16 };
         self.buffer(parts, MEMORY_MAX).max(ByteSize::mib(4))

@@ -1,4 +1,4 @@
-//! A list that grows without moving, and without much spare room.
+//! A list that grows in chunks, so it needs no large block and little spare room.
 
 use std::ops::{Index, IndexMut};
 

@@ -390,8 +390,8 @@ impl Engine for RocksEngine {
                 true => shared.ingest(unflushed, ops)?,
                 false => shared.write(unflushed, &ops.iter().copied())?,
             }
-            // Sorted changes come from a write buffer, whose layers take the memory for writes.
-            // A disk that is nearly full keeps its room for the log.
+            // The caller's write buffer already uses the memory for writes, so these changes are
+            // flushed early. That is skipped on a nearly full disk, where the log needs the room.
             let memory = 2 * unflushed.size() + UNFLUSHED_OVERHEAD * unflushed.ops().len();
             let may_flush =
                 || free_space(&shared.path).is_ok_and(|(free, _)| free / 8 >= memory as u64);
