@@ -1,6 +1,7 @@
 //! One RocksDB database, with reading and writing.
 
 use std::collections::BTreeMap;
+use std::ffi::CStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -107,8 +108,8 @@ impl Generation {
     /// Returns whether a table has few files, and only one level below level 0. In a level between
     /// those, a file of deletions could wait for long, whatever space it would free.
     pub(super) fn is_shallow(&self, table: Table) -> bool {
-        self.property(table, "rocksdb.base-level") == 6
-            && self.property(table, "rocksdb.num-files-at-level6") < SHALLOW_FILES_MAX
+        self.property(table, c"rocksdb.base-level") == 6
+            && self.property(table, c"rocksdb.num-files-at-level6") < SHALLOW_FILES_MAX
     }
 
     /// Moves the ends of the tables beyond their files.
@@ -170,7 +171,7 @@ impl Generation {
         if free_space(&self.path).map_or(true, |(free, _)| free / AMPLE_FACTOR > most) {
             return most;
         }
-        let files_size = self.sum(&["rocksdb.live-sst-files-size"]);
+        let files_size = self.sum(&[c"rocksdb.live-sst-files-size"]);
         let mut known = self.keys_size.lock();
         if known.0 != files_size {
             let of_table = |table: &Table| {
@@ -385,30 +386,31 @@ impl Generation {
 
     /// Returns the size of live files and memtables in bytes, over all tables.
     pub(super) fn size_bytes(&self) -> u64 {
-        self.sum(&["rocksdb.live-sst-files-size", "rocksdb.cur-size-all-mem-tables"])
+        self.sum(&[c"rocksdb.live-sst-files-size", c"rocksdb.cur-size-all-mem-tables"])
     }
 
     /// Returns the size of the memtables in bytes.
     pub(super) fn unflushed_size(&self) -> u64 {
-        self.sum(&["rocksdb.cur-size-all-mem-tables"])
+        self.sum(&[c"rocksdb.cur-size-all-mem-tables"])
     }
 
     /// Returns the size in bytes of memtables, of indexes outside the block cache, of that cache,
     /// which all tables share, and of the caches of views.
     pub(super) fn memory_bytes(&self) -> u64 {
-        let names = ["rocksdb.cur-size-all-mem-tables", "rocksdb.estimate-table-readers-mem"];
+        let names = [c"rocksdb.cur-size-all-mem-tables", c"rocksdb.estimate-table-readers-mem"];
         self.sum(&names) + self.memory.cached_size() as u64
     }
 
     /// Returns the sum of properties over all tables.
-    fn sum(&self, names: &[&str]) -> u64 {
+    fn sum(&self, names: &[&CStr]) -> u64 {
         let of_table =
             |table: &Table| -> u64 { names.iter().map(|name| self.property(*table, name)).sum() };
         self.tables.iter().map(of_table).sum()
     }
 
-    /// Returns an integer property of a table; 0 if RocksDB cannot determine it.
-    fn property(&self, table: Table, name: &str) -> u64 {
+    /// Returns an integer property of a table; 0 if RocksDB cannot determine it. Writes ask for
+    /// dozens at a time, and a `&str` would be copied for each.
+    fn property(&self, table: Table, name: &CStr) -> u64 {
         let value = self.database().property_int_value_cf(self.family(table), name);
         value.ok().flatten().unwrap_or(0)
     }
