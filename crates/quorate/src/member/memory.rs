@@ -1,5 +1,6 @@
 //! How a running member keeps to its memory budget.
 
+pub(crate) mod excess;
 pub(crate) mod pool;
 pub(crate) mod requests;
 pub(crate) mod sharing;

@@ -13,6 +13,7 @@ use tracing::{Level, warn};
 
 use super::{CHORE_TIMEOUT, GC_PAUSE, GC_RECORDS_MAX, compaction_up_to};
 use crate::member::Member;
+use crate::member::memory::excess::ExcessGrowth;
 use crate::member::monitoring::problems::Problem;
 use crate::member::room::{COPIES, DiskSpace};
 use crate::member::space_quota::SpaceQuota;
@@ -70,8 +71,7 @@ pub struct SpaceMaintenance {
     /// The earliest time of the next compaction, and the size of the changes at the last one.
     compacted: (Instant, u64),
     was_full: bool,
-    /// The size of a state in memory at the last step, if it exceeded its room without garbage.
-    size_beyond_room: Option<u64>,
+    growth: ExcessGrowth,
     /// The earliest time of the next warning about the memory.
     next_warning: Instant,
 }
@@ -132,11 +132,11 @@ impl SpaceMaintenance {
 
     /// Raises the alarm if the writes of other members grow a state that has no more memory.
     fn guard_memory(&mut self, member: &Member, reader: &Reader, is_beyond_room: bool) {
-        let size = (is_beyond_room && reader.collected() >= reader.compact_revision())
-            .then(|| reader.size_bytes());
-        let before = std::mem::replace(&mut self.size_beyond_room, size);
         let is_raised = || reader.alarms().iter().any(|it| it.member_id == member.member_id.get());
-        if before.is_some() && size > before && !is_raised() {
+        let has_garbage = reader.collected() < reader.compact_revision();
+        if !is_beyond_room || is_raised() {
+            self.growth = ExcessGrowth::default();
+        } else if !has_garbage && self.growth.is_alarming_at(reader.size_bytes()) {
             let _abandoned =
                 member.propose(&SpaceQuota::alarm_command(member.member_id), CHORE_TIMEOUT);
         }
