@@ -80,6 +80,8 @@ fn bootstrap_restart_and_join(host: &Host) {
     let cluster = members.fold(Cluster::new("own"), |all, (name, at)| all.member(*name, at));
     let config = |name: &str| {
         let config = quicken(Config::new(folder.path().join(name)).named(name));
+        // A leader that shuts down waits for a successor only so long.
+        let config = config.election_timeout(Duration::from_secs(3));
         let config = config.log_keep_entries(0).flush_after_size(ByteSize::kib(64));
         let config = config.remote_clients(RemoteClients::secret(CLIENT_SECRET));
         config.over_tcp(Security::shared_secret(SECRET))
