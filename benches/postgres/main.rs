@@ -10,7 +10,7 @@
 //! | `rates` | 64 callers, for `N` seconds each; default 30 |
 //! | `single` | one caller |
 //! | `distance` | 64 callers, with round trips of 2 ms between machines |
-//! | `bare` | only the writes of an order and a job, with 64 callers and with one |
+//! | `bare` | an order and a job beside their least work, with 64 callers and with one |
 //! | `long` | orders in each of five minutes |
 
 mod chart;
@@ -30,7 +30,9 @@ use quorate_benches::error::Outcome;
 use self::distance::Distance;
 use self::replicas::ReplicaSet;
 use self::server::Postgres;
-use self::workloads::Workload::{self, BareJob, BareOrder, Job, Order, Put, Transfer};
+use self::workloads::Workload::{
+    self, BareJob, BareOrder, CheckedOrder, Job, Order, Put, Transfer,
+};
 
 /// The load of one measurement.
 #[derive(Clone, Copy)]
@@ -77,7 +79,7 @@ fn main() -> Outcome {
             "distance" => {
                 _ = compare(&[Transfer, Order(10_000), Job], CALLERS, time, Distance::Zones)?
             }
-            "bare" => bare_writes(time)?,
+            "bare" => least_work(time)?,
             _ => five_minutes()?,
         }
     }
@@ -120,10 +122,10 @@ fn compare(
     Ok(rows)
 }
 
-/// Measures what no order and no job can exceed.
-fn bare_writes(time: Duration) -> Outcome {
+/// Measures an order and a job beside the forms that they cannot exceed.
+fn least_work(time: Duration) -> Outcome {
     for callers in [CALLERS, 1] {
-        for workload in [BareOrder, BareJob] {
+        for workload in [BareOrder, CheckedOrder, Order(10_000), BareJob, Job] {
             let (rate, cost) =
                 ReplicaSet::start(Distance::None)?.run(Load { workload, callers, time })?;
             println!(

@@ -43,7 +43,7 @@ pub(crate) fn usual(workload: Workload) -> &'static str {
             update accounts set v = v + 1 where k = :b;
             commit;"
         }
-        Workload::Order(_) | Workload::BareOrder => {
+        Workload::Order(_) | Workload::BareOrder | Workload::CheckedOrder => {
             "begin;
             insert into once values (:r, 0);
             insert into orders values (:r, :c, :r, lpad('', 200, '0'));
@@ -66,7 +66,11 @@ pub(crate) fn usual(workload: Workload) -> &'static str {
 /// Returns the form with one round trip, unless each commit of the usual one has only one.
 pub(crate) fn in_one(workload: Workload) -> Option<&'static str> {
     match workload {
-        Workload::Put | Workload::Job | Workload::BareOrder | Workload::BareJob => None,
+        Workload::Put
+        | Workload::Job
+        | Workload::BareOrder
+        | Workload::CheckedOrder
+        | Workload::BareJob => None,
         Workload::Transfer => Some("call transfer(:a, :b);"),
         Workload::Order(_) => Some(
             "with taken as (update stock set v = v - 1 where k = :a returning v),

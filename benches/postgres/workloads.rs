@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate::recipes::Jobs;
-use quorate::{Client, Error, Txn, add, delete, put};
+use quorate::{Client, Error, Txn, add, delete, put, put_with_ttl, version};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Workload {
@@ -18,6 +19,8 @@ pub(crate) enum Workload {
     Job,
     /// The seven keys of an order as plain puts, without reads, comparisons or a timer.
     BareOrder,
+    /// A bare order with what no correct one can omit: three comparisons, an addition and a timer.
+    CheckedOrder,
     /// The six changes of a job in three plain transactions, without a search or a timer.
     BareJob,
 }
@@ -33,7 +36,7 @@ impl Workload {
     /// Returns the number of keys from which a call picks.
     pub(crate) fn key_count(self) -> u64 {
         match self {
-            Self::Put | Self::Job | Self::BareOrder | Self::BareJob => 10_000,
+            Self::Put | Self::Job | Self::BareOrder | Self::CheckedOrder | Self::BareJob => 10_000,
             Self::Transfer => 100,
             Self::Order(counters) => counters,
         }
@@ -59,6 +62,7 @@ impl Workload {
                 jobs.claim().await?.acknowledge().await
             }
             Self::BareOrder => bare_order(db, key, random).await,
+            Self::CheckedOrder => checked_order(db, key, random).await,
             Self::BareJob => bare_job(db, random).await,
         }
     }
@@ -93,20 +97,42 @@ async fn order(db: &Client, jobs: &Jobs<String>, stock: String, random: u64) -> 
 }
 
 async fn bare_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
+    let [result, order, reference] = new_keys(random);
+    let txn = db
+        .txn()
+        .then(put(result, format!("{random:040}")))
+        .then(put(format!("bare/{stock}"), "-1"));
+    commit_order(txn, [order, reference], random).await
+}
+
+async fn checked_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
+    let keys = new_keys(random);
+    let absent = keys.iter().map(|key| version(key.clone()).equals(0));
+    let txn = absent.fold(db.txn(), Txn::when);
+    let [result, order, reference] = keys;
+    let txn = txn.then(put_with_ttl(result, format!("{random:040}"), Duration::from_secs(3_600)));
+    commit_order(txn.then(add(format!("bare/{stock}"), -1)), [order, reference], random).await
+}
+
+/// Returns the keys that no other order may have: those of its result, its value and its reference.
+fn new_keys(id: u64) -> [String; 3] {
+    [format!("bare/kept/result/{id}"), format!("bare/o/{id}"), format!("bare/referer/{id}/")]
+}
+
+/// Adds the value, its two index entries and the job to a transaction, and commits it.
+async fn commit_order(txn: Txn, [key, reference]: [String; 2], random: u64) -> Result<(), Error> {
     let id = random.to_string();
     let customer = random % 9_973;
     let order = format!(r#"{{"customer":"{customer}","reference":"{id}","note":"{random:0200}"}}"#);
     let [payload, ready] = job_keys(["job", "ready"]);
     let puts = [
-        put(format!("bare/kept/result/{id}"), format!("{random:040}")),
-        put(format!("bare/{stock}"), "-1"),
-        put(format!("bare/o/{id}"), order),
+        put(key, order),
         put(format!("bare/client/{customer}/{id}"), id.clone()),
-        put(format!("bare/referer/{id}/"), id.clone()),
+        put(reference, id.clone()),
         put(payload, id),
         put(ready, "000000"),
     ];
-    puts.into_iter().fold(db.txn(), Txn::then).commit().await.map(drop)
+    puts.into_iter().fold(txn, Txn::then).commit().await.map(drop)
 }
 
 async fn bare_job(db: &Client, random: u64) -> Result<(), Error> {
@@ -132,6 +158,7 @@ impl fmt::Display for Workload {
             Self::Order(counters) => write!(f, "order, {counters} counters"),
             Self::Job => write!(f, "job"),
             Self::BareOrder => write!(f, "bare order"),
+            Self::CheckedOrder => write!(f, "checked order"),
             Self::BareJob => write!(f, "bare job"),
         }
     }

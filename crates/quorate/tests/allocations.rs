@@ -44,7 +44,7 @@ fn requests_stay_within_their_allocations() {
 /// A single caller pays for a whole log entry with each command, which the put shows.
 #[cfg(all(feature = "serde", feature = "rocksdb"))]
 fn check_calls_of_a_service() {
-    use workloads::Workload::{BareJob, BareOrder, Job, Order, Put, Transfer};
+    use workloads::Workload::{BareJob, BareOrder, CheckedOrder, Job, Order, Put, Transfer};
     let folder = tempfile::tempdir().expect("there is a temporary folder");
     let config = Config::new(folder.path().join("data")).request_timeout(Duration::from_secs(600));
     let node = Node::open(config).expect("the folder is new");
@@ -57,6 +57,7 @@ fn check_calls_of_a_service() {
         (Order(100), 275.0),
         (BareJob, 175.0),
         (BareOrder, 106.0),
+        (CheckedOrder, 137.0),
     ];
     for (workload, limit) in limits {
         let call = || {

@@ -33,13 +33,15 @@ struct Traffic {
 
 /// For one call: quorum reads, commands, their bytes, rows that are read, skipped and written, and
 /// lookups and seeks in RocksDB.
-const LIMITS: [(Workload, [f64; 7]); 6] = [
+const LIMITS: [(Workload, [f64; 7]); 7] = [
     (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
     (Workload::Transfer, [1.0, 1.0, 105.0, 2.1, 0.0, 8.1, 0.2]),
     (Workload::Order(100), [1.0, 1.0, 1_025.0, 21.1, 0.0, 23.1, 0.4]),
     (Workload::Job, [0.0, 3.0, 310.0, 10.1, 25.0, 27.1, 0.3]),
     (Workload::BareOrder, [0.0, 1.0, 655.0, 7.1, 0.0, 16.5, 0.4]),
     (Workload::BareJob, [0.0, 3.0, 310.0, 3.1, 0.0, 21.1, 0.3]),
+    // Its counter is one of 10,000, so it may have left the write buffer.
+    (Workload::CheckedOrder, [0.0, 1.0, 795.0, 10.5, 0.0, 23.1, 1.4]),
 ];
 const CALLS: u32 = 2_000;
 
