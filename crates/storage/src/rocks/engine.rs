@@ -93,7 +93,7 @@ impl RocksEngine {
         Self::open_tuned(path.as_ref(), tables, &[], options)
     }
 
-    /// Does the same, but merges the files of the tables `scattered` less often. Applications
+    /// Does the same, but merges the tables `scattered` seldom, and into small levels. Applications
     /// must not use it.
     ///
     /// # Errors

@@ -145,11 +145,15 @@ impl DbOptions {
         table.add_compact_on_deletion_collector_factory(0, 0, REMOVALS_RATIO);
         table.set_compression_type(DBCompressionType::Lz4);
         table.set_block_based_table_factory(&block_options(&memory.blocks));
-        // Small files keep compactions small. From 16 GiB on, these are RocksDB's defaults.
+        // A small disk has room only for small compactions.
         let file_size = (capacity / FILES_PER_DISK).clamp(FILE_SIZE_MIN, FILE_SIZE_MAX);
-        // The index and the filter of a file stay in memory until it is complete.
-        let fitting_memory = (2 * write_buffer_size.bytes()).max(FILE_SIZE_MAX / 4);
-        table.set_target_file_size_base(file_size.min(fitting_memory));
+        table.set_target_file_size_base(file_size.min(UPPER_FILE_SIZE));
+        // From 16 GiB on, deleted rows may wait longer, and files grow with the levels, so that not
+        // too many are open.
+        if file_size == FILE_SIZE_MAX {
+            table.set_level_zero_file_num_compaction_trigger(MERGED_FILES);
+            table.set_target_file_size_multiplier(2);
+        }
         table.set_max_bytes_for_level_base(4 * file_size);
         table.set_max_compaction_bytes(FILES_PER_MERGE * file_size);
         Self {
@@ -174,14 +178,11 @@ impl DbOptions {
     pub(super) fn of_table(&self, name: &str) -> Options {
         let mut options = self.table.clone();
         if self.scattered.iter().any(|table| table.0 == name) {
-            options.set_level_zero_file_num_compaction_trigger(SCATTERED_FILES);
+            options.set_level_zero_file_num_compaction_trigger(MERGED_FILES);
             options.set_max_bytes_for_level_base(SCATTERED_LEVEL_SIZE.min(4 * self.file_size));
             options.set_max_bytes_for_level_multiplier(SCATTERED_LEVEL_GROWTH);
-            // Small files must grow with the levels, or too many are open. A small disk has no room
-            // for that.
             if self.file_size == FILE_SIZE_MAX {
                 options.set_target_file_size_base(SCATTERED_LEVEL_SIZE / 2);
-                options.set_target_file_size_multiplier(2);
             }
         }
         options
@@ -236,12 +237,13 @@ const SCRUBBED_FILES_MAX: i32 = 20;
 /// A read after a range deletion sorts all unflushed ones again, so this many cause a flush.
 const RANGE_DELETIONS_MAX: u32 = 500;
 
-/// The most files in level 0. Every read examines each of them; compaction starts at four.
+/// The most files in level 0. Every read examines each of them.
 const LEVEL_ZERO_FILES_MAX: i32 = 36;
-/// Compaction starts at so many for a scattered table. Each rewrites the next level.
-const SCATTERED_FILES: i32 = 8;
-/// The size of the level below those files. One of the usual size would hold a whole table of short
-/// rows, and each compaction would rewrite them all.
+/// Compaction starts at so many, because each rewrites much of the next level. On a small disk,
+/// tables that are not scattered keep RocksDB's four.
+const MERGED_FILES: i32 = 8;
+/// The size of the next level of a scattered table. One of the usual size would hold a whole table
+/// of short rows, and each compaction would rewrite them all.
 const SCATTERED_LEVEL_SIZE: u64 = ByteSize::mib(16).bytes();
 const SCATTERED_LEVEL_GROWTH: f64 = 5.0;
 /// A file with at least this ratio of deletions is compacted at once. Where values are overwritten,
@@ -253,6 +255,9 @@ const INGESTED_SHARE: usize = 128;
 const FILES_PER_DISK: u64 = 256;
 const FILE_SIZE_MIN: u64 = ByteSize::kib(256).bytes();
 const FILE_SIZE_MAX: u64 = ByteSize::mib(64).bytes();
+/// The size of files in the upper levels. One deletion makes a compaction rewrite its whole file,
+/// whose index and filter stay in memory until it is complete.
+const UPPER_FILE_SIZE: u64 = ByteSize::mib(16).bytes();
 /// A file is merged with about ten of the next level.
 const FILES_PER_MERGE: u64 = 16;
 const WRITE_BUFFER_SIZE_MAX: ByteSize = ByteSize::gib(16);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_storage::rocks::{RocksEngine, RocksOptions};
@@ -23,6 +23,20 @@ const OPS: [WriteOp<'static>; 3] = [
 
 fn open(path: &Path, tables: &[Table]) -> Result<RocksEngine, StorageError> {
     RocksEngine::open(path, tables, RocksOptions::default())
+}
+
+fn await_merges(engine: &RocksEngine) {
+    let begun = Instant::now();
+    while engine.is_reclaiming() {
+        assert!(begun.elapsed() < Duration::from_secs(120));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn table_files(path: &Path) -> BTreeSet<PathBuf> {
+    let entries = fs::read_dir(path.join("generation-0000000000000001")).unwrap();
+    let paths = entries.map(|it| it.unwrap().path());
+    paths.filter(|it| it.extension() == Some("sst".as_ref())).collect()
 }
 
 /// Opens a new engine with two keys that are not flushed.
@@ -136,17 +150,12 @@ fn a_scattered_table_is_merged_later() {
         let folder = tempfile::tempdir().unwrap();
         let options = RocksOptions::default();
         let engine = RocksEngine::open_tuned(folder.path(), &[FIRST], scattered, options).unwrap();
-        let begun = Instant::now();
         for _ in 0..ingestions {
             engine.write_sorted(&OPS[1..2]).unwrap();
-            while engine.is_reclaiming() {
-                assert!(begun.elapsed() < Duration::from_secs(60));
-                std::thread::sleep(Duration::from_millis(5));
-            }
+            await_merges(&engine);
         }
         drop(engine);
-        let files = fs::read_dir(folder.path().join("generation-0000000000000001")).unwrap();
-        files.filter(|it| it.as_ref().unwrap().path().extension() == Some("sst".as_ref())).count()
+        table_files(folder.path()).len()
     };
     assert_eq!(
         [files_count(&[], 9), files_count(&[FIRST], 7), files_count(&[FIRST], 9)],
@@ -158,39 +167,54 @@ fn a_scattered_table_is_merged_later() {
 fn a_table_that_grows_and_loses_its_oldest_rows_keeps_the_files_between() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), &[FIRST]).unwrap();
-    let begun = Instant::now();
     let append = |number: u8| {
-        let (old, new) = ([number.saturating_sub(12)], [number]);
+        let (old, new) = ([number.saturating_sub(24)], [number]);
         let ops = [
             WriteOp::Delete { table: FIRST, key: &old },
             WriteOp::Put { table: FIRST, key: &new, value: &VALUE },
         ];
         let view = engine.view().unwrap();
-        engine.write_sorted(&ops[usize::from(number < 12)..]).unwrap();
+        engine.write_sorted(&ops[usize::from(number < 24)..]).unwrap();
         assert_eq!(view.get(FIRST, &new).unwrap(), None);
         assert!(number == 0 || view.get(FIRST, &old).unwrap().is_some());
         drop(view);
-        while engine.is_reclaiming() {
-            assert!(begun.elapsed() < Duration::from_secs(120));
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        await_merges(&engine);
     };
-    let files = || {
-        let paths = fs::read_dir(folder.path().join("generation-0000000000000001"))
-            .unwrap()
-            .map(|it| it.unwrap().path());
-        BTreeSet::from_iter(paths.filter(|it| it.extension() == Some("sst".as_ref())))
-    };
-    (0..12).for_each(append);
-    let before = files();
-    (12..20).for_each(append);
+    (0..24).for_each(append);
+    let before = table_files(folder.path());
+    (24..40).for_each(append);
     let view = engine.view().unwrap();
     let keys = view.scan(FIRST, &KeyRange::all(), Direction::Forward).map(|it| it.unwrap().0[0]);
-    assert!(keys.eq(8..20));
+    assert!(keys.eq(16..40));
     drop((view, engine));
-    // Up to three files of deletions wait for a compaction.
-    let kept = files().intersection(&before).count();
-    assert!((4..=7).contains(&kept), "{kept} of {} files are kept", before.len());
+    // Up to seven files of deletions wait for a compaction.
+    let kept = table_files(folder.path()).intersection(&before).count();
+    assert!((8..=15).contains(&kept), "{kept} of {} files are kept", before.len());
+}
+
+#[test]
+fn a_deletion_rewrites_only_a_part_of_a_merged_table() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), &[FIRST]).unwrap();
+    let mut random = SplitMix64::new(1);
+    let value: Vec<u8> = (0..1 << 17).flat_map(|_| random.draw().to_le_bytes()).collect();
+    let keys: Vec<[u8; 1]> = (0..40).map(|number| [number]).collect();
+    let puts = keys.iter().map(|key| WriteOp::Put { table: FIRST, key, value: &value });
+    engine.write_sorted(&Vec::from_iter(puts)).unwrap();
+    drop(engine);
+    let files_without = |key: &[u8]| {
+        let engine = open(folder.path(), &[FIRST]).unwrap();
+        engine.write_sorted(&[WriteOp::Delete { table: FIRST, key }]).unwrap();
+        engine.flush().unwrap();
+        await_merges(&engine);
+        drop(engine);
+        table_files(folder.path())
+    };
+    let (before, after) = (files_without(&[1]), files_without(&[38]));
+    let size = |file: &PathBuf| fs::metadata(file).unwrap().len();
+    let [written, kept]: [u64; 2] =
+        [after.difference(&before).map(size).sum(), after.intersection(&before).map(size).sum()];
+    assert!(written + kept < 39 << 20 && written < 18 << 20, "{written} bytes beside {kept}");
 }
 
 #[test]
