@@ -174,7 +174,7 @@ fn replicas_that_may_not_create_a_cluster_say_so() {
 }
 
 #[test]
-fn two_clusters_of_one_service_are_reported() {
+fn two_clusters_of_one_service_take_no_writes_until_one_has_gone() {
     let hub = Hub::new();
     let is_joined = std::sync::Arc::new(AtomicBool::new(false));
     let replicas = ["a", "b"].map(|name| {
@@ -190,6 +190,11 @@ fn two_clusters_of_one_service_are_reported() {
     is_joined.store(true, Ordering::Relaxed);
     let expected = Readiness::Waiting(WaitCause::TwoClusters { rival: "b".to_owned() });
     eventually(|| replicas[0].readiness(), |readiness| *readiness == expected);
+    let db = replicas[0].client();
+    let put = db.with_timeout(Duration::from_millis(300)).put("k", "v").wait();
+    assert!(matches!(put, Err(Error::TimedOut)), "{put:?}");
+    replicas[1].kill();
+    assert!(db.with_timeout(Duration::from_secs(120)).get("k").wait().unwrap().is_none());
 }
 
 #[test]

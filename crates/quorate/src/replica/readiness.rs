@@ -72,7 +72,7 @@ pub enum WaitCause {
     },
     /// It holds no data, and cannot be a remote client.
     NoRemoteAccess,
-    /// The replicas have formed two clusters.
+    /// The replicas have formed two clusters. Requests wait until one of them has gone.
     TwoClusters {
         /// The name of a replica of the other one.
         rival: String,

@@ -66,11 +66,16 @@ impl Supervisor {
         Readiness::Waiting(cause)
     }
 
+    /// Returns why the operator may give up these data, and with them each further write.
+    fn dispute(&self, now: Instant) -> Option<WaitCause> {
+        let rival = self.verdict(now).map(|it| &it.rival).filter(|rival| !rival.is_empty());
+        self.choice(now).or(rival.map(|rival| WaitCause::TwoClusters { rival: rival.clone() }))
+    }
+
     /// Returns what keeps the replica from serving on any route.
     fn obstacle(&self, wait: Option<WaitCause>, now: Instant) -> Option<WaitCause> {
         let verdict = self.verdict(now);
         let is_led = self.known.led.is_some_and(|at| now < at + self.election_time());
-        let rival = verdict.map(|it| it.rival.clone()).filter(|rival| !rival.is_empty());
         // A replica that has served goes on as a client while it cannot open its member.
         let is_client = is_led
             && self.settings.has_remote_access
@@ -81,8 +86,7 @@ impl Supervisor {
             .as_ref()
             .filter(|_| !is_client)
             .map(|(cause, _)| WaitCause::Folder { cause: cause.clone() });
-        let cause = self.choice(now).or(rival.map(|rival| WaitCause::TwoClusters { rival }));
-        cause
+        self.dispute(now)
             .or(fault)
             .or(wait)
             .or_else(|| self.frozen(now).or_else(|| self.wrong_archive(now)))
@@ -127,7 +131,7 @@ impl Supervisor {
     }
 
     pub(super) fn route(&self, now: Instant) -> RouteChoice {
-        if self.choice(now).is_some() || !self.is_generation_open(now) {
+        if self.dispute(now).is_some() || !self.is_generation_open(now) {
             return RouteChoice::Nowhere;
         }
         let has_data = self.state.running().is_some() && self.own.index > 0;

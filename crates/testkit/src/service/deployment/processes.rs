@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use quorate::error::{RemoteError, StopCause};
-use quorate::replicas::Readiness;
+use quorate::replicas::{Readiness, WaitCause};
 use quorate::{Client, ClientCredentials, Connector, Error, Range, Replica};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
@@ -151,7 +151,17 @@ async fn administer(replica: &Replica) {
             let stored = replica.set_voters(VOTERS.get()).expect("the number is valid");
             ARE_VOTERS_DUE.set(stored.await.is_err());
         }
+        check_rival(replica).await;
         sleep(secs(1)).await;
+    }
+}
+
+async fn check_rival(replica: &Replica) {
+    let has_rival =
+        || matches!(replica.readiness(), Readiness::Waiting(WaitCause::TwoClusters { .. }));
+    if has_rival() {
+        let read = replica.client().with_timeout(millis(200)).get("any").await;
+        ensure(read.is_err() || !has_rival(), "requests wait beside a second cluster", read);
     }
 }
 

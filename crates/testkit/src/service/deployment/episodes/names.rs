@@ -75,6 +75,8 @@ pub(super) async fn meet_second_cluster() {
     pods::STRANGER_LISTS_ALL.set(true);
     let is_noticed = reaches(SETTLED_WITHIN, || wanted().all(waits)).await;
     ensure(is_noticed, "the replicas of two clusters say so", roles::shortfall());
+    // Each replica tries a request meanwhile.
+    sleep(secs(2)).await;
     pods::STRANGER_LISTS_ALL.set(false);
     ledger(ledger::observe);
     pods::wipe(stranger);
