@@ -146,7 +146,7 @@ impl Config {
     }
 
     /// Sets the memory of the block cache of the state store. 1 MiB to 1 TiB.
-    /// Default: an eighth of [`Self::memory`], up to 64 MiB.
+    /// Default: an eighth of [`Self::memory`], up to 64 MiB; less of a budget below 128 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").cache_size(quorate::ByteSize::mib(256));
@@ -160,7 +160,7 @@ impl Config {
 
     /// Sets how much changed state is kept in memory before it is written to table files. While
     /// they are written, there may be up to twice as much. 1 MiB to 16 GiB.
-    /// Default: an eighth of [`Self::memory`], up to 64 MiB.
+    /// Default: an eighth of [`Self::memory`], up to 64 MiB; less of a budget below 128 MiB.
     ///
     /// ```
     /// let config = quorate::Config::new("data").write_buffer_size(quorate::ByteSize::mib(16));
