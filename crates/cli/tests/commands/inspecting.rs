@@ -46,6 +46,19 @@ fn the_summary_explains_every_file_and_changes_none() {
 }
 
 #[test]
+fn the_summary_explains_the_files_of_a_replica() {
+    let site = Site::with_member(Engine::Checkpoint);
+    for name in ["replica", "replica.lock", "CONTINUE", "aside-1/IDENTITY", "kept-2/log/LOCK"] {
+        let path = site.path("data").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "").unwrap();
+    }
+    let text = site.text("inspect data");
+    assert_contains(&text, &["kept-2/log/LOCK", "may have writes which the cluster lacks"]);
+    assert!(!text.contains("unknown"), "{text}");
+}
+
+#[test]
 fn keys_values_and_history_are_the_same_in_a_folder_and_in_both_kinds_of_files() {
     let site = Site::with_member(ENGINES[0]);
     site.text("backup data backup");
