@@ -71,12 +71,9 @@ async fn change(me: &Caller, db: &Client) -> Tried {
         match outcome {
             0 => tx.require(create_revision("absent").greater(0)),
             1 => {
-                _ =
-                    tx.add(pick(&[
-                        || add("absent", -1).at_least(0),
-                        || add("absent", 2).at_most(1),
-                    ])())
-                    .await?
+                let refused: [fn() -> _; 2] =
+                    [|| add("absent", -1).at_least(0), || add("absent", 2).at_most(1)];
+                tx.add(pick(&refused)()).await?;
             }
             _ => {}
         }
