@@ -143,7 +143,9 @@ const TARIFF: u64 = 7;
 fn finds(bug: Bug, likely_seed: u64, checker: &str, text: &str) {
     if sampling::is_whole() {
         let finding = assert_found(simulation(bug), checker, text);
-        assert!(finding.timeline.faults.len() <= 3, "{finding}");
+        // An update and its rollback are one fault of the plan.
+        let planned = finding.timeline.faults.iter().filter(|it| it.text != "a rollback begins");
+        assert!(planned.count() <= 3, "{finding}");
         println!("{finding}");
     } else if std::env::var_os("QUORATE_SHRINK").is_none() {
         run_again_without_shrinking();

@@ -153,6 +153,10 @@ fn stop(me: &Actor, db: &Client) -> Outcome {
         .wait()?;
     db.stop_work(db.now());
     me.block_on(db.work_ended());
+    if db.has_work() {
+        // That wait also ends with the member.
+        db.after(millis(1)).wait()?;
+    }
     let report = db.work_report();
     ensure!(db.request_metrics().samples().all(|it| it.value == 0.0), "nothing has conflicted");
     let page = db.client_metrics().render_prometheus();

@@ -101,6 +101,11 @@ fn deployments_without_volumes_lose_nothing() {
 }
 
 #[test]
+fn two_pods_go_on_beside_a_third_voter_that_was_killed() {
+    check(389, Some("deploy without volumes"));
+}
+
+#[test]
 fn the_last_leader_records_a_name_that_changed_during_an_outage_of_the_archive() {
     check(77, Some("recover without volumes"));
 }

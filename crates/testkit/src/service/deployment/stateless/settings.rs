@@ -90,7 +90,12 @@ pub(super) async fn rest() {
         |pod: usize| crate::service::machines::with(pod, |it| it.number) % all.zones == LEADER_ZONE;
     let prefers = all.has_leader_zone && fleet::voters().into_iter().any(is_preferred);
     let has_roles = || {
-        roles::recorded().len() == pods::members().len()
+        let (recorded, running) = (roles::recorded(), pods::members().len());
+        // An absent voter stays until another pod can take its vote.
+        let lacks_pods = running == live().len()
+            && (running..=all.voters).contains(&recorded.len())
+            && recorded.iter().all(|it| !it.is_learner);
+        (recorded.len() == running || lacks_pods)
             && (!prefers || leader().is_some_and(is_preferred))
     };
     ensure(reaches(PROGRESS_WITHIN * 2, has_roles).await, "replicas reach their roles", states());
