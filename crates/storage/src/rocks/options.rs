@@ -87,7 +87,7 @@ pub(super) struct DbOptions {
     pub(super) ingested_size_min: usize,
     /// Whether the folder is a temporary copy with symbolic links to the original table files.
     pub(super) has_links: bool,
-    /// The size in bytes at which a compaction begins another file, at the latest.
+    /// The size in bytes of a file that suits the disk. Levels and compactions are multiples of it.
     pub(super) file_size: u64,
     /// Whether compactions may ever run.
     pub(super) may_merge: bool,
