@@ -113,6 +113,7 @@ fn drop_calls(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorE
 /// Releases a lock that was acquired in time, also half-way.
 fn unlock(me: &Actor, taken: Option<Result<Guard, Error>>) {
     if let Some(Ok(guard)) = taken {
+        half(me, "guard::check_lost", guard.check_lost());
         half(me, "guard::lost", guard.lost());
         half(me, "guard::unlock", guard.unlock());
     }
@@ -152,6 +153,7 @@ fn election(me: &Actor, session: &Session) {
         return;
     }
     if let Some(Ok(leads)) = half(me, "election::campaign", election.campaign(session, "me")) {
+        half(me, "election::check_lost", leads.check_lost());
         half(me, "election::lost", leads.lost());
         half(me, "election::proclaim", leads.proclaim("still me"));
         half(me, "election::resign", leads.resign());
@@ -176,6 +178,7 @@ fn barriers(me: &Actor, session: &Session) {
         2 => drop(half(me, "double_barrier::enter_timeout", both.enter_timeout(limit(me)))),
         _ => {
             if let Some(Ok(inside)) = half(me, "double_barrier::enter", both.enter()) {
+                half(me, "double_barrier::check_lost", inside.check_lost());
                 half(me, "double_barrier::lost", inside.lost());
                 half(me, "double_barrier::leave", inside.leave());
             }
@@ -189,6 +192,7 @@ fn registry(me: &Actor, session: &Session) {
     half(me, "registry::instances", services.instances(session.client(), "any"));
     let registering = services.register(session, "any", &instance);
     if let Some(Ok(registration)) = half(me, "registry::register", registering) {
+        half(me, "registry::check_lost", registration.check_lost());
         half(me, "registry::lost", registration.lost());
         half(me, "registry::update", registration.update(&instance.with("zone", "north")));
         half(me, "registry::deregister", registration.deregister());

@@ -30,9 +30,8 @@ pub fn services() -> Sim {
     sim.check(check::linearizable()).actors(3, |me| {
         while !me.faults_over() {
             let db = me.db().namespaced(format!("{:x}/", me.random(0..u64::MAX)));
-            [count, index, work, tick, own, drop_calls, give_up, stop][me.random(0..8) as usize](
-                me, &db,
-            )?;
+            let rounds = [count, index, work, tick, own, drop_calls, drop_claims, give_up, stop];
+            rounds[me.random(0..rounds.len() as u64) as usize](me, &db)?;
             me.sleep(millis(me.random(0..500)));
         }
         Ok(())
@@ -216,16 +215,58 @@ fn drop_calls(me: &Actor, db: &Client) -> Outcome {
     if let Some(Ok(id)) = half(me, "jobs::enqueue", jobs.enqueue(&payload)) {
         half(me, "jobs::cancel", jobs.cancel(&id));
     }
+    let options = JobOptions::default().unique("key");
+    half(me, "jobs::enqueue_with", jobs.enqueue_with(&payload, &options));
     half(me, "jobs::counts", jobs.counts());
     half(me, "rate_limit::acquire", RateLimit::new(db, "rate", 1, secs(1)).acquire("a", 1));
     let schedule = Schedule::every(db, "task", millis(1)).claim_timeout(millis(300));
     drop(half(me, "schedule::next", schedule.next()));
-    let joining = Assignment::new(db, "shards", 2).ttl_seconds(3).join("me");
-    if let Some(Ok(shards)) = half(me, "assignment::join", joining) {
-        half(me, "assignment::next", shards.next());
-        half(me, "assignment::leave", shards.leave());
+    let tick = schedule.next().wait()?;
+    half(me, "schedule::interrupted", tick.interrupted());
+    half(me, "schedule::complete", tick.complete());
+    drop(tick);
+    let join = |name: &str| Assignment::new(db, "shards", 2).ttl_seconds(3).join(name);
+    half(me, "assignment::join", join("hasty"));
+    let shards = join("patient").wait()?;
+    half(me, "assignment::route", shards.route("any"));
+    let next = half(me, "assignment::next", shards.next());
+    if let Some(shard) = next.unwrap_or_else(|| shards.next().wait())? {
+        half(me, "assignment::revoked", shard.revoked());
     }
+    half(me, "assignment::leave", shards.leave());
+    drop(shards);
     ["shards/", "task/claim"].into_iter().try_for_each(|prefix| until_gone(db, prefix))
+}
+
+/// Checks that a job is neither lost nor stuck when the calls that claim and end it are dropped.
+fn drop_claims(me: &Actor, db: &Client) -> Outcome {
+    let jobs = Jobs::new(db, "jobs").visibility_timeout(secs(1)).backoff(millis(10), millis(100));
+    let id = jobs.enqueue(&Bytes::from("job")).wait()?;
+    half(me, "jobs::claim", jobs.claim());
+    half(me, "jobs::claim_timeout", jobs.claim_timeout(millis(100)));
+    if let Some(job) = jobs.claim_timeout(secs(3)).wait()? {
+        half(me, "jobs::extend", job.extend(secs(1)));
+        half(me, "jobs::interrupted", job.interrupted());
+        let (call, ending) = match me.random(0..5) {
+            0 => ("jobs::release", job.release()),
+            1 => ("jobs::postpone", job.postpone(millis(50))),
+            2 => ("jobs::fail", job.fail("failed")),
+            3 => ("jobs::retry_after", job.retry_after(millis(50), "not yet")),
+            _ => ("jobs::bury", job.bury("hopeless")),
+        };
+        half(me, call, ending);
+    }
+    half(me, "jobs::status", jobs.status(&id));
+    half(me, "jobs::dead", jobs.dead("", 1));
+    half(me, "jobs::revive", jobs.revive(&id));
+    ensure!(jobs.status(&id).wait()?.is_some(), "{id} is gone without an acknowledgement");
+    while jobs.status(&id).wait()?.is_some() {
+        jobs.revive(&id).wait()?;
+        if let Some(job) = jobs.claim_timeout(secs(1)).wait()? {
+            half(me, "jobs::acknowledge", job.acknowledge());
+        }
+    }
+    until_gone(db, "jobs/")
 }
 
 /// Waits until a prefix is empty. The simulation fails if an actor does not end.

@@ -73,7 +73,7 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     // Applications reach the requests of the shared queue only through locks and elections.
     let recipes = files("client/src/client/recipes").into_iter().filter(|it| it != "queue_key");
     let waits = recipes.flat_map(|file| {
-        let waits = waits(&source(&format!("client/src/client/recipes/{file}.rs")));
+        let waits = waits(&module_source(&format!("client/src/client/recipes/{file}")));
         waits.into_iter().map(move |wait| format!("{file}::{wait}"))
     });
     assert_eq!(*calls.lock().expect("all threads ended"), waits.collect::<BTreeSet<_>>());
@@ -277,6 +277,14 @@ fn queued_transactions_end_with_their_member() {
 fn source(path: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Returns the text of a module below `crates`, with that of its submodules.
+fn module_source(module: &str) -> String {
+    let has_folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(module).is_dir();
+    let names = if has_folder { files(module) } else { Vec::new() };
+    let inner = names.iter().map(|name| module_source(&format!("{module}/{name}")));
+    inner.chain([source(&format!("{module}.rs"))]).collect()
 }
 
 /// Returns the source files directly in a folder below `crates`, without their extension.
