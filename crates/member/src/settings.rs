@@ -145,7 +145,10 @@ fn checked(config: Config) -> Result<Config, BadValue> {
 fn with_times(given: &FlagValues, mut config: Config) -> Result<Config, BadValue> {
     let compacts = crate::given::switch(given.text("compact-when-full"));
     let compacts = compacts.ok_or_else(|| given.wrong("compact-when-full", "not true or false"))?;
-    config = config.compact_when_full(compacts);
+    // Replicas have a default of their own.
+    if given.has("compact-when-full") {
+        config = config.compact_when_full(compacts);
+    }
     let size = ByteSize::new(given.parse("keep-history-bytes")?);
     match given.some_duration("keep-history")? {
         Some(age) => config = config.keep_history(age, size),

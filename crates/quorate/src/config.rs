@@ -97,7 +97,7 @@ pub struct Config {
     pub(crate) kept_history: Option<KeptHistory>,
     /// Whether `kept_history` is the default of replicas, which gives way to the memory budget.
     pub(crate) is_history_default: bool,
-    pub(crate) compact_when_full: bool,
+    pub(crate) compact_when_full: Option<bool>,
     pub(crate) replace_dead_members: Option<Duration>,
     pub(crate) space_quota: Option<ByteSize>,
     pub(crate) is_quota_default: bool,
@@ -196,7 +196,7 @@ impl Config {
             auto_compaction: AutoCompaction::Off,
             kept_history: None,
             is_history_default: false,
-            compact_when_full: false,
+            compact_when_full: None,
             replace_dead_members: None,
             space_quota: None,
             is_quota_default: false,

@@ -411,7 +411,7 @@ mod tests {
                 "compact_when_full": true}"#,
         );
         let config = config.expect("all of it is known");
-        assert!(config.compact_when_full);
+        assert_eq!(config.compact_when_full, Some(true));
         let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
         assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
         assert_eq!(config.replace_dead_members, Some(Duration::from_secs(600)));

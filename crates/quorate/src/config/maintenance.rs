@@ -59,14 +59,15 @@ impl Config {
 
     /// Makes the leader compact the older half of the history, repeatedly, while the store has used
     /// three quarters of its quota or of a disk. A member also clears its alarm `NoSpace` when it
-    /// is below that. Off by default. The setting should be equal on all members.
+    /// is below that. Off by default, except at a replica with its default history. The setting
+    /// should be equal on all members.
     ///
     /// ```
     /// assert!(quorate::Config::new("data").compact_when_full(true).validate().is_ok());
     /// ```
     #[must_use]
     pub fn compact_when_full(mut self, compact_when_full: bool) -> Self {
-        self.compact_when_full = compact_when_full;
+        self.compact_when_full = Some(compact_when_full);
         self
     }
 

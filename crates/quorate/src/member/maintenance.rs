@@ -176,7 +176,8 @@ impl Maintenance {
         maintenance.history = Some(history.counting(memory.history_cost));
         maintenance.is_of_replica = config.replica.is_some();
         let kept_size = memory.history.map(|kept| kept.size.bytes());
-        maintenance.space = space::SpaceMaintenance::new(config.compact_when_full, kept_size);
+        maintenance.space =
+            space::SpaceMaintenance::new(config.compact_when_full == Some(true), kept_size);
         maintenance.replacing_dead_members(config.replace_dead_members)
     }
 

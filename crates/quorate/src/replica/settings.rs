@@ -338,7 +338,8 @@ impl Replicas {
         if config.kept_history.is_none() && config.auto_compaction == AutoCompaction::Off {
             let quota = config.space_quota.map_or(u64::MAX, ByteSize::bytes);
             let size = ByteSize::new(HISTORY_SIZE.bytes().min(quota / 4));
-            *config = config.clone().keep_history(HISTORY_TIME, size).compact_when_full(true);
+            *config = config.clone().keep_history(HISTORY_TIME, size);
+            config.compact_when_full.get_or_insert(true);
             config.is_history_default = true;
         }
         if let Network::Tcp(security) = &config.network {
@@ -367,3 +368,18 @@ pub(crate) fn unusable(error: ArchiveError) -> ConfigError {
 /// The history that replicas keep unless the configuration says otherwise.
 const HISTORY_TIME: Duration = Duration::from_secs(3_600);
 const HISTORY_SIZE: ByteSize = ByteSize::mib(128);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_history_gives_way_unless_the_configuration_forbids_it() {
+        let compacts = |mut config: Config| {
+            Replicas::list(["127.0.0.1:1"]).complete(&mut config);
+            config.compact_when_full
+        };
+        assert_eq!(compacts(Config::new("data")), Some(true));
+        assert_eq!(compacts(Config::new("data").compact_when_full(false)), Some(false));
+    }
+}
