@@ -10,10 +10,9 @@ use tonic::{Request, Response, Status};
 use crate::proto::health::health_check_response::ServingStatus;
 use crate::proto::health::health_server::Health;
 use crate::proto::health::{HealthCheckRequest, HealthCheckResponse};
-use crate::refusal;
 
-/// Reports that the server is serving once the member's client addresses are published. The health
-/// of the member itself is reported by `/readyz`.
+/// Reports that the server is serving once the member's client addresses are published, and
+/// while its replica is ready. The health of the member itself is reported by `/readyz`.
 pub(crate) struct HealthService(pub(crate) GatewayHost);
 
 #[tonic::async_trait]
@@ -31,22 +30,21 @@ impl Health for HealthService {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown as i32 };
-        let first = self.check_now(&request).unwrap_or(unknown);
-        let is_last = first == SERVING || first == unknown;
-        let first = stream::once(std::future::ready(Ok(first)));
-        let host = self.0.clone();
-        let published = stream::once(async move {
-            while !serves(&host) {
-                host.after(LOOK_INTERVAL).await.map_err(refusal::status)?;
-            }
-            Ok(SERVING)
-        });
-        // The status does not change again until the server shuts down, which ends the stream.
-        let received = match is_last {
-            true => first.chain(stream::pending()).boxed(),
-            false => first.chain(published).chain(stream::pending()).boxed(),
+        let Ok(first) = self.check_now(&request) else {
+            let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown as i32 };
+            return Ok(Response::new(stream::iter([Ok(unknown)]).chain(stream::pending()).boxed()));
         };
+        let changes = stream::unfold((self.0.clone(), first), |(host, last)| async move {
+            let interval = if last == SERVING { SERVING_INTERVAL } else { WAITING_INTERVAL };
+            loop {
+                tokio::time::sleep(interval).await;
+                let status = status(&host);
+                if status != last {
+                    return Some((Ok(status), (host, status)));
+                }
+            }
+        });
+        let received = stream::iter([Ok(first)]).chain(changes).boxed();
         Ok(Response::new(received))
     }
 }
@@ -59,14 +57,18 @@ impl HealthService {
         if !request.get_ref().service.is_empty() {
             return Err(Status::not_found("unknown service"));
         }
-        let not_serving = HealthCheckResponse { status: ServingStatus::NotServing as i32 };
-        Ok(if serves(&self.0) { SERVING } else { not_serving })
+        Ok(status(&self.0))
     }
 }
 
-fn serves(host: &GatewayHost) -> bool {
-    host.is_published() && host.unreadiness().is_none()
+fn status(host: &GatewayHost) -> HealthCheckResponse {
+    if host.is_published() && host.unreadiness().is_none() { SERVING } else { NOT_SERVING }
 }
 
 const SERVING: HealthCheckResponse = HealthCheckResponse { status: ServingStatus::Serving as i32 };
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const NOT_SERVING: HealthCheckResponse =
+    HealthCheckResponse { status: ServingStatus::NotServing as i32 };
+
+/// How often a stream looks for a change. Most streams stay open while the server is serving.
+const SERVING_INTERVAL: Duration = Duration::from_millis(500);
+const WAITING_INTERVAL: Duration = Duration::from_millis(20);

@@ -325,6 +325,20 @@ fn tokens_and_the_audit_span_replicas_with_and_without_data() {
 }
 
 #[test]
+fn the_history_names_the_client_of_a_replica_that_connects_as_root() {
+    let pair = ReplicaPair::start_as_root();
+    let gateway = Gateway::for_replica(&pair.other).listen("127.0.0.1:0").serve().unwrap();
+    let url = &gateway.urls()[0];
+    let app = token(url, "app");
+    check(url, &app, "kv/put", KEY, "header");
+    check(url, &app, "kv/put", r#"{"key":"eA=="}"#, "permission denied");
+    check(url, "", "kv/put", KEY, "user name is empty");
+    pair.other.client().put("app", "").wait().unwrap();
+    let users = Vec::from_iter(pair.history("app").map(|change| change.unwrap().user.unwrap()));
+    assert_eq!(users, ["app", "root"]);
+}
+
+#[test]
 fn only_root_gets_what_a_gateway_needs() {
     let pair = ReplicaPair::start();
     enable(&pair);

@@ -4,12 +4,18 @@ use std::net::TcpListener;
 use std::ops::Deref;
 use std::time::Duration;
 
+use http_body_util::{BodyExt as _, Full};
 use quorate::hub::Hub;
-use quorate::{Client, Config, MemoryData, RemoteClients, Replica, Replicas, Security};
+use quorate::monitoring::Problem;
+use quorate::{
+    Client, ClientCredentials, Config, MemoryData, RemoteClients, Replica, Replicas, Security,
+};
 use quorate_gateway::{Builder, Gateway};
+use tower::ServiceExt as _;
 
 use crate::TestServer;
 use crate::http::ask_at;
+use crate::users::enable;
 
 pub(crate) type AnyServer = TestServer<Box<dyn Deref<Target = Client> + Sync>>;
 
@@ -22,7 +28,30 @@ pub(crate) struct ReplicaPair {
 
 impl ReplicaPair {
     pub(crate) fn start() -> Self {
+        Self::start_with(|config, settings, _| {
+            let members =
+                Security::shared_secret("only the replicas of this test know these words");
+            let clients = RemoteClients::secret("and only its clients know these other words");
+            (config.over_tcp(members).remote_clients(clients), settings)
+        })
+    }
+
+    /// Enables authentication, and lets the replica without data log in as root.
+    pub(crate) fn start_as_root() -> Self {
+        Self::start_with(|config, settings, voter| {
+            voter.into_iter().for_each(|voter| enable(&voter.client()));
+            let config = config.over_tcp(Security::Insecure);
+            let root = ClientCredentials::insecure().user("root", "root");
+            (config.remote_clients(RemoteClients::insecure()), settings.credentials(root))
+        })
+    }
+
+    /// Starts the two. For the second one, `secure` also gets the voter.
+    fn start_with(
+        secure: impl Fn(Config, Replicas, Option<&Replica>) -> (Config, Replicas),
+    ) -> Self {
         let mut first = None;
+        let mut started = None;
         let [voter, other] = ["a", "b"].map(|name| {
             let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
             let address = listener.local_addr().expect("it is bound").to_string();
@@ -30,20 +59,16 @@ impl ReplicaPair {
                 .named(name)
                 .at(&address)
                 .without_listener()
-                .request_timeout(Duration::from_secs(120))
-                .over_tcp(Security::shared_secret(
-                    "only the replicas of this test know these words",
-                ))
-                .remote_clients(RemoteClients::secret(
-                    "and only its clients know these other words",
-                ));
+                .request_timeout(Duration::from_secs(120));
             let settings = Replicas::list([&*first.get_or_insert(address)]).voters(1).standbys(0);
+            let (config, settings) = secure(config, settings, started.as_ref());
             let replica = Replica::start(config, settings).expect("the settings are valid");
             let served = replica.clone();
             std::thread::spawn(move || {
                 listener.incoming().flatten().for_each(|it| drop(served.accept(it)))
             });
             replica.on_ready().wait().expect("it starts");
+            started = Some(replica.clone());
             replica
         });
         assert!(other.operator().is_none());
@@ -103,5 +128,41 @@ fn the_pages_of_a_replica_do_not_wait_for_its_cluster() {
         pages.map(|it| ask_at(&gateway.urls()[0], "GET", it, "").0),
         [503, 503, 503, 200, 200]
     );
+    assert!(matches!(replica.problems()[..], [Problem::Waiting { .. }]));
     replica.kill();
+}
+
+#[test]
+fn each_replica_follows_the_alarms() {
+    let pair = ReplicaPair::start();
+    let gateway = Gateway::for_replica(&pair.other).listen("127.0.0.1:0").serve().unwrap();
+    let mut streams = [&pair.voter, &pair.other].map(Replica::alarm_changes);
+    assert!(streams.iter_mut().all(|it| it.next().unwrap().is_empty()));
+    let member = pair.status().wait().unwrap().member_id.get();
+    for (action, count) in [("ACTIVATE", 1), ("DEACTIVATE", 0)] {
+        let alarm = format!(r#"{{"action":"{action}","memberID":"{member}","alarm":"CORRUPT"}}"#);
+        assert_eq!(ask_at(&gateway.urls()[0], "POST", "/v3/maintenance/alarm", &alarm).0, 200);
+        assert!(streams.iter_mut().all(|it| it.next().unwrap().len() == count));
+    }
+}
+
+#[test]
+fn a_health_watch_reports_that_its_replica_is_no_longer_ready() {
+    let pair = ReplicaPair::start();
+    let channel = Gateway::for_replica(&pair.other).into_channel();
+    let empty_message = Full::new(bytes::Bytes::from_static(&[0; 5]));
+    let request = http::Request::post("/grpc.health.v1.Health/Watch")
+        .header("content-type", "application/grpc")
+        .body(tonic::body::Body::new(empty_message));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut body = channel.oneshot(request.unwrap()).await.unwrap().into_body();
+        let mut next = async || {
+            let frame = tokio::time::timeout(Duration::from_secs(120), body.frame()).await;
+            *frame.unwrap().unwrap().unwrap().into_data().unwrap().last().unwrap()
+        };
+        let (serving, not_serving) = (1, 2);
+        while next().await != serving {}
+        pair.voter.kill();
+        assert_eq!(next().await, not_serving);
+    });
 }

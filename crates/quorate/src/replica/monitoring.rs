@@ -9,7 +9,7 @@ use quorate_kv_api::{AlarmMember, Member as MemberRecord};
 
 use super::Replica;
 use super::process::Shared;
-use super::readiness::{Readiness, ReplicaRole};
+use super::readiness::{Readiness, ReplicaRole, WaitCause};
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::work_report::WorkReport;
@@ -33,8 +33,9 @@ impl Replica {
         self.shared().metrics().into_set()
     }
 
-    /// Returns what needs attention, as [`Node::problems`](crate::Node::problems) does. A replica
-    /// without data reports only its runners, and that it reaches no leader.
+    /// Returns what needs attention, as [`Node::problems`](crate::Node::problems) does. While it
+    /// is not ready, [`Problem::Waiting`] comes first. A replica without data has no problems of a
+    /// member, except [`Problem::NoLeader`].
     ///
     /// ```
     /// # fn log(replica: &quorate::Replica) {
@@ -174,19 +175,25 @@ impl Shared {
     pub(super) fn problems(&self) -> Vec<Problem> {
         let state = self.state.lock();
         let operator = state.operator.clone();
-        let own = match &state.outcome {
-            Some(Err(Error::Stopped(cause))) => Some(Problem::Stopped(cause.clone())),
-            Some(_) => Some(Problem::Stopped(StopCause::Closed)),
-            None => state.waiting_since.map(|_| Problem::NoLeader),
-        };
+        let mut problems = Vec::new();
+        match (&state.outcome, &state.readiness) {
+            (Some(Err(Error::Stopped(cause))), _) => problems.push(Problem::Stopped(cause.clone())),
+            (Some(_), _) => problems.push(Problem::Stopped(StopCause::Closed)),
+            (None, Readiness::Waiting(cause)) => {
+                problems.push(Problem::Waiting { cause: cause.to_string() });
+                let lacks_leader = matches!(cause, WaitCause::NoQuorum { .. });
+                problems.extend((lacks_leader && operator.is_none()).then_some(Problem::NoLeader));
+            }
+            (None, _) => {}
+        }
         drop(state);
         match operator {
-            Some(operator) => operator.problems(),
-            None => own
-                .into_iter()
-                .chain(self.client.work_report().problems().into_iter().map(Problem::Work))
-                .collect(),
+            Some(operator) => problems.extend(operator.problems()),
+            None => {
+                problems.extend(self.client.work_report().problems().into_iter().map(Problem::Work))
+            }
         }
+        problems
     }
 }
 

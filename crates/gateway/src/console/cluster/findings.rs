@@ -260,6 +260,7 @@ impl ClusterView {
 fn single(problem: &Problem) -> Option<Finding> {
     let (is_severe, advice) = match problem {
         Problem::NoLeader
+        | Problem::Waiting { .. }
         | Problem::Alarm(_)
         | Problem::Damage(_)
         | Problem::NeedsBackup { .. }

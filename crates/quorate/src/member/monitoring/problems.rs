@@ -115,6 +115,13 @@ pub enum Problem {
         /// What was found, for people.
         detail: String,
     },
+    /// The replica is not [ready](crate::Replica::readiness). Only the replica reports this, not
+    /// its member.
+    #[non_exhaustive]
+    Waiting {
+        /// The cause, for people.
+        cause: String,
+    },
     /// The state of the checkpoint engine nearly fills the [memory](crate::Config::memory).
     #[non_exhaustive]
     MemoryShort {
@@ -151,6 +158,7 @@ impl fmt::Display for Problem {
             Self::Repaired(repair) => repair.fmt(f),
             Self::MemoryShort { size, limit } => describe_shortage(*size, *limit, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
+            Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
             Self::StartedEmpty { detail } => {
                 write!(f, "the cluster has started empty, although {detail}")
             }

@@ -12,7 +12,7 @@ use quorate_client::protocol::{
 };
 use quorate_kv_api::protocol::{Command, Proposal, Query, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{Caller, KvError, RangeRequest, Read};
+use quorate_kv_api::{Caller, Constraint, KvError, ROOT, RangeRequest, Read};
 
 use super::ClientHost;
 use super::reservations::Reservations;
@@ -298,7 +298,17 @@ impl InFlight {
             return Err(KvError::MalformedCommand.into());
         }
         let narrow = |backend: Arc<dyn Backend>, constraint| backend.narrowed(constraint);
-        let backend = caller.constraints().cloned().fold(self.client.backend().clone(), narrow);
+        let connection = self.client.backend().caller();
+        // The history names the first user. Root may act for any, so its gateway's client is that.
+        let is_of_gateway = connection.user() == Some(ROOT)
+            && matches!(caller.constraints().next(), Some(Constraint::Client(_)));
+        let backend = match is_of_gateway {
+            true => {
+                let all = caller.constraints().chain(connection.constraints());
+                all.cloned().fold(self.host.client.backend().clone(), narrow)
+            }
+            false => caller.constraints().cloned().fold(self.client.backend().clone(), narrow),
+        };
         self.narrowed = Some((caller, backend.clone()));
         Ok(backend)
     }

@@ -105,17 +105,16 @@ async fn check_refusal(replica: &Replica) {
 
 fn check_problems(replica: &Replica) {
     let said = replica.readiness();
+    let problems = replica.problems();
+    let waits = problems.iter().any(|it| matches!(it, Problem::Waiting { .. }));
+    let mut holds = waits == matches!(said, Readiness::Waiting(_));
     if replica.operator().is_none() && said != Readiness::Stopping {
-        let problems = replica.problems();
-        let waits = problems.iter().any(|it| matches!(it, Problem::NoLeader));
+        let lacks_leader = problems.iter().any(|it| matches!(it, Problem::NoLeader));
         let has_stopped = problems.iter().any(|it| matches!(it, Problem::Stopped(_)));
-        let due = (matches!(said, Readiness::Waiting(_)), said == Readiness::Stopped);
-        ensure(
-            (waits, has_stopped) == due,
-            "a replica without data reports its problems",
-            (said, problems),
-        );
+        holds &= lacks_leader == matches!(said, Readiness::Waiting(WaitCause::NoQuorum { .. }));
+        holds &= has_stopped == (said == Readiness::Stopped);
     }
+    ensure(holds, "a replica reports its problems in every role", (said, problems));
 }
 
 async fn follow_members(replica: &Replica) {
