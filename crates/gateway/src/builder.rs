@@ -206,7 +206,8 @@ impl Builder {
     }
 
     /// Returns only the routes of the [console](Self::with_console), below `/console`. Merge or
-    /// nest them into the application's router, and put its middleware around them.
+    /// nest them into the application's router, and put its middleware around them. That must
+    /// limit failed logins, as with [`Self::into_router`].
     ///
     /// ```
     /// # use quorate_gateway::{ConsoleSettings, Gateway};

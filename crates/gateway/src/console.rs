@@ -173,7 +173,11 @@ impl Console {
 
 /// Refuses a call that would only wait for its timeout, because more than an election is missing.
 fn check_quorum(host: &GatewayHost, call: &str) -> Result<(), Failure> {
-    let is_local = matches!(call, "cluster" | "samples" | "children" | "count" | "get");
+    let is_overview = matches!(call, "cluster" | "samples");
+    if let Some(cause) = host.dispute().filter(|_| !is_overview) {
+        return Err(Failure::unavailable(format!("the replica is waiting: {cause}")));
+    }
+    let is_local = is_overview || matches!(call, "children" | "count" | "get");
     let is_lost = host.leaderless_for().is_some_and(|it| it > host.election_timeout() * 3);
     match is_lost && !is_local {
         true => Err(Failure::no_quorum()),

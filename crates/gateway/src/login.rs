@@ -69,7 +69,7 @@ impl Authenticator {
             token.is_some() && credentials.user.is_empty() && has_root(&users, Api::V3);
         if is_unknown || !is_valid(&users, &credentials) {
             // This member may not have applied the login or the user yet.
-            self.host.catch_up().await.map_err(refusal::status)?;
+            self.catch_up().await?;
             (users, credentials) = read().await?;
         }
         let is_valid = is_valid(&users, &credentials);
@@ -185,6 +185,14 @@ impl Authenticator {
             return Err(Status::failed_precondition(text));
         }
         Ok(())
+    }
+
+    /// Waits for the current users. Returns false if the cluster cannot confirm or change them.
+    async fn catch_up(&self) -> Result<bool, Status> {
+        match self.host.dispute() {
+            Some(_) => Ok(false),
+            None => Ok(self.host.catch_up().await.map_err(refusal::status)?.is_current),
+        }
     }
 
     /// Returns the users, and the credentials of a token or else of a certificate.

@@ -136,6 +136,10 @@ async fn may_see_prefixes(
     if !users.realm(Api::V3).is_enabled() {
         return true;
     }
+    // The check would wait for the replica's client.
+    if host.dispute().is_some() {
+        return false;
+    }
     let Ok(caller) = authenticator.identify(&request.headers, &request.extensions).await else {
         return false;
     };

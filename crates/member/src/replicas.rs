@@ -4,7 +4,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use quorate::error::RemoteError;
-use quorate::replicas::{Readiness, WaitCause};
+use quorate::replicas::Readiness;
 use quorate::settings::Limits;
 use quorate::{Archive, Config, Error, Replica, Replicas};
 use quorate_gateway::Gateway;
@@ -97,22 +97,14 @@ fn serve(
     clients: &ClientFlags,
     events: &Receiver<StopEvent>,
 ) -> Result<bool, ExitError> {
-    let listen = || clients.serve(Gateway::for_replica(replica));
-    let mut gateway = Some(listen()?);
+    let gateway = clients.serve(Gateway::for_replica(replica))?;
     let mut was_ready = false;
     while events.recv_timeout(LOOK_INTERVAL).is_err() {
         match replica.readiness() {
-            Readiness::Stopped => return Ok(false),
-            // The operator will give up one of the two sets of data.
-            Readiness::Waiting(
-                cause @ (WaitCause::Diverged { .. } | WaitCause::TwoClusters { .. }),
-            ) => {
-                if let Some(gateway) = gateway.take() {
-                    gateway.close();
-                    info!("no longer serving clients: {cause}");
-                }
+            Readiness::Stopped => {
+                gateway.close();
+                return Ok(false);
             }
-            _ if gateway.is_none() => gateway = Some(listen()?),
             Readiness::Ready(_) if !was_ready => {
                 was_ready = true;
                 info!("the member is ready");
@@ -123,7 +115,7 @@ fn serve(
     }
     let _result = sd_notify::notify(&[NotifyState::Stopping]);
     info!("shutting the replica down; another signal ends it at once");
-    gateway.into_iter().for_each(Gateway::close);
+    gateway.close();
     Ok(true)
 }
 

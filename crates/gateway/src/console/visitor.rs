@@ -85,7 +85,7 @@ impl Console {
     pub(super) async fn session(&self, admission: &GuardVerdict) -> Result<Value, Failure> {
         let Some(visitor) = &admission.visitor else { return Ok(Value::Null) };
         let host = &self.gateway.host;
-        let status = host.status().await?;
+        let status = host.own().status().await?;
         status.consensus.map_err(quorate::Error::Stopped)?;
         let neighbors = self.neighbors.list(host).await;
         Ok(json!({

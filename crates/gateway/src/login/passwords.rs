@@ -34,7 +34,7 @@ impl Authenticator {
         password: String,
         history: &mut LoginHistory,
     ) -> Result<PasswordProof, Status> {
-        let has_quorum = self.host.catch_up().await.map_err(refusal::status)?.is_current;
+        let has_quorum = self.catch_up().await?;
         let state = self.host.users().await.map_err(refusal::status)?;
         let realm = state.realm(api);
         if !realm.is_enabled() {

@@ -134,9 +134,7 @@ impl MemberAccess {
     async fn admit_long<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
         let timeout = long_timeout(&request);
         let (client, message) = self.admit(request).await?;
-        let own = self.host.own().with_timeout(timeout);
-        let constraints = client.backend().caller().constraints();
-        Ok((constraints.fold(own, |own, it| own.narrowed(it.clone())), message))
+        Ok((self.host.own_for(&client).with_timeout(timeout), message))
     }
 }
 

@@ -225,6 +225,12 @@ impl Cluster {
         page(&self.members[slot].client_url, path)
     }
 
+    /// Does the same for a call of the console, without arguments.
+    pub(crate) fn console_call(&self, slot: usize, call: &str) -> Option<String> {
+        let headers = "X-Quorate-Console: 1\r\nContent-Length: 0\r\n";
+        respond(&self.members[slot].client_url, &format!("POST /console/api/{call}"), headers)
+    }
+
     /// Waits until the log of a member contains these words.
     pub(crate) fn until_logged(&self, slot: usize, words: &str) {
         let until = Instant::now() + TIMEOUT;
@@ -255,10 +261,15 @@ impl Drop for Cluster {
 
 /// Returns a page of a server, with its head; `None` if it does not respond.
 pub(crate) fn page(url: &str, path: &str) -> Option<String> {
+    respond(url, &format!("GET {path}"), "")
+}
+
+fn respond(url: &str, request: &str, headers: &str) -> Option<String> {
     let address = url.strip_prefix("http://")?;
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
+    write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n")
+        .ok()?;
     let mut page = String::new();
     stream.read_to_string(&mut page).ok()?;
     Some(page)

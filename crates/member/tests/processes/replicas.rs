@@ -34,7 +34,7 @@ fn a_replica_without_a_vote_is_ready() {
 
 #[test]
 fn a_quorum_of_old_copies_stops_serving() {
-    let mut cluster = Cluster::new(3, "http", &[]).of_replicas();
+    let mut cluster = Cluster::new(3, "http", &["--enable-console"]).of_replicas();
     cluster.start_all();
     (0..3).for_each(|slot| cluster.until_logged(slot, "the member is ready"));
     let copy = |cluster: &Cluster, slot| cluster.data(slot).with_extension("old");
@@ -58,12 +58,24 @@ fn a_quorum_of_old_copies_stops_serving() {
     (1..3).for_each(|slot| cluster.until_served(slot));
     cluster.start(0);
     (0..3).for_each(|slot| cluster.until_logged(slot, "a quorum was set back"));
-    until(|| cluster.page(1, "/livez").is_none());
+    check_pages_of_a_dispute(&cluster);
+    until(|| !put(&mut cluster.client(1), "other", "lost"));
     std::fs::write(cluster.data(0).join("CONTINUE"), "").expect("there is room");
     cluster.until_logged(0, "continuing from the data of this replica");
     cluster.until_logged(1, "the cluster continues from other data");
     cluster.until_served(1);
     assert_eq!(get(&mut cluster.client(1), "k").as_deref(), Some("new"));
+}
+
+/// Checks that probes and the console respond, and name the cause.
+fn check_pages_of_a_dispute(cluster: &Cluster) {
+    let has = |page: Option<String>, words: &str| page.is_some_and(|it| it.contains(words));
+    (0..3).for_each(|slot| until(|| has(cluster.page(slot, "/livez"), "200 OK")));
+    until(|| has(cluster.page(1, "/readyz"), "a quorum was set back"));
+    until(|| has(cluster.page(1, "/metrics"), "quorate_ready 0"));
+    until(|| has(cluster.console_call(1, "session"), r#""hasData":true"#));
+    until(|| has(cluster.console_call(1, "cluster"), "this replica does not serve"));
+    until(|| has(cluster.console_call(1, "leases"), "a quorum was set back"));
 }
 
 #[test]

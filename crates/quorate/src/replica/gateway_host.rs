@@ -21,7 +21,7 @@ use quorate_types::{ClusterId, MemberId};
 use super::Replica;
 use super::monitoring::ProcessMetrics;
 use super::process::Shared;
-use super::readiness::Readiness;
+use super::readiness::{Readiness, WaitCause};
 use crate::client::Client;
 use crate::config::Config;
 use crate::error::Error;
@@ -125,6 +125,23 @@ impl GatewayHost {
     /// Returns the readiness of a replica that is not ready.
     pub fn unreadiness(&self) -> Option<Readiness> {
         Some(self.replica()?.state.lock().readiness.clone()).filter(|it| !it.is_ready())
+    }
+
+    /// Returns why the replicas have two sets of data, if so. The client then takes no requests,
+    /// and only the [own member](Self::own) responds.
+    pub fn dispute(&self) -> Option<WaitCause> {
+        match &self.replica()?.state.lock().readiness {
+            Readiness::Waiting(
+                cause @ (WaitCause::Diverged { .. } | WaitCause::TwoClusters { .. }),
+            ) => Some(cause.clone()),
+            _ => None,
+        }
+    }
+
+    /// Returns a handle of the [own member](Self::own), with the rights and timeout of `client`.
+    pub fn own_for(&self, client: &Client) -> Client {
+        let own = self.own().with_timeout(client.timeout());
+        client.backend().caller().constraints().fold(own, |own, it| own.narrowed(it.clone()))
     }
 
     /// Returns [`Operator::is_published`]; true without a member.
