@@ -44,7 +44,7 @@
 //! | read | [`Client::get`], [`Client::list`], [`Client::scan`]; [`Range`] selects the keys |
 //! | transactions | [`Client::txn`]; [`Client::transact`] to read, decide and write |
 //! | watch | [`Client::watch`] with a [`Watch`] |
-//! | look back, and undo | [`Client::history`], [`Client::diff`], [`Client::restore`] |
+//! | look back, and repair | [`Client::history`], [`Client::undo`], [`Client::restore`] |
 //! | a prefix in memory | [`Client::cached`]; [`Range::max_staleness`] for other reads |
 //! | limits for tenants | [`Client::set_limits`], [`Client::usage`] |
 //! | keys that expire | [`Client::put_with_ttl`], [`Client::lease`] |
@@ -69,7 +69,7 @@
 //! - `rocksdb` (on by default): durable members with any amount of data. RocksDB, which stores the
 //!   state, takes long to compile and needs `libclang` and a C++ compiler.
 //! - `durable`: durable members without RocksDB, for small data; see [`settings::Engine`]. Without
-//!   both features, members keep their data in memory; see [`MemoryData`].
+//!   either feature, members keep their data in memory; see [`MemoryData`].
 //! - `tls` (on by default): encryption between members and for workers, with `ring`.
 //! - `tls-aws-lc-rs`: the same with the default provider of rustls. Take it instead of `tls` if the
 //!   program uses that provider: with both compiled in, rustls cannot choose one, and panics.

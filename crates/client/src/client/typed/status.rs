@@ -72,6 +72,14 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
 
     /// Reads the states of the indexes of this handle, and names the further ones in the store.
     ///
+    /// ```
+    /// # async fn example(db: &quorate::Client) -> Result<(), quorate::Error> {
+    /// for index in db.typed::<String>("users/").index_status().await? {
+    ///     println!("{index:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [errors of every request](crate::Client#errors).
@@ -126,6 +134,13 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
 
     /// Deletes the index with this name from the store, in steps. It can be repeated. A handle that
     /// still has the index builds it again at its next use.
+    ///
+    /// ```
+    /// # async fn example(db: &quorate::Client) -> Result<(), quorate::Error> {
+    /// // No running version of the service declares this index any more.
+    /// db.typed::<String>("users/").drop_index("email").await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -28,6 +28,15 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     ///
     /// If a handler fails because the quota or a limit has refused one of its requests, the attempt
     /// does not count. The job then waits, from 1 s up to about 30 s.
+    ///
+    /// ```
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: Jobs<String>) -> Result<(), quorate::Error> {
+    /// # async fn send(_: &str) -> std::io::Result<()> { Ok(()) }
+    /// // Every replica runs this code, and one of them gets each job.
+    /// mails.runner().concurrency(8).run(async |job| send(job.payload()).await).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn runner(&self) -> Runner<Job<T>> {
         Runner::new(&self.queue.client, self.clone())
     }
