@@ -86,7 +86,40 @@ impl<W> OpenRead<W> {
 
 impl<W> Drop for OpenRead<W> {
     fn drop(&mut self) {
-        let work = self.loans.lock().works.remove(&self.number);
-        drop(work);
+        // Dropped under its lock while it is still listed, so that closing waits for that.
+        *self.work.lock() = None;
+        self.loans.lock().works.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{self, Sender};
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Reports the begin and the end of its drop.
+    struct SlowRead(Sender<()>);
+
+    impl Drop for SlowRead {
+        fn drop(&mut self) {
+            self.0.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(100));
+            self.0.send(()).unwrap();
+        }
+    }
+
+    #[test]
+    fn closing_waits_for_a_read_that_is_being_dropped() {
+        let is_closing = AtomicBool::new(false);
+        let store = OpenStore { reader: RwLock::new(None), is_closing, loans: Arc::default() };
+        let (sender, steps) = mpsc::channel();
+        let read = store.lend(SlowRead(sender));
+        let dropping = std::thread::spawn(move || drop(read));
+        steps.recv().unwrap();
+        store.close();
+        assert!(steps.try_recv().is_ok(), "the read still holds the state");
+        dropping.join().unwrap();
     }
 }
