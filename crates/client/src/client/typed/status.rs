@@ -73,8 +73,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// Reads the states of the indexes of this handle, and names the further ones in the store.
     ///
     /// ```
-    /// # async fn example(db: &quorate::Client) -> Result<(), quorate::Error> {
-    /// for index in db.typed::<String>("users/").index_status().await? {
+    /// # async fn example(users: quorate::typed::Indexed<String>) -> Result<(), quorate::Error> {
+    /// for index in users.index_status().await? {
     ///     println!("{index:?}");
     /// }
     /// # Ok(()) }
@@ -136,9 +136,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// still has the index builds it again at its next use.
     ///
     /// ```
-    /// # async fn example(db: &quorate::Client) -> Result<(), quorate::Error> {
+    /// # async fn example(users: quorate::typed::Indexed<String>) -> Result<(), quorate::Error> {
     /// // No running version of the service declares this index any more.
-    /// db.typed::<String>("users/").drop_index("email").await?;
+    /// users.drop_index("email").await?;
     /// # Ok(()) }
     /// ```
     ///
