@@ -299,7 +299,7 @@ impl InFlight {
         }
         let narrow = |backend: Arc<dyn Backend>, constraint| backend.narrowed(constraint);
         let connection = self.client.backend().caller();
-        // The history names the first user. Root may act for any, so its gateway's client is that.
+        // The history names the first user. If root runs a gateway, the gateway's client is first.
         let is_of_gateway = connection.user() == Some(ROOT)
             && matches!(caller.constraints().next(), Some(Constraint::Client(_)));
         let backend = match is_of_gateway {
