@@ -224,8 +224,13 @@ impl Supervisor {
     /// Does what is due. Call it every [`STEP_INTERVAL`].
     pub(crate) fn step(&mut self, now: Instant, host: &mut dyn ReplicaHost) -> StepOutput {
         let step = &mut Step { now, host };
-        if now >= std::mem::replace(&mut self.last_step, now) + FRESH {
+        let elapsed = now.saturating_since(std::mem::replace(&mut self.last_step, now));
+        let was_suspended = elapsed >= FRESH;
+        if was_suspended {
             self.started = now;
+        }
+        if was_suspended || !self.is_led(now) {
+            self.directory.prolong_dispute(elapsed);
         }
         self.directory.take(self.exchange.take_arrivals(), &self.own, &self.listing.addresses, now);
 
@@ -244,7 +249,7 @@ impl Supervisor {
         }
         self.tend_archive(view.as_ref(), step);
         if let Some(own) = verdicts.remove(&self.own.address) {
-            self.directory.verdict = Some((now, own));
+            self.directory.take_verdict(own, &self.own, now);
         }
         self.follow_detachment(view.as_ref(), now);
         self.exchange.publish(self.own.clone(), verdicts);

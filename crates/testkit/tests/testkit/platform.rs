@@ -86,6 +86,14 @@ fn a_member_that_old_copies_have_removed_reports_the_fork() {
 }
 
 #[test]
+fn an_election_beside_a_second_cluster_ends_no_wait_and_loses_no_replica() {
+    for seed in [1, 2, 3] {
+        check(seed, Some("meet a second cluster"));
+    }
+    check_episode("meet a second cluster", 2..12);
+}
+
+#[test]
 fn slow_disks_and_links_move_no_role() {
     check_episode("slow all down", 0..10);
 }

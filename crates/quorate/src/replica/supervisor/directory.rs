@@ -6,7 +6,8 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use crate::replica::exchange::{Arrivals, AskFailure, REPLICAS_MAX};
-use crate::replica::report::{Report, Verdict};
+use crate::replica::readiness::WaitCause;
+use crate::replica::report::{Report, Verdict, path_of};
 
 #[derive(Default)]
 pub(super) struct Directory {
@@ -15,7 +16,19 @@ pub(super) struct Directory {
     /// By the address that was asked.
     attempts: BTreeMap<String, Attempt>,
     /// The last verdict of a leader, with the time of its arrival.
-    pub(super) verdict: Option<(Instant, Verdict)>,
+    verdict: Option<(Instant, Verdict)>,
+    dispute: Option<NamedDispute>,
+}
+
+/// The second cluster or the diverged replica that a leader has named last. It outlasts the
+/// verdict: while either side changes its leader, none names it, and writes would be taken.
+struct NamedDispute {
+    cause: WaitCause,
+    /// The cluster of that leader.
+    cluster: u64,
+    /// Its id and its applied term, which a new leader shares until its first commit.
+    leader: (u64, u64),
+    until: Instant,
 }
 
 /// The last report of a replica.
@@ -73,8 +86,10 @@ impl Directory {
                 Ok(mut report) => {
                     // The leader of another cluster has no say.
                     let is_own = [report.cluster, 0].contains(&own.cluster);
-                    if let Some(verdict) = report.verdict.take().filter(|_| is_own) {
-                        self.verdict = Some((now, *verdict));
+                    if let Some(verdict) =
+                        report.verdict.take().filter(|it| is_own && it.nonce == own.nonce)
+                    {
+                        self.take_verdict(*verdict, &report, now);
                     }
                     self.note(report, now, |heard| heard.responded = Some(now));
                 }
@@ -88,7 +103,45 @@ impl Directory {
                 }
             }
         }
-        self.verdict.take_if(|(_, verdict)| verdict.nonce != own.nonce);
+        self.dispute.take_if(|it| now >= it.until || ![it.cluster, 0].contains(&own.cluster));
+    }
+
+    /// Takes the verdict of a leader.
+    pub(super) fn take_verdict(&mut self, verdict: Verdict, leader: &Report, now: Instant) {
+        let cluster = leader.cluster;
+        let leader = (leader.member, leader.term);
+        // A leader remembers a diverged replica that is away, so its silence ends that dispute.
+        self.dispute
+            .take_if(|it| it.leader == leader && matches!(it.cause, WaitCause::Diverged { .. }));
+        if let Some(cause) = dispute_in(&verdict) {
+            let until = now + Duration::from_millis(verdict.pause_ms.into()) + RIVAL_MEMORY;
+            self.dispute = Some(NamedDispute { cause, cluster, leader, until });
+        }
+        self.verdict = Some((now, verdict));
+    }
+
+    /// Keeps a dispute for the `time` in which no leader could have named it again.
+    pub(super) fn prolong_dispute(&mut self, time: Duration) {
+        if let Some(NamedDispute { until, .. }) = &mut self.dispute {
+            *until += time;
+        }
+    }
+
+    /// Forgets the verdict when the replica gets other data, or a nonce. A dispute stays, because
+    /// it concerns the whole cluster.
+    pub(super) fn forget_verdict(&mut self) {
+        self.verdict = None;
+    }
+
+    /// Returns the verdict of the leader, unless the next one is overdue.
+    pub(super) fn verdict(&self, now: Instant) -> Option<&Verdict> {
+        let (at, verdict) = self.verdict.as_ref()?;
+        (now < *at + Duration::from_millis(verdict.pause_ms.into()) + FRESH).then_some(verdict)
+    }
+
+    /// Returns the second cluster or the diverged replica that a leader has named lately.
+    pub(super) fn dispute(&self) -> Option<WaitCause> {
+        self.dispute.as_ref().map(|it| it.cause.clone())
     }
 
     fn note(&mut self, report: Report, now: Instant, mark: impl FnOnce(&mut Heard)) {
@@ -148,6 +201,14 @@ impl Directory {
     }
 }
 
+fn dispute_in(verdict: &Verdict) -> Option<WaitCause> {
+    if !verdict.diverged.is_empty() {
+        let order = path_of(&verdict.diverged_order);
+        return Some(WaitCause::Diverged { survivor: verdict.diverged.clone(), order });
+    }
+    (!verdict.rival.is_empty()).then(|| WaitCause::TwoClusters { rival: verdict.rival.clone() })
+}
+
 fn of_other_service(other: &Report, own: &Report) -> AskFailure {
     let [found, expected] = [other, own].map(|it| it.services.first().cloned().unwrap_or_default());
     // It may be a missing member, which runs.
@@ -165,5 +226,45 @@ pub(super) const FRESH: Duration = Duration::from_secs(3);
 /// Longer than the pause between two reports of a replica in the largest set.
 pub(super) const MEMORY: Duration = Duration::from_secs(60);
 
+/// Longer than a leader takes to ask a few dozen replicas that do not report to it.
+pub(super) const RIVAL_MEMORY: Duration = Duration::from_secs(15);
+
 /// Each request takes a thread. All members and the first replicas may be silent at once.
 const IN_FLIGHT_MAX: usize = 48;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dispute_outlasts_its_verdict_for_a_time_and_within_its_cluster() {
+        let rival = Verdict { rival: "b".to_owned(), ..Verdict::default() };
+        let diverged = Verdict { diverged: "b".to_owned(), ..Verdict::default() };
+        let leader = |term: u64| Report { cluster: 1, term, ..Report::default() };
+        for verdict in [rival, diverged] {
+            let is_held = |cluster: u64, term: u64, time: Duration| {
+                let mut directory = Directory::default();
+                directory.take_verdict(verdict.clone(), &leader(1), Instant::ZERO);
+                directory.take_verdict(Verdict::default(), &leader(term), Instant::ZERO + FRESH);
+                directory.forget_verdict();
+                let own = Report { cluster, ..Report::default() };
+                directory.take(Arrivals::default(), &own, &[], Instant::ZERO + time);
+                directory.dispute().is_some()
+            };
+            assert!(is_held(1, 2, FRESH * 4));
+            assert_eq!(is_held(1, 1, FRESH), verdict.diverged.is_empty());
+            assert!(!is_held(1, 2, RIVAL_MEMORY));
+            assert!(!is_held(2, 2, FRESH));
+        }
+    }
+
+    #[test]
+    fn a_new_leader_ends_no_dispute_before_its_first_commit() {
+        let leader = |member: u64| Report { cluster: 1, term: 1, member, ..Report::default() };
+        let diverged = Verdict { diverged: "b".to_owned(), ..Verdict::default() };
+        let mut directory = Directory::default();
+        directory.take_verdict(diverged, &leader(1), Instant::ZERO);
+        directory.take_verdict(Verdict::default(), &leader(2), Instant::ZERO + FRESH);
+        assert!(directory.dispute().is_some());
+    }
+}

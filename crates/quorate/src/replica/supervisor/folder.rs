@@ -221,8 +221,7 @@ impl Supervisor {
     /// Gives way to a cluster that the operator has made from the data of this one. A restored one
     /// may be a test system, so a cluster that works does not give way to it.
     fn follow_successor(&mut self, step: &mut Step<'_>) {
-        let led = self.known.led.unwrap_or(self.started);
-        let is_stuck = self.own.cluster != 0 && step.now >= led + self.election_time() * 2;
+        let is_stuck = self.is_stuck(step.now);
         let is_successor = |report: &&Report| {
             report.predecessors.contains(&self.own.cluster)
                 || is_stuck && report.origin == self.own.cluster
@@ -241,6 +240,23 @@ impl Supervisor {
         self.adopt(&successor, step);
     }
 
+    /// Returns whether its cluster has lacked a leader for longer than an election takes.
+    pub(super) fn is_stuck(&self, now: Instant) -> bool {
+        let led = self.known.led.map_or(self.started, |at| at.max(self.started));
+        self.own.cluster != 0 && now >= led + self.election_time() * 2
+    }
+
+    /// Returns whether the cluster of an empty replica may yet get a leader. Until then a second
+    /// cluster must not win the replica, which would send its writes to other data.
+    fn awaits_own_leader(&self, now: Instant) -> bool {
+        // A new replica may merely have met the remains of a former cluster first.
+        let is_new = self.known.led.is_none() && !self.own.is_restarted;
+        let has_survivor = !is_new && self.survivor(now).is_some();
+        self.own.cluster != 0
+            && self.own.generation.is_open()
+            && (!self.is_stuck(now) || has_survivor || self.dispute(now).is_some())
+    }
+
     /// Finds the cluster of an empty replica, and opens its member if the leader has added one.
     fn fill(&mut self, step: &mut Step<'_>) -> Option<WaitCause> {
         let now = step.now;
@@ -254,7 +270,9 @@ impl Supervisor {
             let is_alive = |it: &&Report| {
                 !self.note.predecessors.contains(&it.cluster) && !self.is_replaced(it, now)
             };
-            let led = self.led(now).find(is_alive);
+            let is_bound = self.awaits_own_leader(now);
+            let may_join = |it: &&Report| !is_bound || it.predecessors.contains(&self.own.cluster);
+            let led = self.led(now).filter(may_join).find(is_alive);
             let is_proof = |it: &&Report| {
                 (it.proves_cluster() || it.is_witness)
                     && !self.is_replaced(it, now)
@@ -340,7 +358,7 @@ impl Supervisor {
         self.opened_with.members.clear();
         self.known = KnownCluster::default();
         self.own.tip = None;
-        self.directory.verdict = None;
+        self.directory.forget_verdict();
         self.own.generation = how.generation;
         // As the only proven replica it would keep the others from voting before the claim.
         self.own.ready_ms = None;
@@ -361,7 +379,7 @@ impl Supervisor {
 
     pub(super) fn draw_nonce(&mut self, step: &mut Step<'_>) {
         self.own.nonce = step.host.draw() | 1;
-        self.directory.verdict = None;
+        self.directory.forget_verdict();
         self.pact_since = step.now;
     }
 

@@ -111,7 +111,7 @@ impl Supervisor {
             return Some(Run(task));
         }
         // A side of a fork must not pass for the whole.
-        if self.diverged(now).is_some() {
+        if self.knows_of_fork(now) {
             return None;
         }
         if can_freeze && self.is_last(facts, FREEZING_PERCENT) {

@@ -157,18 +157,18 @@ impl Supervisor {
         all.max_by_key(|report| report.recency())
     }
 
-    /// Returns the operator's choice while the cluster waits for one between the sides of a fork.
+    /// Returns whether this replica or the last leader has found diverged data.
+    pub(super) fn knows_of_fork(&self, now: Instant) -> bool {
+        self.diverged(now).is_some()
+            || matches!(self.directory.dispute(), Some(WaitCause::Diverged { .. }))
+    }
+
+    /// Returns the operator's choice if this replica is on the side of a fork that has given way.
     pub(super) fn choice(&self, now: Instant) -> Option<WaitCause> {
-        let (name, order) = match self.verdict(now).filter(|it| !it.diverged.is_empty()) {
-            Some(verdict) => (&verdict.diverged, &verdict.diverged_order),
-            None if matches!(self.state, FolderState::Diverged) => {
-                let side =
-                    self.of_cluster(FRESH, now).filter(|it| it.state() == DataState::Diverged);
-                side.max_by_key(|it| it.recency()).map(|it| (&it.name, &it.order))?
-            }
-            None => return None,
-        };
-        Some(WaitCause::Diverged { survivor: name.clone(), order: path_of(order) })
+        matches!(self.state, FolderState::Diverged).then_some(())?;
+        let side = self.of_cluster(FRESH, now).filter(|it| it.state() == DataState::Diverged);
+        let newest = side.max_by_key(|it| it.recency())?;
+        Some(WaitCause::Diverged { survivor: newest.name.clone(), order: path_of(&newest.order) })
     }
 
     /// Returns the operator's choice if a quorum lacks a committed entry, and so elects no leader.

@@ -7,7 +7,7 @@ use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
 use quorate_types::{Instant, MemberId};
 use tracing::{info, warn};
 
-use super::directory::{FRESH, Heard, MEMORY};
+use super::directory::{FRESH, Heard, MEMORY, RIVAL_MEMORY};
 use super::{Step, Supervisor};
 use crate::address;
 use crate::client::liveness::Liveness;
@@ -135,7 +135,7 @@ impl Supervisor {
             // If all pods stop, a vote must not move to a high ordinal, which may never return.
             let may_all_stop = self.listing.has_ordinals || self.has_archive();
             let is_early = is_pressed && may_all_stop && now < pressed_since + SIGNALS_WITHIN;
-            if state.awaited.is_none() && is_free && !is_early && self.diverged(now).is_none() {
+            if state.awaited.is_none() && is_free && !is_early && !self.knows_of_fork(now) {
                 self.decide(&situation, view, &mut state, step);
             }
             let held = self.held(view, &mut state, &situation, now);
@@ -434,9 +434,6 @@ pub(super) const PAUSE_PER_REPLICA: Duration = Duration::from_millis(40);
 
 /// A change without effect after so many election timeouts is lost.
 const ATTEMPT_TIMEOUTS: u32 = 2;
-
-/// Longer than a leader takes to ask a few dozen replicas that do not report to it.
-const RIVAL_MEMORY: Duration = Duration::from_secs(15);
 
 /// The time within which the replicas find a new leader.
 pub(super) const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);

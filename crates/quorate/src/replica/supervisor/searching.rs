@@ -128,8 +128,7 @@ impl Supervisor {
 
     /// Returns the verdict of the leader, unless the next one is overdue.
     pub(super) fn verdict(&self, now: Instant) -> Option<&Verdict> {
-        let (at, verdict) = self.directory.verdict.as_ref()?;
-        (now < *at + Duration::from_millis(verdict.pause_ms.into()) + FRESH).then_some(verdict)
+        self.directory.verdict(now)
     }
 
     /// Returns the reports of other replicas whose members hear a leader.
@@ -208,6 +207,10 @@ impl Supervisor {
             return WaitCause::Joining;
         }
         if let Some(other) = self.led(now).find(|it| it.cluster != self.own.cluster) {
+            // It is about to follow a cluster that was restored from its own.
+            if other.origin != 0 && other.origin == self.own.cluster && !self.is_stuck(now) {
+                return WaitCause::Joining;
+            }
             let cause = format!(
                 "{} serves another cluster; wipe the replicas of the one that you give up",
                 other.name

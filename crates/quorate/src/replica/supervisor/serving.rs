@@ -3,6 +3,7 @@
 use quorate_types::lineage::Relation;
 use quorate_types::{ClusterId, Instant};
 
+use super::directory::RIVAL_MEMORY;
 use super::state::CatchUp;
 use super::stopping::Departure;
 use super::{RouteChoice, Step, Supervisor};
@@ -67,15 +68,21 @@ impl Supervisor {
     }
 
     /// Returns why the operator may give up these data, and with them each further write.
-    fn dispute(&self, now: Instant) -> Option<WaitCause> {
-        let rival = self.verdict(now).map(|it| &it.rival).filter(|rival| !rival.is_empty());
-        self.choice(now).or(rival.map(|rival| WaitCause::TwoClusters { rival: rival.clone() }))
+    pub(super) fn dispute(&self, now: Instant) -> Option<WaitCause> {
+        // A long lack of a quorum has advice of its own. Requests wait all the same.
+        let is_recent = self.known.led.is_some_and(|at| now < at + RIVAL_MEMORY);
+        self.directory.dispute().filter(|_| is_recent).or_else(|| self.choice(now))
+    }
+
+    /// Returns whether its cluster has a leader, or may merely be electing the next one.
+    fn was_led_lately(&self, now: Instant) -> bool {
+        self.known.led.is_some_and(|at| now < at + self.election_time())
     }
 
     /// Returns what keeps the replica from serving on any route.
     fn obstacle(&self, wait: Option<WaitCause>, now: Instant) -> Option<WaitCause> {
         let verdict = self.verdict(now);
-        let is_led = self.known.led.is_some_and(|at| now < at + self.election_time());
+        let is_led = self.was_led_lately(now);
         // A replica that has served goes on as a client while it cannot open its member.
         let is_client = is_led
             && self.settings.has_remote_access
@@ -131,7 +138,10 @@ impl Supervisor {
     }
 
     pub(super) fn route(&self, now: Instant) -> RouteChoice {
-        if self.dispute(now).is_some() || !self.is_generation_open(now) {
+        // Old copies without a leader would still serve local reads.
+        let is_set_back = !self.was_led_lately(now) && self.set_back(now).is_some();
+        let is_disputed = self.directory.dispute().is_some() || self.choice(now).is_some();
+        if is_disputed || is_set_back || !self.is_generation_open(now) {
             return RouteChoice::Nowhere;
         }
         let has_data = self.state.running().is_some() && self.own.index > 0;

@@ -151,17 +151,19 @@ async fn administer(replica: &Replica) {
             let stored = replica.set_voters(VOTERS.get()).expect("the number is valid");
             ARE_VOTERS_DUE.set(stored.await.is_err());
         }
-        check_rival(replica).await;
+        check_dispute(replica).await;
         sleep(secs(1)).await;
     }
 }
 
-async fn check_rival(replica: &Replica) {
-    let has_rival =
-        || matches!(replica.readiness(), Readiness::Waiting(WaitCause::TwoClusters { .. }));
-    if has_rival() {
-        let read = replica.client().with_timeout(millis(200)).get("any").await;
-        ensure(read.is_err() || !has_rival(), "requests wait beside a second cluster", read);
+async fn check_dispute(replica: &Replica) {
+    use WaitCause::{Diverged, TwoClusters};
+    let waits =
+        || matches!(replica.readiness(), Readiness::Waiting(TwoClusters { .. } | Diverged { .. }));
+    if waits() {
+        let db = replica.client().with_timeout(millis(200));
+        let read = db.range(Range::key("any").local()).await;
+        ensure(read.is_err() || !waits(), "requests wait beside a second set of data", read);
     }
 }
 

@@ -72,16 +72,42 @@ pub(super) async fn meet_second_cluster() {
         |pod| matches!(pods::readiness(pod), Readiness::Waiting(WaitCause::TwoClusters { .. }));
     let is_upset = reaches(secs(6), || wanted().chain([stranger]).any(waits)).await;
     ensure(!is_upset, "an outdated address makes no rival", roles::shortfall());
+    // Replicas without data must not turn to the only leader that they find meanwhile.
+    let former = leader().unwrap_or_default();
+    pods::kill(former);
+    sleep(secs(3)).await;
+    pods::start(former);
     pods::STRANGER_LISTS_ALL.set(true);
     let is_noticed = reaches(SETTLED_WITHIN, || wanted().all(waits)).await;
     ensure(is_noticed, "the replicas of two clusters say so", roles::shortfall());
     // Each replica tries a request meanwhile.
     sleep(secs(2)).await;
+    restart_leader(waits).await;
     pods::STRANGER_LISTS_ALL.set(false);
     ledger(ledger::observe);
     pods::wipe(stranger);
     STRANGER.set(None);
     machines::with(stranger, |it| it.program = program);
+    // First the leader remembers it, and then each replica.
+    let is_forgotten = reaches(secs(40), || !wanted().any(waits)).await;
+    ensure(is_forgotten, "replicas forget a rival that has gone", roles::shortfall());
+}
+
+/// Restarts the leader, and checks that the other replicas go on waiting meanwhile.
+async fn restart_leader(waits: fn(usize) -> bool) {
+    let Some(former) = leader() else { return };
+    pods::kill(former);
+    let unaware = || wanted().find(|pod| *pod != former && !waits(*pod));
+    let is_forgotten = reaches(secs(10), || unaware().is_some()).await;
+    ensure(!is_forgotten, "a rival outlasts a change of leader", unaware());
+    // Only a running member keeps the replicas without data through a long outage.
+    if leader().is_none() && !pods::members().is_empty() {
+        sleep(secs(20)).await;
+    }
+    pods::start(former);
+    let serving = || wanted().find(|pod| *pod != former && pods::readiness(*pod).is_ready());
+    let serves = reaches(secs(6), || serving().is_some()).await;
+    ensure(!serves, "a rival outlasts a change of leader", serving());
 }
 
 async fn other_service(env: Env, name: &str) -> ServiceResult {

@@ -1,6 +1,7 @@
 //! The episode in which a quorum gets old copies of its volumes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{pause, redundant_voters};
 use crate::exemptions::Exemption;
@@ -96,6 +97,7 @@ async fn choose(
         Some(pod) => {
             let served = ledger(|it| it.acknowledged.difference(&writes_at(pod)).count());
             ensure(is_unobserved || served == 0, NOT_SERVED, served);
+            depose_leader().await;
             if chance(30) {
                 return keep_old_data(old, |write| !copied.contains(write)).await;
             }
@@ -122,12 +124,25 @@ async fn start_repeatedly(pod: usize) {
     pods::start(pod);
 }
 
+/// Checks that no replica serves while the old copies elect their next leader.
+async fn depose_leader() {
+    let Some(former) = leader() else { return };
+    pods::isolate(former);
+    check_none_serves(secs(5)).await;
+    links::heal();
+    check_none_serves(secs(8)).await;
+}
+
+async fn check_none_serves(lasting: Duration) {
+    let serving = || wanted().find(|pod| pods::readiness(*pod).is_ready());
+    ensure(!reaches(lasting, || serving().is_some()).await, NOT_SERVED, serving());
+}
+
 /// Checks that the others do not serve while that pod is away. Returns the pod that they name,
 /// unless they elect it: a copy whose member was opened often enough is merely behind.
 async fn restart_diverged(pod: usize) -> Option<usize> {
     pods::kill(pod);
-    let serving = || wanted().find(|pod| pods::readiness(*pod).is_ready());
-    ensure(!reaches(secs(16), || serving().is_some()).await, NOT_SERVED, serving());
+    check_none_serves(secs(16)).await;
     pods::start(pod);
     sleep(secs(5)).await;
     reaches(secs(5), || diverged_pod().or(leader()).is_some()).await;
