@@ -136,15 +136,11 @@ async fn may_see_prefixes(
     if !users.realm(Api::V3).is_enabled() {
         return true;
     }
-    // The check would wait for the replica's client.
-    if host.dispute().is_some() {
-        return false;
-    }
     let Ok(caller) = authenticator.identify(&request.headers, &request.extensions).await else {
         return false;
     };
     let first = Range::all().limit(1).keys_only().without_count().local();
-    caller.client.range(first).await.is_ok()
+    host.inspector(&caller.client).range(first).await.is_ok()
 }
 
 async fn health(

@@ -45,7 +45,7 @@ pub(super) async fn describe(
     inquiries: &Inquiries,
     client: &Client,
 ) -> Result<Value, Failure> {
-    let client = host.dispute().map_or_else(|| client.clone(), |_| host.own_for(client));
+    let client = host.inspector(client);
     let mut members = client.health().await?;
     let asked = Instant::now();
     let results = inquiries.ask(host, &members).await;

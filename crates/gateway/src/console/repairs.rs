@@ -63,10 +63,11 @@ pub(super) async fn repair(client: &Client, repair: Repair) -> Result<Value, Fai
 
 /// Streams the file of `etcdctl snapshot save`. After an error the browser discards the download.
 pub(super) async fn backup(host: &GatewayHost, client: &Client) -> Result<Response, Failure> {
-    require(client, AuthQuery::MayAdminister).await?;
+    let client = host.inspector(client);
+    require(&client, AuthQuery::MayAdminister).await?;
     let revision = client.catch_up().await?.revision;
     let member = host.member().ok_or_else(|| Failure::unavailable(crate::refusal::NO_DATA))?;
-    let parts = snapshot::stream_for(member.backup_source(), client.clone());
+    let parts = snapshot::stream_for(member.backup_source(), client);
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=quorate-{revision}.db")),

@@ -49,6 +49,7 @@ impl MemberAccess {
     pub(crate) async fn admit<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
         let (ClientLogin { client, is_valid }, message) = self.identify(request).await?;
         if !is_valid {
+            let client = self.host.inspector(&client);
             let permitted =
                 client.backend().query(Query::Auth(AuthQuery::MayInspect), client.timeout());
             permitted.await.map_err(refusal::status)?;
@@ -59,7 +60,8 @@ impl MemberAccess {
     /// Does the same for a call that only root may make.
     pub(crate) async fn admit_root<T>(&self, request: Request<T>) -> Result<(Client, T), Status> {
         let (ClientLogin { client, .. }, message) = self.identify(request).await?;
-        require(&client, AuthQuery::MayAdminister).await.map_err(refusal::status)?;
+        let inspector = self.host.inspector(&client);
+        require(&inspector, AuthQuery::MayAdminister).await.map_err(refusal::status)?;
         Ok((client, message))
     }
 

@@ -89,6 +89,7 @@ impl Maintenance for MemberAccess {
         let (client, _) = self.admit_root(request).await?;
         let member =
             self.host.member().ok_or_else(|| Status::failed_precondition(refusal::NO_DATA))?;
+        let client = self.host.inspector(&client);
         Ok(Response::new(snapshot::stream_for(member.backup_source(), client)))
     }
 

@@ -10,6 +10,7 @@ mod http2;
 mod memory;
 mod streams;
 mod tls;
+mod two_clusters;
 mod users;
 mod without_data;
 mod without_leader;

@@ -53,7 +53,7 @@ fn call(url: &str, token: &str, path: &str, body: &str) -> String {
 }
 
 #[track_caller]
-fn check(url: &str, token: &str, path: &str, body: &str, expected: &str) {
+pub(crate) fn check(url: &str, token: &str, path: &str, body: &str, expected: &str) {
     let response = call(url, token, path, body);
     assert!(response.contains(expected), "{path}: {response}");
 }
@@ -62,7 +62,7 @@ fn login(name: &str, password: &str) -> String {
     serde_json::json!({ "name": name, "password": password }).to_string()
 }
 
-fn token(url: &str, name: &str) -> String {
+pub(crate) fn token(url: &str, name: &str) -> String {
     let response = call(url, "", "auth/authenticate", &login(name, name));
     let fields: serde_json::Value = serde_json::from_str(&response).expect("it is JSON");
     fields["token"].as_str().unwrap_or_else(|| panic!("{response}")).to_owned()

@@ -144,6 +144,12 @@ impl GatewayHost {
         client.backend().caller().constraints().fold(own, |own, it| own.narrowed(it.clone()))
     }
 
+    /// Returns a handle with the rights of `client` that also responds during a
+    /// [dispute](Self::dispute). It is for checks of rights and for backups, and must not write.
+    pub fn inspector(&self, client: &Client) -> Client {
+        if self.dispute().is_some() { self.own_for(client) } else { client.clone() }
+    }
+
     /// Returns [`Operator::is_published`]; true without a member.
     pub fn is_published(&self) -> bool {
         match &self.0 {
