@@ -56,13 +56,21 @@ impl RemoteBackend {
         if fits { Ok(()) } else { Err(KvError::RequestTooLarge { size: size as u64, limit }) }
     }
 
-    /// Adds a request, which is sent after `delay`. Returns its id too.
-    fn add(&self, body: Body, delay: Duration, timeout: Duration) -> (u64, Pending<Response>) {
+    /// Adds a request that needs the cluster version `since`, and is sent after `delay`. Returns
+    /// its id too.
+    fn add(
+        &self,
+        body: Body,
+        since: u32,
+        delay: Duration,
+        timeout: Duration,
+    ) -> (u64, Pending<Response>) {
         let dispatcher = self.handle.dispatcher();
         let (promise, pending) = dispatcher.runtime.promise();
         let start = dispatcher.runtime.now() + delay;
         let may_wait = body.is_limited();
-        let request = Request::new(body, self.caller.clone(), start + timeout, promise);
+        let mut request = Request::new(body, self.caller.clone(), start + timeout, promise);
+        request.since = since;
         let (id, must_notify) = dispatcher.with_session(|session, _| {
             let id = session.requests.add(request, Some(start).filter(|_| !delay.is_zero()));
             (id, session.gathering.add(may_wait))
@@ -74,9 +82,15 @@ impl RemoteBackend {
     }
 
     /// Adds a request. A long poll ends when its handle is dropped.
-    fn start(&self, body: Body, delay: Duration, timeout: Duration) -> Pending<Response> {
+    fn start(
+        &self,
+        body: Body,
+        since: u32,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Pending<Response> {
         let is_cancellable = body.is_long_poll();
-        let (id, pending) = self.add(body, delay, timeout);
+        let (id, pending) = self.add(body, since, delay, timeout);
         if !is_cancellable {
             return pending;
         }
@@ -90,22 +104,15 @@ impl RemoteBackend {
 
 impl Backend for RemoteBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
-        // An older member would drop the fields that it does not know.
-        if command.since() > RECEIPTS_VERSION && command.since() > self.cluster_version() {
-            return Pending::ready(Err(KvError::NotKnownToAll.into()));
-        }
         let body = match command.renews() {
             true => Body::Renewal(command.to_payload()),
             false => Body::write(shared_payload(&command, Caller::application(), None)),
         };
-        self.start(body, Duration::ZERO, timeout)
+        self.start(body, command.since(), Duration::ZERO, timeout)
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        // An older member would close the connection.
-        if matches!(query, Query::Gateway(_)) && self.cluster_version() <= RECEIPTS_VERSION {
-            return Pending::ready(Err(KvError::NotKnownToAll.into()));
-        }
+        let since = if matches!(query, Query::Gateway(_)) { RECEIPTS_VERSION + 1 } else { 0 };
         let size = match &query {
             Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
             other => codec::encode(other).len(),
@@ -113,7 +120,7 @@ impl Backend for RemoteBackend {
         if let Err(refused) = self.check_size(size) {
             return Pending::ready(Err(refused.into()));
         }
-        self.start(Body::Query(query), Duration::ZERO, timeout)
+        self.start(Body::Query(query), since, Duration::ZERO, timeout)
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
@@ -125,7 +132,7 @@ impl Backend for RemoteBackend {
         let Some(span) = span else { return Ok(WatchPermit::new(slot)) };
         self.check_size(codec::encode(span).len())?;
         let (id, confirmation) =
-            self.add(Body::Reservation(span.clone()), Duration::ZERO, slot.0.timeout);
+            self.add(Body::Reservation(span.clone()), 0, Duration::ZERO, slot.0.timeout);
         let guard = CancelGuard { dispatcher: slot.0.clone(), id };
         Ok(WatchPermit::new((slot, guard)).awaiting(confirmation))
     }
@@ -134,7 +141,7 @@ impl Backend for RemoteBackend {
         let delay = seen.map_or(Duration::ZERO, |(_, wait)| wait.min(STATUS_INTERVAL));
         let slot: StatusSlot = Arc::new(Mutex::new(None));
         let timeout = self.handle.dispatcher().timeout;
-        let pending = self.start(Body::Status(slot.clone()), delay, timeout);
+        let pending = self.start(Body::Status(slot.clone()), 0, delay, timeout);
         pending.then(move |_| Ok(slot.lock().take().expect("it is filled before the reply")))
     }
 
@@ -152,7 +159,7 @@ impl Backend for RemoteBackend {
     }
 
     fn cluster_version(&self) -> u32 {
-        self.handle.dispatcher().session.lock().cluster_version
+        self.handle.dispatcher().session.lock().requests.cluster_version()
     }
 }
 

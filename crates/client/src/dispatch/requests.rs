@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
-use quorate_kv_api::{Caller, KeySpan};
+use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, WithdrawRequest};
+use quorate_kv_api::{Caller, KeySpan, KvError};
 use quorate_types::{Instant, SequenceMap};
 
 use super::LinkId;
@@ -30,6 +30,9 @@ pub(super) struct Request {
     pub(super) deadline: Instant,
     /// The highest revision that the client had seen before this request.
     pub(super) revision_before: i64,
+    /// The cluster version that it needs. An older member would drop the fields that it does not
+    /// know, or close the connection.
+    pub(super) since: u32,
     promise: ResponsePromise,
     /// The link that owes a reply.
     pub(super) link: Option<LinkId>,
@@ -107,6 +110,7 @@ impl Request {
             caller,
             deadline,
             revision_before: 0,
+            since: 0,
             promise,
             link: None,
             copies: 0,
@@ -161,6 +165,8 @@ pub(super) struct RequestTable {
     pub(super) revision_seen: i64,
     /// The highest log index that a member has applied.
     pub(super) index_seen: u64,
+    /// `None` until the first welcome. No request is sent before that.
+    cluster_version: Option<u32>,
     unsent_writes: BTreeSet<u64>,
     /// The writes between two copies. Later ones wait for them.
     paused_writes: BTreeSet<u64>,
@@ -188,6 +194,7 @@ impl RequestTable {
             size_max: REQUESTS_SIZE_MAX as usize,
             revision_seen: 0,
             index_seen: 0,
+            cluster_version: None,
             unsent_writes: BTreeSet::new(),
             paused_writes: BTreeSet::new(),
             succeeded_last: 0,
@@ -206,8 +213,7 @@ impl RequestTable {
     pub(super) fn add(&mut self, mut request: Request, paused_until: Option<Instant>) -> u64 {
         self.id_last += 1;
         let id = self.id_last;
-        let is_overloaded = !self.has_room_for(&request.body);
-        if let Some(error) = self.failure.clone().or(is_overloaded.then_some(Error::Overloaded)) {
+        if let Some(error) = self.failure.clone().or_else(|| self.refusal(&request)) {
             self.complete(request, Err(error));
             return id;
         }
@@ -222,6 +228,29 @@ impl RequestTable {
         self.open.push(id, request);
         self.queue(id, paused_until);
         id
+    }
+
+    fn refusal(&self, request: &Request) -> Option<Error> {
+        if self.cluster_version.is_some_and(|version| version < request.since) {
+            return Some(KvError::NotKnownToAll.into());
+        }
+        (!self.has_room_for(&request.body)).then_some(Error::Overloaded)
+    }
+
+    /// Returns a version that the cluster has for certain.
+    pub(super) fn cluster_version(&self) -> u32 {
+        self.cluster_version.unwrap_or(RECEIPTS_VERSION)
+    }
+
+    /// Takes the version that a member states, and refuses waiting requests that need a later one.
+    pub(super) fn note_cluster_version(&mut self, stated: u32) {
+        let version = self.cluster_version().max(stated);
+        if self.cluster_version.replace(version).is_none() {
+            let refused = self.open.iter().filter(|it| version < it.1.since).map(|it| it.0);
+            for id in Vec::from_iter(refused) {
+                self.end(id, Err(KvError::NotKnownToAll.into()));
+            }
+        }
     }
 
     fn has_room_for(&self, body: &Body) -> bool {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Limits, RangeRequest};
 use quorate_streams::resolver;
 use quorate_types::Instant;
@@ -34,7 +33,6 @@ pub(super) struct Session {
     pub(super) gathering: Gathering,
     pub(super) limits: Option<Limits>,
     pub(super) user: Option<String>,
-    pub(super) cluster_version: u32,
     /// Whether a replica has left this route.
     pub(super) is_retired: bool,
     /// Whether a member has said that the password is no longer that of the user.
@@ -68,7 +66,6 @@ impl Session {
             gathering: Gathering::default(),
             limits: None,
             user: None,
-            cluster_version: RECEIPTS_VERSION,
             hello: Hello { version: PROTOCOL_VERSION, client, login: options.login },
             writes_size_max: options.writes_size_max,
             is_retired: false,
@@ -295,7 +292,7 @@ impl Session {
 
     fn note(&mut self, id: LinkId, mut heartbeat: Heartbeat) {
         self.requests.index_seen = self.requests.index_seen.max(heartbeat.applied);
-        self.cluster_version = self.cluster_version.max(heartbeat.cluster_version);
+        self.requests.note_cluster_version(heartbeat.cluster_version);
         // A member without a leader may have an old list.
         let is_wanted = heartbeat.leader.is_some() || self.data_ids.is_empty();
         if let Some(members) = heartbeat.members.take().filter(|_| is_wanted) {

@@ -6,7 +6,7 @@ mod route;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -37,6 +37,9 @@ pub struct Switch {
     state: Mutex<SwitchState>,
     /// The highest revision of any response. Local reads do not go back behind it.
     revision_seen: AtomicI64,
+    /// The highest version of its cluster. A route knows none before its connection, or after the
+    /// stop of its member, and recipes would then act as in an older cluster.
+    version_seen: AtomicU32,
     counts: Arc<RequestCounts>,
 }
 
@@ -89,6 +92,7 @@ impl Switch {
             limits,
             state: Mutex::default(),
             revision_seen: AtomicI64::new(0),
+            version_seen: AtomicU32::new(0),
             counts: Arc::default(),
         }))
     }
@@ -104,6 +108,7 @@ impl Switch {
     /// Sends further requests on `route`. Returns the former one: once the caller has its only
     /// reference, no request is about to enter it, and no caller awaits a write on it.
     pub fn set_route(self: &Arc<Self>, route: Option<Route>) -> Option<Arc<Route>> {
+        self.update_version();
         let mut state = self.state.lock();
         if route.as_ref().zip(state.cluster).is_some_and(|(route, seen)| route.cluster != seen) {
             drop(state);
@@ -117,6 +122,20 @@ impl Switch {
         self.release(&mut state);
         self.start_task(state);
         former
+    }
+
+    /// Notes the cluster version of the route, and returns the highest one; `None` without a route.
+    fn update_version(&self) -> Option<u32> {
+        let state = self.state.lock();
+        let route = state.route.clone()?;
+        let is_bound = state.cluster.is_some();
+        drop(state);
+        let version = route.client.backend().cluster_version();
+        let seen = self.version_seen.load(Ordering::Relaxed);
+        if is_bound && version > seen {
+            self.version_seen.fetch_max(version, Ordering::Relaxed);
+        }
+        Some(version.max(seen))
     }
 
     /// Sends the parked requests that need not wait any longer.

@@ -356,7 +356,7 @@ impl GatewayHost {
         loop {
             let left = deadline.saturating_since(self.now());
             match self.backend().query(Query::Gateway(call.clone()), left).await {
-                // A new connection learns the cluster version with its welcome.
+                // A new or updated cluster reaches the version within moments.
                 Err(Error::Refused(KvError::NotKnownToAll)) if left > VERSION_INTERVAL => {
                     self.after(VERSION_INTERVAL).await?
                 }

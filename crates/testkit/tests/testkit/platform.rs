@@ -94,6 +94,11 @@ fn an_election_beside_a_second_cluster_ends_no_wait_and_loses_no_replica() {
 }
 
 #[test]
+fn a_route_that_is_still_connecting_refuses_no_job() {
+    check(12, Some("meet a second cluster"));
+}
+
+#[test]
 fn slow_disks_and_links_move_no_role() {
     check_episode("slow all down", 0..10);
 }

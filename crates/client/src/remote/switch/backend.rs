@@ -146,8 +146,7 @@ impl Backend for SwitchBackend {
     }
 
     fn cluster_version(&self) -> u32 {
-        let route = self.switch.state.lock().route.clone();
-        route.map_or(COMMANDS_VERSION, |route| route.client.backend().cluster_version())
+        self.switch.update_version().unwrap_or(COMMANDS_VERSION)
     }
 }
 

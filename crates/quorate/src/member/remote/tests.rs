@@ -21,6 +21,7 @@ use crate::client::pending::Pending;
 use crate::config::Config;
 use crate::config::memory::MemoryData;
 use crate::error::Error;
+use crate::member::gateway_calls::{GatewayCall, GatewayQuery};
 use crate::member::memory::pool::UnsentResponses;
 use crate::member::memory::requests::RequestAccount;
 use crate::member::node::Node;
@@ -49,7 +50,20 @@ impl Network {
     }
 
     fn unconnected(limits: ClientLimits) -> Self {
-        let node = open();
+        Self::to(open(), limits)
+    }
+
+    /// Returns a client that has not yet connected to a cluster with this version.
+    fn of_version(version: u32) -> Self {
+        let config = Config::in_memory(&MemoryData::new()).hold_cluster_version(version);
+        let node = Node::open(config).unwrap();
+        while node.backend().cluster_version() < version {
+            node.after(Duration::from_millis(1)).wait().unwrap();
+        }
+        Self::to(node, ClientLimits::default())
+    }
+
+    fn to(node: Node, limits: ClientLimits) -> Self {
         let timeout = Duration::from_secs(60);
         let options = DispatchOptions { timeout, ..DispatchOptions::new(vec!["a".into()], 7) };
         let dispatcher = Dispatcher::new(options, node.runtime(), Waker::noop().clone());
@@ -449,6 +463,35 @@ fn a_member_speaks_the_newest_version_that_both_sides_know() {
             MemberMessage::Reply(5, Err(Error::Refused(KvError::NotKnownToAll)))
         ));
     }
+}
+
+#[test]
+fn only_a_version_that_a_member_has_stated_refuses_a_request() {
+    let call = GatewayQuery { call: Some(GatewayCall::Figures(())) };
+    let query = Query::Gateway(prost::Message::encode_to_vec(&call).into());
+    for version in [6, 7] {
+        let mut network = Network::of_version(version);
+        for moment in ["before the welcome", "after it"] {
+            let asked = network.client.backend().query(query.clone(), network.client.timeout());
+            match (version, network.finish(asked)) {
+                (6, Err(Error::Refused(KvError::NotKnownToAll))) | (7, Ok(_)) => {}
+                other => panic!("{moment}: {other:?}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_switch_keeps_the_cluster_version_while_its_next_route_connects() {
+    let network = Network::of_version(7);
+    let switch = Switch::start(Default::default()).unwrap();
+    let client = switch.client(network.client.timeout());
+    switch.set_route(Some(network.node.route()));
+    client.get("k").wait().unwrap();
+    switch.set_route(None);
+    switch.set_route(Some(Route::new(network.node.cluster_id(), network.client.clone(), || false)));
+    assert_eq!(client.backend().cluster_version(), 7);
+    switch.end(Error::TimedOut);
 }
 
 #[test]
