@@ -124,14 +124,14 @@ impl Switch {
         former
     }
 
-    /// Notes the cluster version of the route, and returns the highest one; `None` without a route.
+    /// Notes the cluster version of the route, and returns the highest one that is known.
     fn update_version(&self) -> Option<u32> {
         let state = self.state.lock();
-        let route = state.route.clone()?;
+        let seen = self.version_seen.load(Ordering::Relaxed);
+        let Some(route) = state.route.clone() else { return (seen > 0).then_some(seen) };
         let is_bound = state.cluster.is_some();
         drop(state);
         let version = route.client.backend().cluster_version();
-        let seen = self.version_seen.load(Ordering::Relaxed);
         if is_bound && version > seen {
             self.version_seen.fetch_max(version, Ordering::Relaxed);
         }

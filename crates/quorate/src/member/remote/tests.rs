@@ -482,16 +482,20 @@ fn only_a_version_that_a_member_has_stated_refuses_a_request() {
 }
 
 #[test]
-fn a_switch_keeps_the_cluster_version_while_its_next_route_connects() {
-    let network = Network::of_version(7);
-    let switch = Switch::start(Default::default()).unwrap();
-    let client = switch.client(network.client.timeout());
-    switch.set_route(Some(network.node.route()));
-    client.get("k").wait().unwrap();
-    switch.set_route(None);
-    switch.set_route(Some(Route::new(network.node.cluster_id(), network.client.clone(), || false)));
-    assert_eq!(client.backend().cluster_version(), 7);
-    switch.end(Error::TimedOut);
+fn a_switch_keeps_the_cluster_version_until_its_next_route_has_connected() {
+    for version in [6, 7] {
+        let network = Network::of_version(version);
+        let switch = Switch::start(Default::default()).unwrap();
+        let client = switch.client(network.client.timeout());
+        switch.set_route(Some(network.node.route()));
+        client.get("k").wait().unwrap();
+        let remote = Route::new(network.node.cluster_id(), network.client.clone(), || false);
+        for route in [None, Some(remote)] {
+            switch.set_route(route);
+            assert_eq!(client.backend().cluster_version(), version);
+        }
+        switch.end(Error::TimedOut);
+    }
 }
 
 #[test]
