@@ -98,6 +98,10 @@ impl Maintenance for MemberAccess {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (_, request) = self.admit_root(request).await?;
+        // The next leader may not know of the other data.
+        if let Some(cause) = self.host.dispute() {
+            return Err(Status::unavailable(format!("the replica is waiting: {cause}")));
+        }
         let host = self.host.own();
         let status = host.status().await.map_err(refusal::status)?;
         if !status.is_leader() {

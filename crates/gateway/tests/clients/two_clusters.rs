@@ -51,6 +51,7 @@ fn callers_keep_their_rights_to_the_status_and_to_backups_but_cannot_write() {
     check(url, &app, "maintenance/status", "{}", "header");
     check(url, &app, "maintenance/snapshot", "{}", "permission denied");
     check(url, &root, "maintenance/snapshot", "{}", "blob");
+    check(url, &root, "maintenance/transfer-leadership", "{}", "a second cluster");
     assert_eq!(ask_at(url, "GET", "/metrics", "").0, 200);
     check(url, &root, "kv/put", r#"{"key":"YXBw"}"#, "timed out");
     replicas.iter().for_each(Replica::kill);

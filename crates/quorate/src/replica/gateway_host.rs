@@ -127,13 +127,12 @@ impl GatewayHost {
         Some(self.replica()?.state.lock().readiness.clone()).filter(|it| !it.is_ready())
     }
 
-    /// Returns why the replicas have two sets of data, if so. The client then takes no requests,
-    /// and only the [own member](Self::own) responds.
+    /// Returns why the replica waits, if there are two sets of data. The client then takes no
+    /// requests, and only the [own member](Self::own) responds.
     pub fn dispute(&self) -> Option<WaitCause> {
-        match &self.replica()?.state.lock().readiness {
-            Readiness::Waiting(
-                cause @ (WaitCause::Diverged { .. } | WaitCause::TwoClusters { .. }),
-            ) => Some(cause.clone()),
+        let state = self.replica()?.state.lock();
+        match &state.readiness {
+            Readiness::Waiting(cause) if state.is_disputed => Some(cause.clone()),
             _ => None,
         }
     }

@@ -70,6 +70,8 @@ pub(crate) struct SharedState {
     is_route_local: bool,
     /// Whether they ever did. One that joins lacks data, and also the users.
     has_member_served: bool,
+    /// Whether requests wait because there are two sets of data.
+    pub(super) is_disputed: bool,
     pub(super) was_ready: bool,
     pub(super) waiting_since: Option<quorate_types::Instant>,
     /// The transport that takes the connections which the application has accepted.
@@ -163,6 +165,7 @@ impl SharedState {
             operator: None,
             is_route_local: false,
             has_member_served: false,
+            is_disputed: false,
             was_ready: false,
             waiting_since: Some(quorate_types::Instant::ZERO),
             tcp: None,
@@ -353,7 +356,7 @@ impl Runner {
                 let cause = outcome.err().map(|detail| StopCause::NotHandedOver { detail });
                 break (is_last, cause.map(Error::Stopped));
             }
-            host.follow(output.route);
+            host.follow(output.route, output.is_disputed);
             if shared.switch.failure().is_some() {
                 // The folder may end with the process, and have the only copy of the data.
                 clock.stop_work(clock.now());

@@ -87,6 +87,8 @@ pub(crate) struct StepOutput {
     pub(crate) outcome: Option<Result<(), String>>,
     /// Where requests go.
     pub(crate) route: RouteChoice,
+    /// Whether they wait because there are two sets of data.
+    pub(crate) is_disputed: bool,
 }
 
 /// The state of one replica.
@@ -265,7 +267,7 @@ impl Supervisor {
         if outcome.is_none() {
             self.ask_others(is_busy, step);
         }
-        StepOutput { readiness, outcome, route }
+        StepOutput { readiness, outcome, route, is_disputed: self.is_disputed(now) }
     }
 
     /// Returns the wish, with the number of voters that was set at run time.

@@ -97,8 +97,9 @@ impl ProcessHost {
         }
     }
 
-    pub(super) fn follow(&mut self, route: RouteChoice) {
+    pub(super) fn follow(&mut self, route: RouteChoice, is_disputed: bool) {
         let mut state = self.shared.state.lock();
+        state.is_disputed = is_disputed;
         state.is_route_local = route == RouteChoice::Local;
         state.has_member_served |= state.is_route_local;
         drop(state);

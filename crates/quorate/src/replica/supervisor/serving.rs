@@ -137,11 +137,16 @@ impl Supervisor {
         }
     }
 
-    pub(super) fn route(&self, now: Instant) -> RouteChoice {
+    /// Returns whether requests wait because there are two sets of data, whatever its readiness
+    /// names as the cause.
+    pub(super) fn is_disputed(&self, now: Instant) -> bool {
         // Old copies without a leader would still serve local reads.
         let is_set_back = !self.was_led_lately(now) && self.set_back(now).is_some();
-        let is_disputed = self.directory.dispute().is_some() || self.choice(now).is_some();
-        if is_disputed || is_set_back || !self.is_generation_open(now) {
+        is_set_back || self.directory.dispute().is_some() || self.choice(now).is_some()
+    }
+
+    pub(super) fn route(&self, now: Instant) -> RouteChoice {
+        if self.is_disputed(now) || !self.is_generation_open(now) {
             return RouteChoice::Nowhere;
         }
         let has_data = self.state.running().is_some() && self.own.index > 0;
