@@ -59,8 +59,9 @@ fn replicas_keep_their_promises() {
         unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
     }
     // Few runs reach all checks of a fork, or of a return.
-    let returns = (0..20).map(|seed| (2 * seed + 1, Some("return after a purge")));
-    for (seed, episode) in [(SEED_OF_KEPT_FORK, None)].into_iter().chain(returns) {
+    let episodes = ["return after a purge", "set a quorum back"];
+    let aimed = (0..30).flat_map(|seed| episodes.map(|episode| (2 * seed + 1, Some(episode))));
+    for (seed, episode) in [(SEED_OF_KEPT_FORK, None)].into_iter().chain(aimed) {
         if sampling::is_whole() && !unchecked.is_empty() {
             let report = check(seed, episode);
             unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
