@@ -233,10 +233,11 @@ pub enum KvError {
         /// The value of that limit.
         limit: u64,
     },
-    /// The cluster has reached its number of prefixes with limits, or of indexes.
+    /// The cluster has reached its number of prefixes with limits, or of indexes. Or a restricted
+    /// caller has as many indexes as are left for all others.
     #[error("too many prefixes with limits or indexes, at most {limit} are allowed")]
     TooManyPrefixes {
-        /// The largest number of such prefixes.
+        /// The largest number of such prefixes, or the number that the caller has.
         limit: usize,
     },
     /// A key of a conditional restore has changed.

@@ -25,6 +25,10 @@ pub const RESULT_SIZE_MAX: usize = 1 << 20;
 /// The longest time for which a transaction lets others go first.
 pub const TURN_MS_MAX: u32 = 5_000;
 
+/// The cluster version from which a key that keeps its value but gets another expiry is not taken
+/// for unchanged: by [`PutOptions::unless_equal`], and by differences, restores and undos.
+pub const EXPIRY_COMPARED_VERSION: u32 = 8;
+
 /// A transaction with options.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ExtendedRequest {
@@ -60,6 +64,9 @@ pub struct TxnDetails {
     /// The indexes that the client knows.
     #[prost(message, repeated, tag = "4")]
     pub indexes: Vec<KeptIndex>,
+    /// How many of the last comparisons are requirements of the application, and no reads.
+    #[prost(uint32, tag = "5")]
+    pub requirements: u32,
 }
 
 /// What the state machine adds to a put.
@@ -87,6 +94,10 @@ pub struct PutOptions {
     /// Whether the key gets the lease and the time to live of the first compared key beside it.
     #[prost(bool, tag = "7")]
     pub ends_with_compared: bool,
+    /// Whether the put is skipped if the key has this value and this lease already, and has a time
+    /// to live neither before nor after it. Its response is empty then.
+    #[prost(bool, tag = "8")]
+    pub unless_equal: bool,
 }
 
 /// A change of a decimal number.
@@ -210,6 +221,11 @@ impl PutOptions {
             true => self.addition.is_none() && !put.prev_kv && put.lease == 0,
             false => !self.is_job && (!self.is_label || put.value.len() == SEQUENCE_SIZE),
         };
+        let is_computed = self.is_next || self.is_label || self.addition.is_some();
+        let keeps_something = self.keeps_expiry || put.ignore_value || put.ignore_lease;
+        if self.unless_equal && (is_computed || keeps_something) {
+            return Err(KvError::MalformedCommand);
+        }
         if !is_valid || put.key.len() < self.suffix_size() {
             return Err(KvError::MalformedCommand);
         }
@@ -272,9 +288,9 @@ impl ExtendedRequest {
 
     fn check_size(&self, limits: &Limits) -> Result<(), KvError> {
         let Some(details) = &self.details else { return self.txn.validate(limits) };
-        let is_default = limits.txn_ops_max == Limits::default().txn_ops_max;
-        for (count, limit) in [(details.writes, WRITES_MAX), (details.reads, READS_MAX)] {
-            let limit = if is_default { limit } else { limits.txn_ops_max };
+        let is_lowered = limits.txn_ops_max < Limits::default().txn_ops_max;
+        for (count, usual) in [(details.writes, WRITES_MAX), (details.reads, READS_MAX)] {
+            let limit = if is_lowered { limits.txn_ops_max } else { limits.txn_ops_max.max(usual) };
             if count > limit {
                 return Err(KvError::TooManyOperations { count: count.into(), limit });
             }
@@ -295,6 +311,21 @@ impl ExtendedRequest {
     /// Returns whether the request only asks for an earlier result.
     pub fn only_repeats(&self) -> bool {
         self.receipt.as_ref().is_some_and(|receipt| receipt.only_repeats)
+    }
+
+    /// Returns whether the response is that of a closure's attempt that has conflicted. It has
+    /// written nothing, and its caller tries again.
+    pub fn has_conflicted(&self, response: &ExtendedResponse) -> bool {
+        let Some(details) = &self.details else { return false };
+        let keeps_failure = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_none());
+        if keeps_failure || !self.txn.failure.is_empty() {
+            return false;
+        }
+        let first_required = self.txn.compare.len().saturating_sub(details.requirements as usize);
+        match response.failed_comparison {
+            Some(index) => (index as usize) < first_required,
+            None => response.yielded.is_some(),
+        }
     }
 
     /// Checks what does not depend on the limits of a member.
@@ -356,6 +387,9 @@ impl CommandRequest for ExtendedRequest {
     }
 
     fn since(&self) -> u32 {
+        if self.options.iter().any(|options| options.unless_equal) {
+            return EXPIRY_COMPARED_VERSION;
+        }
         let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
         let labels = self.options.iter().any(|it| it.is_label).then_some(jobs::CLAIMS_VERSION);
         let is_new = self.options.iter().any(|it| it.ends_with_compared)
@@ -433,7 +467,7 @@ pub fn count_puts(ops: &[RequestOp]) -> usize {
     count
 }
 
-/// What a closure may read and write while `txn_ops_max` has its default.
+/// What a closure may read and write, unless `txn_ops_max` is higher, or below its default.
 const READS_MAX: u32 = 10_000;
 const WRITES_MAX: u32 = 1_000;
 

@@ -14,6 +14,10 @@ use crate::{DeleteRangeRequest, KeyVisitor, KvError, TxnRequest};
 /// The cluster version from which indexes are tracked.
 pub const INDEXES_VERSION: u32 = 7;
 
+/// The cluster version from which a restricted caller has only a share of [`TRACKED_MAX`], and the
+/// marks of a put count for the limits of prefixes.
+pub const INDEX_GUARDS_VERSION: u32 = 8;
+
 /// The most tracked indexes. Every member keeps their layouts in memory.
 pub const TRACKED_MAX: usize = 50_000;
 

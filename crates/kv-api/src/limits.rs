@@ -12,8 +12,9 @@
 pub struct Limits {
     /// The largest number of compares, and of operations in one branch, of a transaction. A nested
     /// transaction may use what the largest of these three counts leaves over. Default 128, etcd's
-    /// `--max-txn-ops`. 0 allows only empty transactions. With the default, a transaction with a
-    /// closure may make 10,000 reads and 1,000 writes; any other number holds for those, too.
+    /// `--max-txn-ops`. 0 allows only empty transactions. A transaction with a closure may make
+    /// 10,000 reads and 1,000 writes. A higher number raises those limits, and a number below the
+    /// default replaces them.
     pub txn_ops_max: u32,
     /// The largest size of an encoded command in bytes. Default 1,572,864 (1.5
     /// MiB), etcd's `--max-request-bytes`. Reads are not limited. A member raises the limits of

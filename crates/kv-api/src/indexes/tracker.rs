@@ -16,6 +16,8 @@ use crate::{KvError, OpRequest, bookkeeping};
 pub struct IndexTracker {
     /// By the keys of their records.
     layouts: BTreeMap<Bytes, IndexLayout>,
+    /// Those keys, sorted, so that the ones in a range are counted without visiting them.
+    sorted: Vec<Bytes>,
     /// Those keys, by the prefixes of values and of entries.
     records: BTreeMap<Bytes, Vec<Bytes>>,
     running: Option<Box<CommandNotes>>,
@@ -30,6 +32,8 @@ struct CommandNotes {
     offered: BTreeMap<Bytes, IndexLayout>,
     layouts: BTreeMap<Bytes, Option<IndexLayout>>,
     indexes: BTreeMap<Bytes, IndexNotes>,
+    /// Whether the command has put a value without its entries.
+    has_unkept_put: bool,
     /// The memory of all marks.
     size: usize,
 }
@@ -48,8 +52,34 @@ impl IndexTracker {
         self.layouts.is_empty() && self.running.is_none()
     }
 
+    /// Returns the keys of the records of all tracked indexes, sorted.
+    pub fn tracked(&self) -> &[Bytes] {
+        &self.sorted
+    }
+
+    /// Returns whether the marks of the running command count for the limits of prefixes.
+    ///
+    /// They do if a caller has put values, which it can do without end. A deletion or an expiry
+    /// must pass in a prefix that is full, and so must the steps of jobs and deliveries.
+    pub fn are_marks_limited(&self, command: Option<&Command>) -> bool {
+        let is_limited = matches!(
+            command,
+            Some(
+                Command::Put(_)
+                    | Command::Txn(_)
+                    | Command::Extended(_)
+                    | Command::Restore(_)
+                    | Command::GuardedRestore(_)
+            )
+        );
+        is_limited && self.running.as_ref().is_some_and(|running| running.has_unkept_put)
+    }
+
     /// Begins or ends the tracking of an index.
     pub fn set(&mut self, record: &[u8], layout: Option<&IndexLayout>) {
+        if let Ok(position) = self.sorted.binary_search_by(|key| key[..].cmp(record)) {
+            self.sorted.remove(position);
+        }
         for prefix in self.layouts.remove(record).into_iter().flat_map(|it| [it.values, it.entries])
         {
             let mut others = self.records.remove(&prefix).unwrap_or_default();
@@ -64,6 +94,7 @@ impl IndexTracker {
             let records = self.records.entry(prefix.clone()).or_default();
             records.insert(records.partition_point(|it| *it < record), record.clone());
         }
+        self.sorted.insert(self.sorted.partition_point(|key| *key < record), record.clone());
         self.layouts.insert(record, IndexLayout { values, entries, marks });
     }
 
@@ -121,6 +152,7 @@ impl IndexTracker {
             }
             let running = self.running.get_or_insert_default();
             let layout = &self.layouts[record];
+            running.has_unkept_put |= new.is_some() && key.starts_with(&layout.values);
             let notes = running.indexes.entry(record.clone()).or_default();
             if notes.is_lost {
                 continue;

@@ -17,7 +17,7 @@ fn enqueue(db: &Client, count: u32) -> Result<(), Error> {
 
 #[test]
 fn the_limit_counts_what_the_application_has_written() {
-    for (txn_ops_max, limit) in [(128, 1_000), (20, 20)] {
+    for (txn_ops_max, limit) in [(128, 1_000), (20, 20), (256, 1_000), (1_200, 1_200)] {
         let config = Config::in_memory(&MemoryData::new());
         let node = Node::open(config.limits(Limits { txn_ops_max, ..Limits::default() })).unwrap();
         enqueue(&node, limit).unwrap();
