@@ -279,7 +279,7 @@ seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.toke
 seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }
 
 // apply/follow_up.rs
-seed! { in settle: mutant!(M484, self.follow_up(marks), Ok(())) }
+seed! { in settle: mutant!(M484, self.follow_up(marks), Ok::<(), RequestError>(())) }
 
 // keys/fronts.rs
 seed! { in note: mutant!(M488, front.insert(key, KEYS_MAX), ()) }

@@ -67,16 +67,13 @@ impl Execution<'_, '_> {
 
     /// Refuses a further hold of a restricted caller that has as many as are left for the others.
     fn check_share(&self, caller: &Caller) -> Result<(), RequestError> {
-        if caller.is_application() {
-            return Ok(());
-        }
+        let Some(restriction) = self.cluster.auth.state.restriction(caller) else { return Ok(()) };
         let used = self.cluster.holds.keys_where(&*self.changeset, true)?;
-        match self.cluster.auth.state.count_writable(caller, used.iter()) {
-            Some(own) if own + used.len() >= Limits::HOLDS_MAX => {
-                Err(KvError::TooManyHolds { limit: own }.into())
-            }
-            _ => Ok(()),
+        let own = restriction.count_writable(&used);
+        if own + used.len() >= Limits::HOLDS_MAX {
+            return Err(KvError::TooManyHolds { limit: own }.into());
         }
+        Ok(())
     }
 
     fn put_position(&mut self, key: &Bytes, revision: i64) -> Result<(), RequestError> {

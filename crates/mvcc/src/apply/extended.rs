@@ -2,12 +2,12 @@
 //! those of an ordinary transaction.
 
 use quorate_kv_api::extended::{
-    ExtendedRequest, ExtendedResponse, PutOptions, count_puts, key_at_revision,
+    ExtendedRequest, ExtendedResponse, PutOptions, Turn, TurnWait, count_puts, key_at_revision,
 };
-use quorate_kv_api::indexes::KeptIndex;
+use quorate_kv_api::indexes::{INDEX_GUARDS_VERSION, KeptIndex, TRACKED_MAX};
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    KeyValue, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
+    KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -15,7 +15,7 @@ use crate::expiry::KeyTimer;
 use crate::keys::record::KeyTtl;
 use crate::keys::response::visit_current;
 use crate::keys::source::Source as _;
-use crate::keys::turns::written_keys;
+use crate::keys::turns::{FullQueueRule, MERGED_SPANS_VERSION, written_keys};
 use crate::keys::txn::{Path, check};
 use crate::{Operation, RequestError};
 
@@ -25,6 +25,7 @@ impl Execute for ExtendedRequest {
         for access in self.indexes().iter().filter_map(KeptIndex::access) {
             execution.authorize(&execution.caller, Operation::Apply(&access))?;
         }
+        execution.check_share_of_indexes(self)?;
         execution.cluster.indexes.tracker.begin(self)?;
         let mut response = match &self.receipt {
             Some(receipt) => execution.extended_once(self, receipt)?,
@@ -39,6 +40,40 @@ impl Execute for ExtendedRequest {
 type ComputedPuts = Vec<(PutOptions, Option<KeyTimer>)>;
 
 impl Execution<'_, '_> {
+    /// Refuses a further index of a restricted caller that has as many as are left for the others.
+    fn check_share_of_indexes(&self, request: &ExtendedRequest) -> Result<(), KvError> {
+        let tracked = self.cluster.indexes.tracker.tracked();
+        let is_new = |index: &&KeptIndex| {
+            index.layout.is_some() && tracked.binary_search(&index.record).is_err()
+        };
+        let added = request.indexes().iter().filter(is_new).count();
+        if added == 0 || self.cluster.members().version() < INDEX_GUARDS_VERSION {
+            return Ok(());
+        }
+        let Some(restriction) = self.cluster.auth.state.restriction(&self.caller) else {
+            return Ok(());
+        };
+        // Both numbers are those before the last new index.
+        let own = restriction.count_writable(tracked) + added - 1;
+        let left = TRACKED_MAX.saturating_sub(tracked.len() + added - 1);
+        if own >= left { Err(KvError::TooManyPrefixes { limit: own }) } else { Ok(()) }
+    }
+
+    /// Keeps a transaction in the queue of turns, or removes it; see `TurnQueue::note`.
+    pub(super) fn note_turn(
+        &mut self,
+        turn: &Turn,
+        wait: Option<&TurnWait>,
+        failed: Option<(&TxnRequest, usize)>,
+    ) {
+        let merges = self.cluster.members().version() >= MERGED_SPANS_VERSION;
+        let restriction = self.cluster.auth.state.restriction(&self.caller);
+        let is_own = |key: &[u8]| restriction.is_some_and(|it| it.may_read(key));
+        let rule =
+            if merges { FullQueueRule::Merge { is_own: &is_own } } else { FullQueueRule::Forget };
+        self.cluster.turns.note(turn, wait, failed, rule);
+    }
+
     pub(super) fn extended(
         &mut self,
         request: &ExtendedRequest,
@@ -57,7 +92,7 @@ impl Execution<'_, '_> {
         if let Some(turn) = &request.turn {
             let failed = path.failed_comparison.map(|index| (&request.txn, index));
             response.yielded = self.cluster.turns.wait(turn, written_keys(&request.txn));
-            self.cluster.turns.note(turn, response.yielded.as_ref(), failed);
+            self.note_turn(turn, response.yielded.as_ref(), failed);
         }
         if response.yielded.is_none() {
             let mut puts = ComputedPuts::new();
@@ -98,7 +133,11 @@ impl Execution<'_, '_> {
                         {
                             own.ttl_ms = self.share_expiry(put, &compare.key)?;
                         }
-                        puts.push((own, self.compute_put(put, &own)?));
+                        if own.unless_equal && self.changes_nothing(put, &own)? {
+                            op.request = None;
+                        } else {
+                            puts.push((own, self.compute_put(put, &own)?));
+                        }
                     }
                     Some(OpRequest::Txn(nested)) => self.compute(nested, path, options, puts)?,
                     Some(OpRequest::Range(_) | OpRequest::DeleteRange(_)) | None => {}
@@ -106,6 +145,17 @@ impl Execution<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a put would leave its key with the same value, lease and lack of a timer.
+    fn changes_nothing(
+        &self,
+        put: &PutRequest,
+        options: &PutOptions,
+    ) -> Result<bool, RequestError> {
+        let (Some(old), record) = self.old(&put.key, true)? else { return Ok(false) };
+        let is_equal = old.value(&record) == put.value && old.attributes.lease == put.lease;
+        Ok(is_equal && options.ttl_ms.is_none() && self.timer(&put.key, &old)?.is_none())
     }
 
     /// Gives a put the lease of another key, if the caller may use it. Returns its time to live.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_kv_api::PutRequest;
 use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
+use quorate_kv_api::indexes::INDEX_GUARDS_VERSION;
 use quorate_kv_api::protocol::Command;
 use quorate_storage::KeyRange;
 
@@ -23,12 +24,19 @@ impl Execution<'_, '_> {
         if tracker.is_idle() { Ok(()) } else { tracker.note(&*self.changeset, key, new) }
     }
 
-    /// Applies the rules of jobs and of indexes. No limit holds for their keys.
+    /// Applies the rules of jobs and of indexes. Limits hold only for the marks of puts.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M484))]
     pub(super) fn settle(&mut self, command: Option<&Command>) -> Result<(), RequestError> {
         self.settle_jobs()?;
-        let marks = self.cluster.indexes.tracker.settle(&*self.changeset, command)?;
-        self.follow_up(marks)
+        let tracker = &self.cluster.indexes.tracker;
+        let are_limited = tracker.are_marks_limited(command)
+            && self.cluster.members().version() >= INDEX_GUARDS_VERSION;
+        let marks = tracker.settle(&*self.changeset, command)?;
+        self.follow_up(marks)?;
+        if are_limited {
+            self.cluster.accounts.check()?;
+        }
+        Ok(())
     }
 
     /// Makes the writes. A key changes once in a revision, so they wait for the next one if the

@@ -24,6 +24,29 @@ enum Rights<'a> {
     Guest(&'a Realm),
 }
 
+/// The keys to which a caller is restricted.
+#[derive(Clone, Copy)]
+pub(crate) struct Restriction<'a>(Rights<'a>);
+
+impl Restriction<'_> {
+    pub(crate) fn may_read(self, key: &[u8]) -> bool {
+        self.0.reach(Access::Read, key).is_some()
+    }
+
+    /// Returns how many of some sorted keys the caller may write. It does not visit them.
+    pub(crate) fn count_writable(self, keys: &[Bytes]) -> usize {
+        let mut count = 0;
+        let mut counted_until = 0;
+        for (start, end) in self.0.writable_ranges() {
+            let first = keys.partition_point(|key| key[..] < *start).max(counted_until);
+            let after = keys.partition_point(|key| RangeEnd::Before(&key[..]) < end);
+            count += after.saturating_sub(first);
+            counted_until = counted_until.max(after);
+        }
+        count
+    }
+}
+
 impl AuthState {
     /// Succeeds if `caller` may carry out `operation`. Nothing else decides that.
     pub(crate) fn authorize(
@@ -48,16 +71,11 @@ impl AuthState {
         Ok(())
     }
 
-    /// Returns how many of the keys a restricted caller may write; `None` if it is not restricted.
-    /// Only its first restriction counts, because it can add further ones itself.
-    pub(crate) fn count_writable<'k>(
-        &self,
-        caller: &Caller,
-        keys: impl Iterator<Item = &'k Bytes>,
-    ) -> Option<usize> {
+    /// Returns the restriction by which a caller gets a share of what all callers have in common;
+    /// `None` if it is not restricted. Only its first one counts, because it can add further ones.
+    pub(crate) fn restriction<'a>(&'a self, caller: &'a Caller) -> Option<Restriction<'a>> {
         let mut all = caller.constraints().filter_map(|constraint| self.rights(constraint).ok());
-        let rights = all.find(|rights| !matches!(rights, Rights::All))?;
-        Some(keys.filter(|key| rights.reach(Access::Write, key).is_some()).count())
+        all.find(|rights| !matches!(rights, Rights::All)).map(Restriction)
     }
 
     /// Returns whether each constraint of a caller lets it write some key.
@@ -177,6 +195,26 @@ impl<'a> Rights<'a> {
             };
         }
         Ok(())
+    }
+
+    /// Returns the ranges that may be written, in the order of their starts. They may overlap.
+    fn writable_ranges(self) -> Vec<(&'a [u8], RangeEnd<&'a [u8]>)> {
+        let of_role = |realm: &'a Realm, name: &str| {
+            realm.roles.get(name).into_iter().flat_map(|role| role.writable.ranges())
+        };
+        let mut ranges = match self {
+            Self::All => vec![(&b""[..], RangeEnd::Never)],
+            Self::Range(permission) if permission.access().includes(Access::Write) => {
+                vec![(&permission.key[..], RangeEnd::of(&permission.range_end))]
+            }
+            Self::Range(_) => Vec::new(),
+            Self::User { realm, user, .. } => {
+                user.roles.iter().flat_map(|role| of_role(realm, role)).collect()
+            }
+            Self::Guest(realm) => of_role(realm, GUEST).collect(),
+        };
+        ranges.sort_unstable();
+        ranges
     }
 
     /// Returns the end of a permitted range that contains `key`.

@@ -46,6 +46,14 @@ impl KeySet {
         self.0.is_empty()
     }
 
+    /// Returns the start and the end of each range.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (&[u8], RangeEnd<&[u8]>)> {
+        self.0.iter().map(|(start, end)| match end {
+            RangeEnd::Before(end) => (&start[..], RangeEnd::Before(&end[..])),
+            RangeEnd::Never => (&start[..], RangeEnd::Never),
+        })
+    }
+
     /// Returns the end of the range that contains `key`; `None` if no range does.
     pub(super) fn reach(&self, key: &[u8]) -> Option<RangeEnd<&[u8]>> {
         let begun = self.0.partition_point(|(start, _)| start[..] <= *key);

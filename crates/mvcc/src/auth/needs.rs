@@ -191,7 +191,8 @@ fn of_extended(
     let ExtendedRequest { txn, receipt: _, options: _, turn: _, details: _ } = request;
     of_txn(txn, check)?;
     for (put, options) in request.puts() {
-        if options.addition.is_some() {
+        // The response to either tells something about the value.
+        if options.addition.is_some() || options.unless_equal {
             check(keys(Read, &put.key, b""))?;
         }
         if let Some(prefix) = options.written_prefix(&put.key) {

@@ -1,12 +1,15 @@
 //! The queue of transactions that have conflicted. Others that would change their keys again yield
 //! to them, so that a slow or distant process is not starved.
 
+mod spans;
+
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::extended::{TURN_MS_MAX, Turn, TurnWait};
-use quorate_kv_api::{KeySpan, OpRequest, RequestOp, TxnRequest};
+use quorate_kv_api::{OpRequest, RequestOp, TxnRequest};
 use quorate_storage::WriteBatch;
 
+use self::spans::{AwaitedSpan, merged};
 use crate::{META, StoreError};
 
 /// The key of the queue in the table `meta`.
@@ -35,12 +38,16 @@ struct TurnWaiter {
     spans: Vec<AwaitedSpan>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct AwaitedSpan {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    range_end: Bytes,
+/// The cluster version from which [`FullQueueRule::Merge`] applies.
+pub(crate) const MERGED_SPANS_VERSION: u32 = 8;
+
+/// What happens if a waiter or the whole queue has no room for further keys.
+#[derive(Clone, Copy)]
+pub(crate) enum FullQueueRule<'a> {
+    /// The waiter does not get those keys, and the queue loses its oldest waiters.
+    Forget,
+    /// Keys are merged into ranges. `is_own` selects the keys of the caller if it is restricted.
+    Merge { is_own: &'a dyn Fn(&[u8]) -> bool },
 }
 
 impl TurnQueue {
@@ -77,6 +84,7 @@ impl TurnQueue {
         turn: &Turn,
         wait: Option<&TurnWait>,
         failed: Option<(&TxnRequest, usize)>,
+        rule: FullQueueRule<'_>,
     ) {
         let is_queued = self.position(turn) < self.record.waiters.len();
         if wait.is_none() && failed.is_none() {
@@ -89,7 +97,8 @@ impl TurnQueue {
                 txn.compare.get(index).into_iter().chain(txn.compare.iter().filter(|_| has_lost))
             });
             let spans = compares.map(|it| (&it.key[..], &it.range_end[..]));
-            self.enter(turn, wait.iter().map(|it| (&it.key[..], &b""[..])).chain(spans));
+            let spans = wait.iter().map(|it| (&it.key[..], &b""[..])).chain(spans);
+            self.enter(turn, spans.map(|(key, range_end)| AwaitedSpan::new(key, range_end)), rule);
         }
     }
 
@@ -97,7 +106,12 @@ impl TurnQueue {
         self.record.waiters.iter().take_while(|waiter| waiter.id != turn.waiter).count()
     }
 
-    fn enter<'a>(&mut self, turn: &Turn, spans: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+    fn enter(
+        &mut self,
+        turn: &Turn,
+        spans: impl Iterator<Item = AwaitedSpan>,
+        rule: FullQueueRule<'_>,
+    ) {
         self.has_changed = true;
         let position = self.position(turn);
         if position == self.record.waiters.len() {
@@ -105,18 +119,38 @@ impl TurnQueue {
         }
         let waiter = &mut self.record.waiters[position];
         waiter.needs_ms = turn.needs_ms.min(TURN_MS_MAX);
-        let mut size = waiter.encoded_len();
-        for (key, range_end) in spans {
-            let span =
-                AwaitedSpan { key: key.to_vec().into(), range_end: range_end.to_vec().into() };
-            if size + span.encoded_len() <= WAITER_SIZE_MAX && !waiter.spans.contains(&span) {
-                size += span.encoded_len();
-                waiter.spans.push(span);
+        match rule {
+            FullQueueRule::Forget => {
+                waiter.add_while_room(spans);
+                while self.record.encoded_len() > RECORD_SIZE_MAX {
+                    self.record.waiters.remove(0);
+                }
+            }
+            FullQueueRule::Merge { is_own } => {
+                waiter.spans.extend(spans);
+                waiter.merge_within(WAITER_SIZE_MAX);
+                while self.record.encoded_len() > RECORD_SIZE_MAX {
+                    self.make_room(is_own);
+                }
             }
         }
-        while self.record.encoded_len() > RECORD_SIZE_MAX {
-            self.record.waiters.remove(0);
+    }
+
+    /// Makes the record smaller. Precision goes first, and a waiter only when none is left.
+    fn make_room(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+        let waiters = &mut self.record.waiters;
+        let largest = waiters.iter_mut().max_by_key(|waiter| waiter.spans_size());
+        if let Some(largest) = largest.filter(|waiter| waiter.spans_size() > MERGED_SIZE_MIN) {
+            largest.merge_within(MERGED_SIZE_MIN.max(largest.spans_size() / 2));
+            return;
         }
+        // The oldest waiter has most likely died. But a restricted caller that has half of the
+        // queue displaces only its own.
+        let is_own = |waiter: &TurnWaiter| waiter.spans.last().is_some_and(|it| is_own(&it.key));
+        let own_size: usize =
+            waiters.iter().filter(|it| is_own(it)).map(|it| it.encoded_len()).sum();
+        let first_own = waiters.iter().position(is_own).filter(|_| own_size >= RECORD_SIZE_MAX / 2);
+        waiters.remove(first_own.unwrap_or(0));
     }
 
     /// Appends the record to `batch` if it has changed.
@@ -129,10 +163,25 @@ impl TurnQueue {
 
 impl TurnWaiter {
     fn awaits(&self, key: &[u8]) -> bool {
-        self.spans.iter().any(|span| match span.range_end.is_empty() {
-            true => span.key == key,
-            false => KeySpan::new(&span.key, &span.range_end).contains(key),
-        })
+        self.spans.iter().any(|span| span.contains(key))
+    }
+
+    fn spans_size(&self) -> usize {
+        spans::size_of(&self.spans)
+    }
+
+    fn merge_within(&mut self, size_max: usize) {
+        self.spans = merged(&self.spans, size_max);
+    }
+
+    fn add_while_room(&mut self, spans: impl Iterator<Item = AwaitedSpan>) {
+        let mut size = self.encoded_len();
+        for span in spans {
+            if size + span.encoded_len() <= WAITER_SIZE_MAX && !self.spans.contains(&span) {
+                size += span.encoded_len();
+                self.spans.push(span);
+            }
+        }
     }
 }
 
@@ -164,3 +213,58 @@ const RECORD_SIZE_MAX: usize = 64 << 10;
 
 /// One waiter must not displace all others.
 const WAITER_SIZE_MAX: usize = 8 << 10;
+
+/// A waiter in a full queue keeps this room for its keys, so that its ranges stay within the
+/// prefixes of its collections.
+const MERGED_SIZE_MIN: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use quorate_kv_api::Compare;
+
+    use super::*;
+
+    /// Lets a transaction that has read some keys lose its first attempt and then its turn.
+    fn lose(queue: &mut TurnQueue, waiter: u64, keys: &[Bytes], restricted_to: Option<&str>) {
+        let compare = keys.iter().map(|key| Compare { key: key.clone(), ..Compare::default() });
+        let txn = TxnRequest { compare: compare.collect(), ..TxnRequest::default() };
+        let is_own = |key: &[u8]| restricted_to.is_some_and(|it| key.starts_with(it.as_bytes()));
+        let turn = Turn { waiter, needs_ms: 100, overtakes: false };
+        for _ in 0..2 {
+            queue.note(&turn, None, Some((&txn, 0)), FullQueueRule::Merge { is_own: &is_own });
+        }
+        assert!(queue.record.encoded_len() <= RECORD_SIZE_MAX);
+    }
+
+    fn keys(prefix: &str, count: u64) -> Vec<Bytes> {
+        let key =
+            |number: u64| format!("{prefix}{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        (0..count).map(|number| key(number).into()).collect()
+    }
+
+    fn is_awaited(queue: &mut TurnQueue, key: &Bytes) -> bool {
+        queue.wait(&Turn::default(), [key].into_iter()).is_some()
+    }
+
+    #[test]
+    fn many_large_waiters_keep_all_their_keys_and_no_other_prefix() {
+        let mut queue = TurnQueue::default();
+        let all = Vec::from_iter((1..=40).map(|it| keys(&format!("tenant-{it}/rows/"), 500)));
+        for (waiter, keys) in (1..).zip(&all) {
+            lose(&mut queue, waiter, keys, None);
+        }
+        assert!(all.iter().flatten().all(|key| is_awaited(&mut queue, key)));
+        assert!(!is_awaited(&mut queue, &"tenant-1/other".into()));
+    }
+
+    #[test]
+    fn a_restricted_caller_displaces_only_its_own_waiters() {
+        let mut queue = TurnQueue::default();
+        let first = keys("other/", 1);
+        lose(&mut queue, 1, &first, Some("other/"));
+        for (waiter, key) in (2..).zip(keys(&format!("flood/{:0200}", 0), 400)) {
+            lose(&mut queue, waiter, &[key], Some("flood/"));
+        }
+        assert!(queue.record.waiters.len() < 400 && is_awaited(&mut queue, &first[0]));
+    }
+}

@@ -235,14 +235,17 @@ impl Model {
         {
             return self.group(caller, group, id);
         }
-        let result =
-            proposal.command.as_ref().ok_or(KvError::MalformedCommand).and_then(|command| {
-                self.check_known(command)?;
-                self.check_keeper(caller, command)?;
-                self.check_alarms(command)?;
-                self.carry_out(caller, command, id)
+        let result = self.or_undone(|model| {
+            let command = proposal.command.as_ref();
+            let result = command.ok_or(KvError::MalformedCommand).and_then(|command| {
+                model.check_known(command)?;
+                model.check_keeper(caller, command)?;
+                model.check_alarms(command)?;
+                model.carry_out(caller, command, id)
             });
-        self.settle(proposal.command.as_ref(), result.is_ok());
+            model.settle(command, result.is_ok())?;
+            result
+        });
         let changed = self.changes > 0;
         self.revision = self.present();
         if changed {

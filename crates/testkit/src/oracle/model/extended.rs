@@ -28,13 +28,16 @@ impl Model {
     ) -> Result<T, KvError> {
         self.or_undone(|model| {
             let result = change(model)?;
-            let changes = &model.history[model.history.len() - model.changes as usize..];
-            let size = |now: &Option<KeyValue>| now.as_ref().map(|now| now.value.len());
-            model.check_limits(
-                &changes.iter().map(|it| (it.key.clone(), size(&it.now))).collect(),
-            )?;
+            model.check_changes()?;
             Ok(result)
         })
+    }
+
+    /// Checks the changes of the running command against the limits of prefixes.
+    pub(super) fn check_changes(&self) -> Result<(), KvError> {
+        let changes = &self.history[self.history.len() - self.changes as usize..];
+        let size = |now: &Option<KeyValue>| now.as_ref().map(|now| now.value.len());
+        self.check_limits(&changes.iter().map(|it| (it.key.clone(), size(&it.now))).collect())
     }
 
     pub(super) fn or_undone<T>(
@@ -153,7 +156,10 @@ impl Model {
                         put.lease =
                             self.check_caller(caller, &leased.into()).map_or(0, |()| kv.lease);
                     }
-                    Some(self.computed_put(put, options)?)
+                    match options.unless_equal && self.is_stored_for_good(&put, &options) {
+                        true => None,
+                        false => Some(self.computed_put(put, options)?),
+                    }
                 }
                 Some(OpRequest::Txn(it)) => {
                     Some(OpResponse::Txn(self.computed_branch(caller, request, it)?))
@@ -163,6 +169,14 @@ impl Model {
             responses.push(ResponseOp { response });
         }
         Ok(TxnResponse { succeeded, responses, ..TxnResponse::default() })
+    }
+
+    /// Returns whether a key has the value and the lease of a put, and neither of them a timer.
+    fn is_stored_for_good(&self, put: &PutRequest, options: &PutOptions) -> bool {
+        let Some(old) = self.versions.get(&put.key, self.revision) else { return false };
+        (&old.value, old.lease) == (&put.value, put.lease)
+            && self.timer_of(old).is_none()
+            && options.ttl_ms.is_none()
     }
 
     fn computed_put(

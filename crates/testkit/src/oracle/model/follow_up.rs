@@ -7,7 +7,7 @@ use std::mem::take;
 use bytes::Bytes;
 use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Caller, PutRequest};
+use quorate_kv_api::{Caller, KvError, PutRequest};
 
 use super::Model;
 
@@ -22,12 +22,19 @@ impl Model {
         self.indexes = indexes;
     }
 
-    pub(super) fn settle(&mut self, command: Option<&Command>, is_applied: bool) {
+    pub(super) fn settle(
+        &mut self,
+        command: Option<&Command>,
+        is_applied: bool,
+    ) -> Result<(), KvError> {
         self.settle_jobs(is_applied);
-        if is_applied && self.changes > 0 {
-            let Ok(marks) = self.indexes.settle(self, command);
-            self.follow_up(marks);
+        if !is_applied || self.changes == 0 {
+            return Ok(());
         }
+        let are_limited = self.cluster().version >= 8 && self.indexes.are_marks_limited(command);
+        let Ok(marks) = self.indexes.settle(self, command);
+        self.follow_up(marks);
+        if are_limited { self.check_changes() } else { Ok(()) }
     }
 
     pub(super) fn follow_up(&mut self, writes: FollowUp) {

@@ -221,7 +221,9 @@ impl AccessCheck<'_> {
     fn extended(&self, request: &ExtendedRequest) -> Verdict {
         self.op(&OpRequest::Txn(request.txn.clone()))?;
         for (put, options) in request.puts() {
-            options.addition.map_or(Ok(()), |_| self.range(Read, &put.key, b""))?;
+            if options.addition.is_some() || options.unless_equal {
+                self.range(Read, &put.key, b"")?;
+            }
             options.written_prefix(&put.key).map_or(Ok(()), |prefix| self.prefix(Write, prefix))?;
         }
         Ok(())
