@@ -50,6 +50,7 @@ pub mod backend;
 pub mod background;
 mod confirmation;
 mod conversions;
+mod features;
 mod http_status;
 pub(crate) mod lazy_call;
 pub mod lazy_request;
@@ -68,14 +69,14 @@ pub mod work_report;
 mod work_stop;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::protocol::{Command, CommandRow, Query, Response, ViewQuery};
-use quorate_kv_api::{KvError, V2_VERSION};
+use quorate_kv_api::V2_VERSION;
+use quorate_kv_api::protocol::{CommandRow, Query, Response, ViewQuery};
 use quorate_types::{Instant, SplitMix64};
 
 use crate::client::backend::{Backend, Runtime};
+#[cfg(doc)]
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 use crate::client::staleness::LastQuorumRead;
@@ -292,57 +293,6 @@ impl Client {
         pending.pick(|response| response.into_command().expect(IN_KIND))
     }
 
-    /// Returns whether the cluster has restores and deliveries, but some members lack those of
-    /// [`GUARDED_VERSION`](quorate_kv_api::GUARDED_VERSION).
-    pub(crate) fn is_before_guards(&self) -> bool {
-        self.backend.cluster_version() == quorate_kv_api::NATIVE_VERSION
-    }
-
-    /// Waits briefly for a cluster version, because a new cluster reaches it within moments.
-    /// Returns whether the cluster has it, or fails if a member has never started.
-    pub(crate) async fn reaches_version(&self, version: u32) -> Result<bool, Error> {
-        let until = self.now() + self.timeout.min(KNOWN_WITHIN);
-        while self.backend.cluster_version() < version {
-            if self.now() >= until {
-                let members = self.members().await?.members;
-                let Some(absent) = members.into_iter().find(|it| it.version == 0) else {
-                    return Ok(false);
-                };
-                return Err(
-                    KvError::MemberNotStarted { member: absent.id, name: absent.name }.into()
-                );
-            }
-            self.after(RETRY_INTERVAL).await?;
-        }
-        Ok(true)
-    }
-
-    /// Sends a command, and repeats it while the members of a new cluster announce their versions.
-    fn once_supported(&self, command: Command) -> Pending<Response> {
-        let since = command.since();
-        let accepted = self.local.version_accepted.load(Ordering::Relaxed);
-        if since <= accepted.min(self.backend.cluster_version()) {
-            return self.backend.submit(command, self.timeout);
-        }
-        let send = move |client: &Self| client.backend.submit(command.clone(), client.timeout);
-        let first = send(self);
-        let client = self.clone();
-        Pending::steps(self.runtime(), async move {
-            let until = client.now() + client.timeout().min(KNOWN_WITHIN);
-            let mut response = first.await;
-            while let Err(Error::Refused(KvError::NotKnownToAll)) = &response
-                && client.now() < until
-            {
-                client.after(RETRY_INTERVAL).await?;
-                response = send(&client).await;
-            }
-            if response.is_ok() {
-                client.local.version_accepted.fetch_max(since, Ordering::Relaxed);
-            }
-            response
-        })
-    }
-
     /// Reads from one view of the member's own state.
     pub(crate) fn view(&self, query: ViewQuery) -> Pending<Response> {
         self.backend.query(Query::View(query), self.timeout).yielding()
@@ -363,7 +313,3 @@ impl Client {
 }
 
 pub(crate) const IN_KIND: &str = "a request is answered in kind";
-
-/// Members check several times a second whether they have something to announce to the cluster.
-const KNOWN_WITHIN: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);

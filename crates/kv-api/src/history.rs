@@ -29,7 +29,8 @@ pub struct Change {
     pub after: Option<KeyValue>,
 }
 
-/// A key whose value or lease differs between two revisions.
+/// A key whose value or lease differs between two revisions, or that has a time to live at only one
+/// of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Difference {

@@ -117,10 +117,12 @@ impl UndoneKeys {
         Some(DiffQuery { span, from: 0, to: 0 }.continued(self.end.clone()?).span)
     }
 
-    /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first.
-    pub fn add(&mut self, step: Difference, current: Option<KeyValue>) {
+    /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first. If `current`
+    /// [equals](is_equal) the key before the step, `has_other_expiry` says whether only one of the
+    /// two has a time to live.
+    pub fn add(&mut self, step: Difference, current: Option<KeyValue>, has_other_expiry: bool) {
         if self.end.as_ref().is_none_or(|end| step.key < *end) {
-            self.insert(step, current);
+            self.insert(step, current, has_other_expiry);
         }
         while self.size > self.size_max
             && self.keys.len() > 1
@@ -131,7 +133,7 @@ impl UndoneKeys {
         }
     }
 
-    fn insert(&mut self, mut step: Difference, current: Option<KeyValue>) {
+    fn insert(&mut self, mut step: Difference, current: Option<KeyValue>, has_other_expiry: bool) {
         let left = step.before.take();
         let outdated = (content(&left) != content(&current)).then(|| Box::new(left));
         if let Some(known) = self.keys.get_mut(&step.key) {
@@ -142,7 +144,7 @@ impl UndoneKeys {
             self.size += known.size(&step.key);
             return;
         }
-        let differs = content(&current) != content(&step.after);
+        let differs = !is_equal(&current, &step.after) || has_other_expiry;
         // Copied, so that the key does not keep a page in memory.
         step.key = Bytes::copy_from_slice(&step.key);
         step.is_bookkeeping |= current.as_ref().is_some_and(|kv| bookkeeping::is_marked(&kv.value));
@@ -183,6 +185,11 @@ pub fn is_restored(difference: &Difference, includes_leased: bool) -> bool {
         true => !difference.is_bookkeeping && !difference.has_lease_ended,
         false => !difference.is_skipped(),
     }
+}
+
+/// Returns whether two versions of a key have the same value and the same lease.
+pub fn is_equal(one: &Option<KeyValue>, other: &Option<KeyValue>) -> bool {
+    content(one) == content(other)
 }
 
 fn content(kv: &Option<KeyValue>) -> Option<(&Bytes, i64)> {

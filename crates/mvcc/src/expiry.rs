@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
+use quorate_kv_api::KeyValue;
 use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 
@@ -208,6 +209,13 @@ impl ExpiryTable {
             batch.put(META, CLOCK_KEY, self.clock.encode_to_vec());
         }
     }
+}
+
+/// Returns whether a version that is current in a view has a timer.
+pub(crate) fn has_timer(view: &dyn View, kv: &KeyValue) -> Result<bool, StoreError> {
+    let row = timer_key(&kv.key);
+    let Some(record) = view.get(META, &row)? else { return Ok(false) };
+    Ok(decode::<KeyTimer>(&row, &record)?.revision == kv.mod_revision)
 }
 
 #[derive(Default)]

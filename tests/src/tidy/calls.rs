@@ -189,7 +189,13 @@ const LIBRARY: &[&str] = &["crates/"];
 const RETURN_IT: &str = "a library does not print; return or record it";
 const FINISH_IT: &str = "unfinished code is not committed";
 
-const FORBIDDEN: [ForbiddenCode; 8] = [
+const FORBIDDEN: [ForbiddenCode; 9] = [
+    ForbiddenCode {
+        code: "client.backend.cluster_version()",
+        folders: &["crates/client/src/client/"],
+        in_tests: false,
+        instead: "it may not be known yet, so await `Client::features`",
+    },
     ForbiddenCode { code: "todo!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
     ForbiddenCode {
         code: "unimplemented!",

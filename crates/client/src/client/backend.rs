@@ -56,7 +56,7 @@ pub trait Backend: Send + Sync {
     /// Returns the limits against which requests are validated.
     fn limits(&self) -> &Limits;
 
-    /// Returns the cluster version, as far as it is known here.
+    /// Returns a version that the cluster has for certain. It may have a higher one.
     fn cluster_version(&self) -> u32;
 }
 

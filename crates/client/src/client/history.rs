@@ -17,6 +17,7 @@ pub use self::paged::Paged;
 pub use self::selection::{At, Keys};
 pub use self::undo::{Revisions, Undo, UndoPlan};
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::Range;
@@ -168,7 +169,7 @@ impl Client {
             let revision = client.revision_at(at).await?;
             let Keys { key, range_end, includes_leased } = keys.clone();
             let restore = RestoreRequest { key, range_end, revision, unchanged_since: since };
-            let response = if client.is_before_guards() {
+            let response = if !client.features().await?.has(Feature::GuardedHistory) {
                 version_5::restore(&client, keys, restore).await?
             } else {
                 client

@@ -15,9 +15,10 @@ use crate::client::Client;
 #[derive(Default)]
 pub(super) struct LocalState {
     pub(super) owner: quorate_types::threads::HandleOwner,
-    /// The highest cluster version of a successful command. A backend that has not connected only
-    /// guesses the version.
+    /// The highest cluster version of a successful command.
     pub(super) version_accepted: AtomicU32,
+    /// The cluster version that a quorum has confirmed when it was not rising; 0 before that.
+    pub(super) version_confirmed: AtomicU32,
     first: PartList,
 }
 

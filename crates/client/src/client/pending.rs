@@ -220,6 +220,15 @@ impl Pending<Response> {
 }
 
 impl<A: 'static> Pending<A> {
+    /// Shows the response to `observe` before it is returned. Applications must not use this.
+    #[doc(hidden)]
+    pub fn observed_by(self, observe: impl FnOnce(&A) + Send + 'static) -> Self {
+        self.then(|response| {
+            observe(&response);
+            Ok(response)
+        })
+    }
+
     /// Returns the same request with `finish` applied to its response.
     pub(crate) fn then<T: 'static>(
         self,

@@ -91,6 +91,8 @@ pub use rw_lock::RwLock;
 pub use schedule::{MissedTicks, Schedule, Tick};
 pub use semaphore::Semaphore;
 pub use session::Session;
+#[cfg(feature = "serde")]
+pub(crate) use transact::TxnDraft;
 pub use transact::{AsyncTransaction, Transacted, Transaction, transact, transact_up_to};
 
 /// The former name of [`Leadership`].

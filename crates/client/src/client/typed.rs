@@ -11,6 +11,7 @@ mod indexed;
 mod json;
 mod page;
 mod query;
+mod removal;
 mod status;
 mod term;
 

@@ -38,7 +38,7 @@ pub struct Switch {
     /// The highest revision of any response. Local reads do not go back behind it.
     revision_seen: AtomicI64,
     /// The highest version of its cluster. A route knows none before its connection, or after the
-    /// stop of its member, and recipes would then act as in an older cluster.
+    /// stop of its member.
     version_seen: AtomicU32,
     counts: Arc<RequestCounts>,
 }
@@ -125,17 +125,17 @@ impl Switch {
     }
 
     /// Notes the cluster version of the route, and returns the highest one that is known.
-    fn update_version(&self) -> Option<u32> {
+    fn update_version(&self) -> u32 {
         let state = self.state.lock();
         let seen = self.version_seen.load(Ordering::Relaxed);
-        let Some(route) = state.route.clone() else { return (seen > 0).then_some(seen) };
+        let Some(route) = state.route.clone() else { return seen };
         let is_bound = state.cluster.is_some();
         drop(state);
         let version = route.client.backend().cluster_version();
         if is_bound && version > seen {
             self.version_seen.fetch_max(version, Ordering::Relaxed);
         }
-        Some(version.max(seen))
+        version.max(seen)
     }
 
     /// Sends the parked requests that need not wait any longer.

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use quorate_kv_api::expiry::{RenewRequest, TickRequest, is_claim};
 use quorate_kv_api::follow_up::LiveKeys as _;
-use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, jobs, key_after};
-use quorate_storage::KeyRange;
+use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, jobs};
 
 use crate::apply::execute::{Execute, Execution};
 use crate::expiry::KeyTimer;
-use crate::keys::record::{KeyTtl, LiveHeader, OldVersion, Revision, encode_version_key};
+use crate::keys::record::{KeyTtl, LiveHeader};
 use crate::keys::source::Source as _;
-use crate::{RequestError, StoreError, VERSIONS};
+use crate::keys::versions::superseded;
+use crate::{RequestError, StoreError};
 
 impl Execute for TickRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
@@ -94,13 +94,7 @@ impl Execution<'_, '_> {
         if self.cluster.expiry.clock().serial_last == 0 {
             return Ok(None);
         }
-        let row = |sub| encode_version_key(&old.key, Revision::new(old.mod_revision, sub));
-        let range = KeyRange::new(row(i64::MAX), key_after(&row(0)));
-        let Some((key, value)) = self.changeset.versions_scan(&range)?.next().transpose()? else {
-            return Ok(None);
-        };
-        let version = OldVersion::decode(&key, &value);
-        Ok(version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?.ttl)
+        Ok(superseded(&*self.changeset, old)?.and_then(|version| version.ttl))
     }
 
     fn expire(&mut self, key: &Bytes, timer: KeyTimer, grace_ms: u64) -> Result<(), RequestError> {

@@ -1,15 +1,15 @@
 //! Restores and undos: keys get the values that they had at an earlier revision.
 
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::undo::{ConflictRule, UndoOptions, UndoneKeys, is_restored};
+use quorate_kv_api::undo::{ConflictRule, UndoOptions, UndoneKeys, is_equal, is_restored};
 use quorate_kv_api::{
     Caller, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan,
-    KvError, PutRequest, Restored,
+    KeyValue, KvError, PutRequest, Restored,
 };
 
 use crate::apply::execute::Execution;
 use crate::history::check_readable;
-use crate::history::differences::{has_other_version, read_page};
+use crate::history::differences::{DiffRules, has_other_version, read_page};
 use crate::keys::record::decode_live;
 use crate::keys::source::Source as _;
 use crate::{Operation, RequestError, StoreError};
@@ -92,7 +92,11 @@ impl Execution<'_, '_> {
                         let header = decode_live(&step.key, &record)?;
                         current = Some(header.key_value(step.key.clone(), &record));
                     }
-                    undone.add(step, current);
+                    let has_other_expiry = is_equal(&current, &step.after)
+                        && self.with_diff_rules(|rules| {
+                            rules.has_other_expiry(&*self.changeset, [&current, &step.after])
+                        })?;
+                    undone.add(step, current, has_other_expiry);
                 }
                 rest = page.next.map(|next| query.continued(next));
             }
@@ -196,8 +200,17 @@ impl Execution<'_, '_> {
     }
 
     fn read_differences(&self, query: &DiffQuery) -> Result<DiffPage, StoreError> {
-        let has_hold = |key: &[u8]| Ok(self.cluster.holds.all.contains_key(key));
-        read_page(&*self.changeset, &has_hold, query, PAGE_RECORDS)
+        self.with_diff_rules(|rules| read_page(&*self.changeset, rules, query, PAGE_RECORDS))
+    }
+
+    fn with_diff_rules<T>(&self, read: impl FnOnce(&DiffRules<'_>) -> T) -> T {
+        let engine = &**self.changeset.shared.engine();
+        let timer = |kv: &KeyValue| self.cluster.expiry.get(engine, &kv.key, kv.mod_revision);
+        read(&DiffRules {
+            has_hold: &|key| Ok(self.cluster.holds.all.contains_key(key)),
+            has_timer: &|kv| Ok(timer(kv)?.is_some()),
+            cluster_version: self.cluster.members().version(),
+        })
     }
 
     fn back_to(&self, request: &GuardedRestoreRequest, to: i64) -> DiffQuery {

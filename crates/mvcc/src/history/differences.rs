@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{POSITION, is_failed_key};
+use quorate_kv_api::extended::EXPIRY_COMPARED_VERSION;
 use quorate_kv_api::{DiffPage, DiffQuery, Difference, KeySpan, KeyValue, bookkeeping, key_after};
 
 use super::PAGE_SIZE;
@@ -13,15 +14,40 @@ use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, visit_current};
 use crate::keys::source::Source;
-use crate::keys::versions::{OldItem, OldVersions};
+use crate::keys::versions::{OldItem, OldVersions, superseded};
 
-/// Returns whether a key has a hold.
-pub(crate) type HasHold<'a> = &'a dyn Fn(&[u8]) -> Result<bool, StoreError>;
+/// What a difference depends on besides the tables of keys.
+pub(crate) struct DiffRules<'a> {
+    /// Returns whether a key has a hold.
+    pub(crate) has_hold: &'a dyn Fn(&[u8]) -> Result<bool, StoreError>,
+    /// Returns whether a current version has a timer.
+    pub(crate) has_timer: &'a dyn Fn(&KeyValue) -> Result<bool, StoreError>,
+    pub(crate) cluster_version: u32,
+}
+
+impl DiffRules<'_> {
+    /// Returns whether only one of two versions of a key has a time to live.
+    pub(crate) fn has_other_expiry(
+        &self,
+        source: &dyn Source,
+        versions: [&Option<KeyValue>; 2],
+    ) -> Result<bool, StoreError> {
+        let [Some(one), Some(other)] = versions else { return Ok(false) };
+        if self.cluster_version < EXPIRY_COMPARED_VERSION {
+            return Ok(false);
+        }
+        let expires = |kv| match superseded(source, kv)? {
+            Some(version) => Ok(version.ttl.is_some()),
+            None => (self.has_timer)(kv),
+        };
+        Ok(expires(one)? != expires(other)?)
+    }
+}
 
 /// Reads one page. Both revisions must be readable.
 pub(crate) fn read_page(
     source: &dyn Source,
-    has_hold: HasHold<'_>,
+    rules: &DiffRules<'_>,
     query: &DiffQuery,
     records_max: usize,
 ) -> Result<DiffPage, StoreError> {
@@ -35,7 +61,9 @@ pub(crate) fn read_page(
         let before = before.map(|version| version.load(source, &key)).transpose()?;
         let after = after.map(|version| version.load(source, &key)).transpose()?;
         size += before.iter().chain(&after).map(|kv| key.len() + kv.value.len()).sum::<usize>();
-        if before.as_ref().map(content) == after.as_ref().map(content) {
+        if before.as_ref().map(content) == after.as_ref().map(content)
+            && !rules.has_other_expiry(source, [&before, &after])?
+        {
             continue;
         }
         let lease = after.as_ref().map_or(0, |after| after.lease);
@@ -44,18 +72,18 @@ pub(crate) fn read_page(
         difference.key = key;
         difference.before = before;
         difference.after = after;
-        difference.is_bookkeeping = is_bookkeeping(&difference, has_hold)?;
+        difference.is_bookkeeping = is_bookkeeping(&difference, rules)?;
         differences.push(difference);
     }
     Ok(DiffPage { differences, next })
 }
 
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M251))]
-fn is_bookkeeping(difference: &Difference, has_hold: HasHold<'_>) -> Result<bool, StoreError> {
+fn is_bookkeeping(difference: &Difference, rules: &DiffRules<'_>) -> Result<bool, StoreError> {
     let Difference { key, before, after, .. } = difference;
     let is_marked = before.iter().chain(after).any(|kv| bookkeeping::is_marked(&kv.value));
     // Up to cluster version 5, the value of a position has no mark.
-    let is_position = key.ends_with(POSITION.as_bytes()) && has_hold(key)?;
+    let is_position = key.ends_with(POSITION.as_bytes()) && (rules.has_hold)(key)?;
     Ok(is_marked || is_position || is_failed_key(key))
 }
 

@@ -1,7 +1,7 @@
 //! Search for the versions that were current at an older revision.
 
 use bytes::Bytes;
-use quorate_kv_api::{KeySpan, key_after};
+use quorate_kv_api::{KeySpan, KeyValue, key_after};
 use quorate_storage::{KeyRange, Scan};
 
 use crate::budget::Budget;
@@ -35,6 +35,20 @@ pub(crate) enum OldItem {
     Paused(Bytes),
     /// There are no more keys.
     End,
+}
+
+/// Returns the row of a version; `None` if it is still the current one.
+pub(crate) fn superseded(
+    source: &dyn Source,
+    kv: &KeyValue,
+) -> Result<Option<OldVersion>, StoreError> {
+    let row = |sub| encode_version_key(&kv.key, Revision::new(kv.mod_revision, sub));
+    let range = KeyRange::new(row(i64::MAX), key_after(&row(0)));
+    let Some((key, value)) = source.versions_scan(&range)?.next().transpose()? else {
+        return Ok(None);
+    };
+    let version = OldVersion::decode(&key, &value);
+    version.map(Some).map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))
 }
 
 /// The number of skipped rows of one key after which the iteration seeks instead of stepping. A

@@ -32,6 +32,12 @@ impl Reader {
         read()
     }
 
+    /// Returns whether a caller may use only some keys. Applications must not use this.
+    #[doc(hidden)]
+    pub fn is_restricted(&self, caller: &Caller) -> bool {
+        self.shared.auth.read().restriction(caller).is_some()
+    }
+
     fn authorize(
         &self,
         state: &AuthState,

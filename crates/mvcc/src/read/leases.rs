@@ -65,6 +65,12 @@ impl Reader {
         Ok(LeaseReading { source, response, rows, room: ResponseRoom::new(true) })
     }
 
+    /// Returns the number of leases. Applications must not use this.
+    #[doc(hidden)]
+    pub fn lease_count(&self) -> usize {
+        self.shared.lessor().count()
+    }
+
     /// Returns all leases, sorted by expiry at `now` by this member's clock, the earliest first.
     pub fn leases(&self, now: Instant) -> LeaseLeasesResponse {
         let header = ResponseHeader::at(self.revision());

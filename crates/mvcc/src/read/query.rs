@@ -2,8 +2,9 @@
 
 use quorate_kv_api::protocol::{Response, ViewQuery};
 
+use crate::expiry::has_timer;
 use crate::history::changes::{self};
-use crate::history::differences::{self};
+use crate::history::differences::{self, DiffRules};
 use crate::history::holds::{Hold, delivery_state};
 use crate::history::{check_readable, timeline};
 use crate::keys::source::ViewSource;
@@ -16,6 +17,7 @@ pub struct QueryView {
     source: ViewSource,
     head: Head,
     records_max: usize,
+    cluster_version: u32,
 }
 
 impl Reader {
@@ -26,7 +28,8 @@ impl Reader {
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
     pub fn query_view(&self) -> Result<QueryView, StoreError> {
         let (source, head) = self.consistent_view()?;
-        Ok(QueryView { source, head, records_max: self.limits.watch_records_max })
+        let cluster_version = self.members().version();
+        Ok(QueryView { source, head, records_max: self.limits.watch_records_max, cluster_version })
     }
 }
 
@@ -39,7 +42,7 @@ impl QueryView {
     /// unknown; [`RequestError::Failed`].
     #[doc(hidden)]
     pub fn read(&self, query: &ViewQuery) -> Result<Response, RequestError> {
-        let Self { source, head, records_max } = self;
+        let Self { source, head, records_max, cluster_version } = self;
         let view = &*source.view;
         Ok(match query {
             ViewQuery::History(query) => {
@@ -49,8 +52,12 @@ impl QueryView {
                 check_readable(head, query.from)?;
                 check_readable(head, query.to)?;
                 // Three scans share the work, and each difference needs further lookups.
-                let has_hold = |key: &[u8]| Ok(Hold::read(view, key)?.is_some());
-                let page = differences::read_page(source, &has_hold, query, records_max / 10)?;
+                let rules = DiffRules {
+                    has_hold: &|key| Ok(Hold::read(view, key)?.is_some()),
+                    has_timer: &|kv| has_timer(view, kv),
+                    cluster_version: *cluster_version,
+                };
+                let page = differences::read_page(source, &rules, query, records_max / 10)?;
                 Response::Diff(page)
             }
             ViewQuery::Delivery(key) => Response::Delivery(delivery_state(source, head, key)?),

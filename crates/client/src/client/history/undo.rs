@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::undo::{ConflictRule, RevisionRange, UndoOptions, UndoneKeys, is_restored};
+use quorate_kv_api::undo::{
+    ConflictRule, RevisionRange, UndoOptions, UndoneKeys, is_equal, is_restored,
+};
 use quorate_kv_api::{
-    Difference, GuardedRestoreRequest, KeySpan, KvError, RestoreRequest, Restored,
+    DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KvError, RestoreRequest,
+    Restored,
 };
 
 use super::Keys;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::request::Range;
 use crate::client::{Client, IN_KIND};
@@ -141,7 +145,9 @@ impl Undo {
             if keys.key.is_empty() {
                 return Err(KvError::EmptyKey.into());
             }
-            if let ([range], true) = (&options.ranges[..], client.is_before_guards()) {
+            if let [range] = &options.ranges[..]
+                && !client.features().await?.has(Feature::GuardedHistory)
+            {
                 return client.restore_if_unchanged(keys, range.after, range.last).await;
             }
             let Keys { key, range_end, includes_leased } = keys;
@@ -166,12 +172,14 @@ impl Undo {
             }
             let mut rest = Some(range.backwards(span.clone()));
             while let Some(query) = rest.and_then(|it| undone.narrowed(it)) {
-                let response = self.client.view(ViewQuery::Diff(query.clone())).await?;
-                let Response::Diff(page) = response else { unreachable!("{IN_KIND}") };
+                let page = self.read_differences(&query).await?;
                 for steps in page.differences.chunks(READS_MAX) {
                     let reads: Vec<_> = steps.iter().map(read).collect();
                     for (step, current) in steps.iter().zip(reads) {
-                        undone.add(step.clone(), current.await?);
+                        let current = current.await?;
+                        let has_other_expiry = is_equal(&current, &step.after)
+                            && self.has_other_expiry(step, now, range.after).await?;
+                        undone.add(step.clone(), current, has_other_expiry);
                     }
                 }
                 rest = page.next.map(|next| query.continued(next));
@@ -182,6 +190,28 @@ impl Undo {
             }
         }
         Ok(undone)
+    }
+
+    /// Returns whether a key with equal values at two revisions has a time to live at only one.
+    async fn has_other_expiry(&self, step: &Difference, from: i64, to: i64) -> Result<bool, Error> {
+        if step.after.is_none() || !self.client.features().await?.has(Feature::ExpiryComparison) {
+            return Ok(false);
+        }
+        let mut rest = Some(DiffQuery { span: KeySpan::Key(step.key.clone()), from, to });
+        while let Some(query) = rest {
+            let page = self.read_differences(&query).await?;
+            if !page.differences.is_empty() {
+                return Ok(true);
+            }
+            rest = page.next.map(|next| query.continued(next));
+        }
+        Ok(false)
+    }
+
+    async fn read_differences(&self, query: &DiffQuery) -> Result<DiffPage, Error> {
+        let response = self.client.view(ViewQuery::Diff(query.clone())).await?;
+        let Response::Diff(page) = response else { unreachable!("{IN_KIND}") };
+        Ok(page)
     }
 }
 

@@ -24,6 +24,7 @@ pub use self::records::{FailedChange, Lag};
 use super::RecipeError;
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete, delete_prefix};
@@ -142,10 +143,13 @@ impl Delivery {
     /// share of a restricted caller, [`KvError::KeyTooLarge`] for a name or prefix beyond 1 KiB,
     /// and the [errors of every request](crate::Client#errors).
     pub fn create(&self) -> Pending<()> {
-        let created = match self.client.is_before_guards() {
-            true => version_5::create(self),
-            false => self.send(None),
-        };
+        let delivery = self.clone();
+        let created = self.client.with_features(move |_, features| {
+            match features.has(Feature::GuardedHistory) {
+                true => delivery.send(None),
+                false => version_5::create(&delivery),
+            }
+        });
         created.then(|_| Ok(()))
     }
 
@@ -168,9 +172,9 @@ impl Delivery {
             // A compaction that passes this read is reported by the consumer.
             let first = Range::key(delivery.key(POSITION)).revision(next.min(current));
             delivery.client.range(first.count_only()).await?;
-            match delivery.client.is_before_guards() {
-                true => version_5::seek(&delivery, next).await,
-                false => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
+            match delivery.client.features().await?.has(Feature::GuardedHistory) {
+                true => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
+                false => version_5::seek(&delivery, next).await,
             }
         })
     }

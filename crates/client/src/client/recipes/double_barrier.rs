@@ -13,6 +13,7 @@ use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, create_revision, delete, mod_revision, put, range};
@@ -200,7 +201,8 @@ impl DoubleBarrier {
         let nobody_left = mod_revision(self.left_key()).less(seen + 1);
         let last = entry.revision().to_string();
         // Members of cluster version 5 cannot read a marked value.
-        let last = if self.client().is_before_guards() { last.into() } else { marked(last) };
+        let may_mark = self.client().features().await?.has(Feature::GuardedHistory);
+        let last = if may_mark { marked(last) } else { last.into() };
         let last = put(self.round_key(), last);
         let txn = self.client().txn().when(entry.held()).when(is_over).when(nobody_left);
         txn.then(last).commit().await?;

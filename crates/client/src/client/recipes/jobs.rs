@@ -17,9 +17,7 @@ use bytes::Bytes;
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::BLOCKED;
-use quorate_kv_api::jobs::{
-    self, CLAIMS_VERSION, DEAD, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN,
-};
+use quorate_kv_api::jobs::{self, DEAD, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN};
 
 use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
@@ -28,6 +26,7 @@ pub use self::job::Job;
 pub use self::status::{JobState, JobStatus};
 use crate::client::Client;
 use crate::client::computed::whole_millis;
+use crate::client::features::Feature;
 use crate::client::local::ScopedKey;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete};
@@ -231,20 +230,33 @@ impl JobQueue {
         Range::between(start, end)
     }
 
-    /// Returns the request of a step, without the fields that some member does not know.
     fn request(&self, step: JobStep, reason: &str) -> JobRequest {
-        let mut request =
-            JobRequest { folder: self.folder.clone(), step: Some(step), ..JobRequest::default() };
-        if self.client.backend.cluster_version() >= CLAIMS_VERSION {
-            request.reason = reason.to_owned();
-            request.dead_ttl_ms = self.keep_dead.map(whole_millis);
+        JobRequest {
+            folder: self.folder.clone(),
+            step: Some(step),
+            reason: reason.to_owned(),
+            dead_ttl_ms: self.keep_dead.map(whole_millis),
+            ..JobRequest::default()
         }
-        request
     }
 
     fn name(&self) -> String {
         String::from_utf8_lossy(&self.folder[..self.folder.len() - 1]).into_owned()
     }
+}
+
+/// Sends the request of a step, without the fields that some member does not know.
+fn send_step(client: &Client, request: JobRequest) -> Pending<TxnResponse> {
+    client.with_features(|client, features| match features.has(Feature::Claims) {
+        true => client.write(request),
+        false => client.write(JobRequest {
+            reason: String::new(),
+            dead_ttl_ms: None,
+            prefers_postponed: false,
+            resumes_after: String::new(),
+            ..request
+        }),
+    })
 }
 
 fn id_in(key: &[u8]) -> String {

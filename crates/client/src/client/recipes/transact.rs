@@ -16,8 +16,11 @@ mod nesting;
 #[cfg(feature = "serde")]
 mod once;
 mod request;
+mod sequence;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
+#[cfg(feature = "serde")]
+pub(crate) use self::draft::TxnDraft;
 pub use self::handle::AsyncTransaction;
 use crate::client::Client;
 use crate::client::error::Error;

@@ -4,12 +4,12 @@ use std::ops::Deref;
 
 use prost::Message as _;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
-use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{AuthError, KvError, ResponseHeader, TxnResponse};
 
 use super::{IdempotencyKey, Txn, once_reached};
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::pending::Pending;
 use crate::client::{Client, IN_KIND};
 
@@ -110,14 +110,15 @@ fn canonical(_: &ExtendedRequest) -> Option<Vec<u8>> {
 
 /// Sends a request. If a limit refuses it, there may still be a result to repeat.
 fn write_or_repeat(client: Client, mut request: ExtendedRequest) -> Pending<CommandResponse> {
-    let needs_grant = client.backend.cluster_version() < OWNED_RESULTS_VERSION;
+    let may_need_grant =
+        client.known_features().is_none_or(|features| !features.has(Feature::OwnedResults));
     let first = client.write(request.clone());
     Pending::steps(client.runtime(), async move {
         let mut first = first.await;
         if let Err(Error::Refused(KvError::Auth(AuthError::KeysDenied { missing }))) = &first
-            && needs_grant
+            && may_need_grant
             && request.receipt.iter().any(|receipt| missing.key.ends_with(&receipt.key))
-            && client.reaches_version(OWNED_RESULTS_VERSION).await?
+            && client.gains(Feature::OwnedResults).await?
         {
             first = client.write(request.clone()).await;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::indexes::INDEXES_VERSION;
+use quorate_kv_api::extended::PutOptions;
 use quorate_kv_api::{KeyValue, KvError, PutRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,9 +16,10 @@ use super::{Encoding, Malformed, Typed, malformed};
 use crate::client::Client;
 use crate::client::computed::put_with_ttl;
 use crate::client::error::Error;
-use crate::client::recipes::AsyncTransaction;
+use crate::client::features::Feature;
 #[cfg(doc)]
 use crate::client::recipes::RecipeError;
+use crate::client::recipes::{AsyncTransaction, TxnDraft};
 use crate::client::request::{TxnOp, delete, put};
 
 /// Values that a transaction can read and write: a [`Typed`] or an [`Indexed`](super::Indexed).
@@ -134,12 +135,9 @@ impl AsyncTransaction {
         // Without marks, a value that a later put makes permanent would lose its entries.
         if ttl.is_some()
             && !collection.indexes().is_empty()
-            && self.client.backend.cluster_version() < INDEXES_VERSION
+            && !self.client.gains(Feature::IndexMarks).await?
         {
-            self.client.confirm_revision().await?;
-            if !self.client.reaches_version(INDEXES_VERSION).await? {
-                return Err(KvError::NotKnownToAll.into());
-            }
+            return Err(KvError::NotKnownToAll.into());
         }
         let value = collection.values().fields.merged(self, &request).await?;
         self.replace(collection, request.key, Some(value), ttl).await
@@ -173,7 +171,12 @@ impl AsyncTransaction {
         }
         let mut kept = Vec::new();
         let draft = self.writing();
-        for (index, writes) in indexes.iter().zip(all) {
+        for (index, mut writes) in indexes.iter().zip(all) {
+            for key in writes.existing {
+                if !make_permanent(draft, &key, &name) {
+                    writes.put.push(key);
+                }
+            }
             let deletions = writes.deleted.iter().map(|key| (key, delete(key.clone()).into()));
             let puts = writes.put.iter().map(|key| (key, expiring(key.clone(), name.clone(), ttl)));
             for (key, op) in deletions.chain(puts) {
@@ -203,6 +206,24 @@ impl<T: DeserializeOwned + 'static> Index<T> {
         let terms = move |stored: &[u8]| catch_panic(|| Ok(terms(&reader.decode(stored)?)))?;
         OpenIndex { client: client.clone(), keys: self.keys.clone(), terms: Arc::new(terms) }
     }
+}
+
+/// Sees to it that an entry that stays does not end with the former value, which may have had a
+/// lease or a time to live. Returns false if that takes an ordinary put.
+fn make_permanent(draft: &mut TxnDraft, entry: &Bytes, name: &Bytes) -> bool {
+    // This transaction has put it, perhaps with a time to live.
+    if draft.writes.contains_key(entry) {
+        return false;
+    }
+    // A read does not show a time to live, so the state machine decides.
+    if draft.features.has(Feature::ExpiryComparison) {
+        let options = PutOptions { unless_equal: true, ..PutOptions::default() };
+        let refresh = TxnOp::put_with(put(entry.clone(), name.clone()), options);
+        draft.refreshes.insert(entry.clone(), refresh);
+        return true;
+    }
+    // Without marks, no entry has an expiry.
+    !draft.features.has(Feature::IndexMarks)
 }
 
 /// Returns the terms of an encoded value in each index.

@@ -5,6 +5,7 @@ pub(super) mod coverage;
 pub(super) mod filling;
 mod keeper;
 pub(super) mod state;
+mod twin;
 pub(super) mod view;
 pub(super) mod writing;
 

@@ -1,24 +1,19 @@
-//! The indexes of a collection as a whole: their states, their repair and their removal.
+//! The indexes of a collection as a whole: their states and their repair.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::indexes::LOST;
-use quorate_kv_api::{DeleteRangeRequest, KvError, key_after};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::index::coverage::MARKS_MAX;
-use super::index::filling::flagging;
-use super::index::view::rest_of;
 use super::index::{IndexKeys, OpenIndex};
 use super::{Encoding, Indexed, MalformedValue};
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::recipes::RecipeError;
-use crate::client::request::{Range, version};
-use crate::client::txn::Txn;
+use crate::client::request::Range;
 
 /// The state of an index; see [`Indexed::index_status`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -26,7 +21,8 @@ use crate::client::txn::Txn;
 pub struct IndexStatus {
     /// Its name.
     pub name: String,
-    /// Whether this handle has it. If not, the other fields are empty.
+    /// Whether this handle has it in this form: sorted or not, and unique or not. If not, the
+    /// other fields are empty.
     pub is_declared: bool,
     /// Whether queries need not wait.
     pub is_ready: bool,
@@ -109,7 +105,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     ///
     /// After all else is indexed, [`RecipeError::NotUnique`] for the first duplicate, or
     /// [`Error::Malformed`] for the first value that cannot be decoded. The errors of
-    /// [`Txn::commit`].
+    /// [`Txn::commit`](crate::Txn::commit).
     pub fn reindex(&self) -> LazyRequest<()> {
         let indexes = self.open_all();
         LazyRequest::new(self.values.client.runtime(), async move {
@@ -132,88 +128,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
         })
     }
 
-    /// Deletes the index with this name from the store, in steps. It can be repeated. A handle that
-    /// still has the index builds it again at its next use.
-    ///
-    /// ```
-    /// # async fn example(users: quorate::typed::Indexed<String>) -> Result<(), quorate::Error> {
-    /// // No running version of the service declares this index any more.
-    /// users.drop_index("email").await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`RecipeError::InvalidSetting`] if that happens meanwhile, and the errors of
-    /// [`Txn::commit`].
-    pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
-        let indexed = self.clone();
-        let name = name.to_owned();
-        LazyRequest::new(self.values.client.runtime(), async move {
-            let mut all = indexed.stored_indexes().await?;
-            all.retain(|_, keys| keys.name == name);
-            // An index of release 0.1.2 has no record.
-            for is_unique in [false, true] {
-                let keys = IndexKeys::new(indexed.prefixes(), &name, is_unique, "");
-                all.insert(keys.record.clone(), keys);
-            }
-            indexed.remove(&name, &Vec::from_iter(all.into_values())).await
-        })
-    }
-
-    /// Deletes the forms of an index while a flag keeps queries from them.
-    async fn remove(&self, name: &str, forms: &[IndexKeys]) -> Result<(), Error> {
-        let client = &self.values.client;
-        let flags: Vec<Bytes> = forms.iter().map(|keys| keys.flag(LOST)).collect();
-        let flagged = flags.iter().cloned().map(flagging).fold(client.txn(), Txn::then);
-        // Without room for the flags, one request deletes everything.
-        let flags = match flagged.commit().await {
-            Err(Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. })) => Vec::new(),
-            result => result.map(|_| flags)?,
-        };
-        let guarded = || {
-            flags.iter().fold(client.txn(), |txn, flag| txn.when(version(flag.clone()).greater(0)))
-        };
-        let mut rest = guarded();
-        for keys in forms {
-            for prefix in [&keys.layout.entries, &keys.layout.marks, &keys.shared, &keys.record] {
-                let mut last = None;
-                loop {
-                    if flags.is_empty() {
-                        break;
-                    }
-                    let found = client
-                        .list(
-                            rest_of(prefix, last.as_ref())
-                                .keys_only()
-                                .limit(DELETED_AT_ONCE as i64),
-                        )
-                        .await?;
-                    last = found.get(DELETED_AT_ONCE - 1).map(|it| it.key.clone());
-                    let Some(last) = &last else { break };
-                    let part = DeleteRangeRequest {
-                        key: found[0].key.clone(),
-                        range_end: key_after(last),
-                        prev_kv: false,
-                    };
-                    if !guarded().then(part).commit().await?.succeeded {
-                        break;
-                    }
-                }
-                rest = rest.then(DeleteRangeRequest::prefix(prefix.clone()));
-            }
-        }
-        // Another process may have completed the same removal.
-        if rest.commit().await?.succeeded
-            || self.stored_indexes().await?.values().all(|it| it.name != name)
-        {
-            return Ok(());
-        }
-        Err(RecipeError::invalid("index to drop", format!("{name:?} is still in use")))
-    }
-
     /// Reads the indexes that have a state, by their records.
-    async fn stored_indexes(&self) -> Result<BTreeMap<Bytes, IndexKeys>, Error> {
+    pub(super) async fn stored_indexes(&self) -> Result<BTreeMap<Bytes, IndexKeys>, Error> {
         let stored =
             self.values.client.list(Range::prefix(IndexKeys::states(&self.prefix))).await?;
         let all = stored.iter().filter_map(|kv| IndexKeys::of_state(self.prefixes(), &kv.key));
@@ -228,11 +144,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
 impl OpenIndex {
     async fn is_ready(&self) -> Result<bool, Error> {
         match self.covered(RETRY_INTERVAL).await {
-            Ok((_, state, all))
-                if all.is_all || state.is_hidden || state.is_built(&self.client) =>
-            {
-                Ok(true)
-            }
+            Ok((_, state, all)) if all.is_all || state.is_hidden || state.is_built() => Ok(true),
             Err(error) if !error.is_retryable() => Err(error),
             _ => self.obstacle().map_or(Ok(false), |reason| Err(self.not_ready(reason))),
         }
@@ -258,5 +170,3 @@ impl OpenIndex {
         })
     }
 }
-
-const DELETED_AT_ONCE: usize = 1_000;

@@ -6,9 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{
-    COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits, RangeRequest, Read,
-};
+use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, RangeRequest, Read};
 use quorate_types::Instant;
 
 use super::route::OpenWrite;
@@ -146,7 +144,7 @@ impl Backend for SwitchBackend {
     }
 
     fn cluster_version(&self) -> u32 {
-        self.switch.update_version().unwrap_or(COMMANDS_VERSION)
+        self.switch.update_version()
     }
 }
 

@@ -54,7 +54,13 @@ impl Model {
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
+            Command::Group(group)
+                if group.requests().flat_map(|it| &it.options).any(|it| it.unless_equal) =>
+            {
+                EXPIRY_SINCE
+            }
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
+            Command::Extended(it) if it.options.iter().any(|it| it.unless_equal) => EXPIRY_SINCE,
             Command::Extended(it)
                 if it.options.iter().any(|it| it.is_label || it.ends_with_compared)
                     || it.indexes().iter().any(|it| it.layout.is_some())
@@ -170,7 +176,7 @@ impl Model {
         Ok(restored)
     }
 
-    /// Returns the keys whose value or lease differs, with their versions at both revisions.
+    /// Returns the keys that differ, with their versions at both revisions.
     pub(super) fn differences(
         &self,
         key: &[u8],
@@ -181,9 +187,17 @@ impl Model {
         let both = self.versions.span(key, end, from).chain(self.versions.span(key, end, to));
         let keys: BTreeSet<&Bytes> = both.map(|kv| &kv.key).collect();
         let at = |key: &Bytes, revision| self.versions.get(key, revision).cloned();
-        let content = |kv: &Option<KeyValue>| kv.as_ref().map(|kv| (kv.value.clone(), kv.lease));
         let all = keys.into_iter().map(|key| (key.clone(), at(key, from), at(key, to)));
-        all.filter(|(_, before, after)| content(before) != content(after)).collect()
+        all.filter(|(_, before, after)| self.differs(before, after)).collect()
+    }
+
+    /// Returns whether two versions differ in their value, their lease, or in whether they expire.
+    pub(super) fn differs(&self, one: &Option<KeyValue>, other: &Option<KeyValue>) -> bool {
+        let compares_expiry = self.cluster().version >= EXPIRY_SINCE;
+        let content = |kv: &KeyValue| {
+            (kv.value.clone(), kv.lease, compares_expiry && self.timer_of(kv).is_some())
+        };
+        one.as_ref().map(content) != other.as_ref().map(content)
     }
 
     pub(super) fn check_put_limits(&self, put: &PutRequest) -> Result<(), KvError> {
@@ -264,3 +278,6 @@ pub(super) fn check_readable(requested: i64, head: i64, compacted: i64) -> Resul
 const SINCE: u32 = 5;
 
 const GUARDED_SINCE: u32 = 6;
+
+/// The cluster version from which a key with an equal value may differ in its expiry.
+const EXPIRY_SINCE: u32 = 8;

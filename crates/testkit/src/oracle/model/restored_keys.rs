@@ -53,7 +53,7 @@ impl Model {
         let mut count = 0;
         for (key, mut chain) in chains {
             let now = self.versions.get(&key, self.revision).cloned();
-            if content(&now) == content(&chain[0]) {
+            if !self.differs(&now, &chain[0]) {
                 continue;
             }
             count += 1;

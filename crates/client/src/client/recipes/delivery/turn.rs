@@ -16,6 +16,7 @@ use crate::client::IN_KIND;
 use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::background::persist;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::recipes::Session;
 use crate::client::recipes::limit::TimeLimit;
 use crate::client::work_stop::{WorkGuard, WorkStop};
@@ -54,7 +55,8 @@ impl From<Error> for End {
 impl<'a> ConsumerTurn<'a> {
     /// Waits until this process is the consumer.
     pub(super) async fn take(delivery: &'a Delivery) -> Result<Self, End> {
-        let (session, lock) = if delivery.client.is_before_guards() {
+        let features = delivery.client.features().await?;
+        let (session, lock) = if !features.has(Feature::GuardedHistory) {
             let session = Session::open(&delivery.client, delivery.session_seconds).await?;
             let lock =
                 unless_ended(delivery, &session, ConsumerLock::acquire(delivery, &session)).await?;
@@ -109,7 +111,7 @@ impl<'a> ConsumerTurn<'a> {
     /// Ends the turn if this member knows that it is over.
     pub(super) async fn check_cluster(&self) -> Result<(), End> {
         let is_current = if self.lock.is_some() {
-            self.delivery.client.is_before_guards()
+            !self.delivery.client.features().await?.has(Feature::GuardedHistory)
         } else {
             let (_, state) = self.delivery.state().await?;
             state.consumer == self.session.lease() && !state.is_displaced

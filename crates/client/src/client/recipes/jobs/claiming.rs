@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::ending::{JobClaim, JobEnding};
 use super::postponed::PostponeCause;
-use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in};
+use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in, send_step};
 use crate::client::backend::{TaskHandle, TaskKind};
 use crate::client::background::{in_background, persist, unless};
 use crate::client::computed::whole_millis;
@@ -152,7 +152,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
             }
             let mut request = queue.claim_request()?;
             queue.share_claim(&mut request, passed.is_empty());
-            let claim = client.write(request);
+            let claim = send_step(client, request);
             let (_, response) = CreationWait::new(queue.clone(), claim).await?;
             permit.into_iter().for_each(|permit| permit.end(response.succeeded));
             let count = |outcome| runner.iter().for_each(|runner| runner.entry.count(outcome));

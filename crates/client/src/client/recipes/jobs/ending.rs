@@ -9,7 +9,7 @@ use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, TAKEN, decode_state};
 use quorate_kv_api::{CommandRequest as _, DeleteRangeRequest, KeyValue, KvError, TxnResponse};
 use quorate_types::backports::floor_char_boundary;
 
-use super::{JobQueue, id_in};
+use super::{JobQueue, id_in, send_step};
 use crate::client::IN_KIND;
 use crate::client::background::in_background;
 use crate::client::computed::whole_millis;
@@ -132,7 +132,7 @@ impl JobClaim {
     }
 
     pub(super) fn send(&self, step: JobStep, reason: &str) -> Pending<TxnResponse> {
-        self.queue.client.write(self.request(step, reason))
+        send_step(&self.queue.client, self.request(step, reason))
     }
 
     pub(super) fn unless_lost(&self, request: Pending<TxnResponse>) -> Pending<()> {
@@ -153,7 +153,7 @@ impl JobClaim {
         in_background(&self.queue.client, async move {
             let response = match first.await {
                 Err(Error::Refused(NoSpace | LimitExceeded { .. } | RequestTooLarge { .. })) => {
-                    client.write(second).await
+                    send_step(&client, second).await
                 }
                 other => other,
             };

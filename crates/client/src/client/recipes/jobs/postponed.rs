@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::jobs::{CLAIMS_VERSION, JobRequest};
+use quorate_kv_api::jobs::JobRequest;
 use quorate_types::Instant;
 
 use super::JobQueue;
@@ -79,11 +79,9 @@ impl JobQueue {
 
     /// Gives postponed jobs their share of the claims that `may_prefer` them.
     pub(super) fn share_claim(&self, claim: &mut JobRequest, may_prefer: bool) {
-        if self.client.backend.cluster_version() >= CLAIMS_VERSION {
-            claim.prefers_postponed =
-                may_prefer && self.client.random().is_multiple_of(CLAIMS_PER_RETURN);
-            self.while_postponing(|own| claim.resumes_after.clone_from(&own.last));
-        }
+        claim.prefers_postponed =
+            may_prefer && self.client.random().is_multiple_of(CLAIMS_PER_RETURN);
+        self.while_postponing(|own| claim.resumes_after.clone_from(&own.last));
     }
 
     /// Returns the number of jobs that it keeps postponing. An update alone does not take so long.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::expiry::RenewRequest;
-use quorate_kv_api::jobs::CLAIMS_VERSION;
 use quorate_kv_api::{Compare, TxnResponse};
 use tracing::Span;
 
@@ -15,6 +14,7 @@ use super::failure::WorkFailure;
 use crate::client::Client;
 use crate::client::background::{RETRY_INTERVAL, unless};
 use crate::client::computed::whole_millis;
+use crate::client::features::Feature;
 use crate::client::observer::{self, RecipeIncident};
 use crate::client::pending::Pending;
 use crate::client::refusals::refusal_in;
@@ -161,15 +161,14 @@ impl AnyClaim {
         let mut may_hold = client.now();
         while client.after(pause).await.is_ok() {
             let sent = client.now();
-            let renewal = match client.backend.cluster_version() >= CLAIMS_VERSION {
-                true => client.write(RenewRequest {
-                    key: key.clone(),
-                    token: *token,
-                    ttl_ms: whole_millis(*timeout),
-                }),
-                false => self.0.renew_as_write(),
+            let renewal = match client.features().await {
+                Ok(features) if features.has(Feature::Claims) => {
+                    let ttl_ms = whole_millis(*timeout);
+                    client.write(RenewRequest { key: key.clone(), token: *token, ttl_ms }).await
+                }
+                Ok(_) => self.0.renew_as_write().await,
+                Err(error) => Err(error),
             };
-            let renewal = renewal.await;
             // In an outage the claim may get a grace, but a denied renewal lets it expire.
             if renewal.as_ref().err().is_none_or(|it| it.is_retryable() || refusal_in(it).is_some())
             {

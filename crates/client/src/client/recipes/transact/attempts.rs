@@ -10,8 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::KeySpan;
 use quorate_kv_api::extended::Turn;
-use quorate_kv_api::group::GroupRequest;
-use quorate_kv_api::protocol::CommandRow as _;
 use quorate_types::Instant;
 
 use super::AsyncTransaction;
@@ -21,6 +19,7 @@ use super::group::GroupView;
 use super::lane::{LaneSeat, TURN_MIN, TurnEnd, TurnRequest, TurnStart};
 use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::features::{Feature, Features};
 use crate::client::observer::{self, RecipeIncident};
 use crate::client::recipe_error::RecipeError;
 use crate::client::refusals;
@@ -100,7 +99,8 @@ impl AsyncTransaction {
     pub(super) async fn begin(&mut self) -> Result<(), Error> {
         #[cfg(feature = "serde")]
         self.indexes.get_mut().clear();
-        let expected = self.state.get_mut().begin()?;
+        let features = self.client.features().await?;
+        let expected = self.state.get_mut().begin(features)?;
         let seat = self.state.get_mut().attempts.seat.take();
         self.await_turn(seat, expected, None).await
     }
@@ -108,6 +108,10 @@ impl AsyncTransaction {
     /// Commits after the closure has returned. Returns the revision if its result stands, and
     /// `None` if it must run again.
     pub(super) async fn end(&mut self, is_ok: bool) -> Result<Option<i64>, Error> {
+        if is_ok && self.state.get_mut().draft.keys_to_read().next().is_some() {
+            // Boxed, because few transactions need it.
+            Box::pin(self.read_for_sequences()).await?;
+        }
         let TxnState { client, draft, attempt, attempts } = self.state.get_mut();
         attempts.took = client.now() - attempt.begun;
         attempts.is_too_slow = attempts.took > client.timeout / 2;
@@ -125,6 +129,28 @@ impl AsyncTransaction {
             None if is_ok => self.revision().await.map(Some),
             revision => Ok(Some(revision.unwrap_or(0))),
         }
+    }
+
+    /// Reads the keys whose operations the log cannot carry out as one.
+    async fn read_for_sequences(&mut self) -> Result<(), Error> {
+        let keys = Vec::from_iter(self.state.get_mut().draft.keys_to_read().cloned());
+        for key in keys {
+            let TxnState { attempt, attempts, .. } = self.state.get_mut();
+            if attempt.view.as_ref().is_some_and(|view| view.lacks(&KeySpan::Key(key.clone()))) {
+                attempts.was_interrupted = true;
+                attempt.is_outdated = true;
+            }
+            if attempt.is_outdated {
+                return Ok(());
+            }
+            attempt.keys.push(key.clone());
+            if let Err(error) = self.read_stored(key).await
+                && !self.state.get_mut().attempt.is_outdated
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Queues in the lane of the first key that the closure reads, which saves a futile attempt.
@@ -210,16 +236,16 @@ impl AsyncTransaction {
 
 impl TxnState {
     /// Begins an attempt. Returns the keys that the last one has read.
-    fn begin(&mut self) -> Result<Vec<Bytes>, Error> {
+    fn begin(&mut self, features: Features) -> Result<Vec<Bytes>, Error> {
         if self.attempts.count == self.attempts.count_max {
             return Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into());
         }
         self.attempts.count += 1;
         // The last attempt must not fail because another transaction does.
-        self.attempts.is_alone |= self.attempts.count == self.attempts.count_max
-            || self.client.backend.cluster_version() < GroupRequest::SINCE;
+        self.attempts.is_alone |=
+            self.attempts.count == self.attempts.count_max || !features.has(Feature::Groups);
         self.attempts.is_nested = super::nesting::is_within_closure();
-        self.draft = TxnDraft::default();
+        self.draft = TxnDraft::new(features, self.client.namespace.clone());
         let expected = std::mem::take(&mut self.attempt.keys);
         self.attempt = AttemptState { begun: self.client.now(), ..AttemptState::default() };
         Ok(expected)
@@ -239,6 +265,7 @@ impl TxnState {
         match self.commit().await {
             CommitVerdict::Committed(revision) => return Ok(Some(revision)),
             CommitVerdict::Failed(error) => {
+                let error = self.draft.explained(error);
                 // Another task may have sent the group.
                 refusals::note(&error);
                 return Err(error);
@@ -278,7 +305,7 @@ impl TxnState {
     async fn commit(&mut self) -> CommitVerdict {
         let Self { client, attempt, attempts, .. } = self;
         let draft = &self.draft;
-        if let Some(cause) = draft.refusal.clone() {
+        if let Err(cause) = draft.check() {
             attempts.seat = None;
             return if draft.has_sources() {
                 CommitVerdict::Repeat

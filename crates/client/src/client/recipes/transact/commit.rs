@@ -9,12 +9,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, Turn, TurnWait};
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
-use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _};
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{KvError, TxnRequest};
 use quorate_types::Instant;
 
 use super::request::PreparedTxn;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::recipe_error::RecipeError;
 use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::limit::TimeLimit;
@@ -203,7 +204,7 @@ async fn submit(
     request.turn = turn;
     let response = if !is_ordinary {
         client.write(request).await
-    } else if client.backend.cluster_version() < ExtendedRequest::SINCE {
+    } else if !client.features().await?.has(Feature::TxnOptions) {
         Err(KvError::NotKnownToAll.into())
     } else {
         let command = Command::from(request);

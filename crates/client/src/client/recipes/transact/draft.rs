@@ -1,15 +1,22 @@
 //! The reads and the buffered writes of one transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::extended::{PutOptions, ReceiptKey, visit_puts};
+use quorate_kv_api::extended::{ReceiptKey, visit_puts};
 use quorate_kv_api::{Compare, KeySpan, KvError, OpRequest};
 
-use crate::client::request::{TxnOp, put};
+use super::sequence::DependentPut;
+use crate::client::features::Features;
+use crate::client::request::TxnOp;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TxnDraft {
+    /// What the cluster supported when the attempt began.
+    pub(crate) features: Features,
+    /// The prefix that keys have in the errors of the store.
+    pub(super) namespace: Option<Arc<[u8]>>,
     /// The revision of all reads, once the first one has pinned it.
     pub(super) revision: Option<i64>,
     /// The keys that were read, alone or in a range.
@@ -27,12 +34,18 @@ pub(crate) struct TxnDraft {
     pub(super) write_count: u32,
     /// The last put or deletion of each key.
     pub(crate) writes: BTreeMap<Bytes, TxnOp>,
-    /// Operations whose effect is known only in the log.
+    /// The puts that depend on a key that was neither read nor written before them. They precede
+    /// any entry of that key in `writes` or `cleared`.
+    pub(super) sequences: BTreeMap<Bytes, Vec<DependentPut>>,
+    dependent_count: u32,
+    /// Puts of the value that was read, which the log skips unless the key has an expiry.
+    pub(crate) refreshes: BTreeMap<Bytes, TxnOp>,
+    /// The other operations whose effect is known only in the log.
     pub(super) computed: Vec<TxnOp>,
     /// The comparisons of the application. They follow those of the reads.
     pub(super) requirements: Vec<Compare>,
-    /// The error of an addition that was computed here.
-    pub(super) refusal: Option<KvError>,
+    /// The position and the error of the first dependent put that is known to be refused.
+    pub(super) refusal: Option<(u32, KvError)>,
     /// The result that the commit keeps.
     pub(super) receipt: Option<Box<ReceiptKey>>,
 }
@@ -48,6 +61,10 @@ pub(super) struct KeyRead {
 }
 
 impl TxnDraft {
+    pub(super) fn new(features: Features, namespace: Option<Arc<[u8]>>) -> Self {
+        Self { features, namespace, ..Self::default() }
+    }
+
     /// Returns the value that a key has for the next read, if that is known.
     pub(super) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
         match self.writes.get(key).map(|op| &op.request.request) {
@@ -58,15 +75,25 @@ impl TxnDraft {
         }
     }
 
-    /// Buffers an operation. Returns false if it replaces an earlier one.
+    /// Returns whether a read of a key needs nothing from the store.
+    pub(super) fn can_serve(&self, key: &[u8]) -> bool {
+        self.value(key).is_some() && !self.sequences.contains_key(key)
+    }
+
+    /// Buffers an operation. Returns false if its key has an earlier one.
     pub(crate) fn write(&mut self, op: TxnOp) -> bool {
-        let options = op.options.first().copied().unwrap_or_default();
-        let is_known = !options.is_next && options.addition.is_none();
-        let key = match &op.request.request {
-            Some(OpRequest::Put(put)) if is_known && !put.ignore_value && !put.ignore_lease => {
-                &put.key
+        if let Some(dependent) = DependentPut::of(&op, self.dependent_count) {
+            self.dependent_count += 1;
+            return self.write_dependent(dependent);
+        }
+        let is_next = op.options.first().is_some_and(|options| options.is_next);
+        match &op.request.request {
+            Some(OpRequest::Put(put)) if !is_next && !put.ignore_value && !put.ignore_lease => {
+                self.replace(put.key.clone(), op)
             }
-            Some(OpRequest::DeleteRange(delete)) if delete.range_end.is_empty() => &delete.key,
+            Some(OpRequest::DeleteRange(delete)) if delete.range_end.is_empty() => {
+                self.replace(delete.key.clone(), op)
+            }
             Some(OpRequest::DeleteRange(delete)) if !self.computes_within(&delete.span()) => {
                 let span = delete.span();
                 for key in Vec::from_iter(within(&self.writes, &span).map(|(key, _)| key.clone())) {
@@ -74,42 +101,40 @@ impl TxnDraft {
                     self.kept.remove(&key);
                 }
                 self.cleared.push((delete.key.clone(), delete.range_end.clone()));
-                return true;
+                true
             }
             _ => {
-                if let Some(put) = self.known_sum(&op) {
-                    return self.write(put);
-                }
                 self.computed.push(op);
-                return true;
-            }
-        };
-        self.kept.remove(key);
-        self.writes.insert(key.clone(), op).is_none()
-    }
-
-    /// Returns a put of a number, with the lease and the time to live that its key has by now.
-    pub(super) fn put_of_sum(&self, key: Bytes, sum: i64, ttl_ms: Option<u64>) -> TxnOp {
-        let mut request = put(key.clone(), sum.to_string());
-        let mut options =
-            PutOptions { keeps_expiry: !self.is_cleared(&key), ..PutOptions::default() };
-        if let Some(earlier) = self.writes.get(&key) {
-            options = earlier.options.first().copied().unwrap_or_default();
-            if let Some(OpRequest::Put(earlier)) = &earlier.request.request {
-                request.lease = earlier.lease;
+                true
             }
         }
-        options.ttl_ms = options.ttl_ms.or(ttl_ms);
-        TxnOp::put_with(request, options)
     }
 
-    /// Computes an addition to a key in a deleted range.
-    fn known_sum(&mut self, op: &TxnOp) -> Option<TxnOp> {
-        let Some(OpRequest::Put(put)) = &op.request.request else { return None };
-        let options = op.options.first().filter(|_| self.is_cleared(&put.key))?;
-        let sum = options.addition?.apply(&put.key, self.value(&put.key)?.as_deref());
-        let sum = sum.map_err(|cause| self.refusal.get_or_insert(cause)).ok()?;
-        Some(self.put_of_sum(put.key.clone(), sum, options.ttl_ms))
+    /// Makes a put of a known value or a deletion the last write of its key. Returns false if the
+    /// key has an earlier one.
+    pub(super) fn replace(&mut self, key: Bytes, op: TxnOp) -> bool {
+        self.kept.remove(&key);
+        let has_sequence = self.sequences.contains_key(&key);
+        self.writes.insert(key, op).is_none() && !has_sequence
+    }
+
+    /// Returns the refreshes of the keys that no other operation writes.
+    pub(super) fn open_refreshes(&self) -> impl Iterator<Item = &TxnOp> {
+        self.refreshes.iter().filter(|(key, _)| !self.is_overwritten(key)).map(|(_, op)| op)
+    }
+
+    /// Returns the most operations of the commit, without the deletions of ranges.
+    pub(super) fn op_count(&self) -> usize {
+        self.writes.len() + self.sequences.len() + self.refreshes.len() + self.computed.len()
+    }
+
+    /// Returns whether the draft has the value that the commit puts.
+    pub(super) fn knows_value_after(&self, key: &[u8]) -> bool {
+        self.writes.contains_key(key) || self.refreshes.contains_key(key)
+    }
+
+    pub(super) fn is_overwritten(&self, key: &[u8]) -> bool {
+        self.writes.contains_key(key) || self.is_cleared(key)
     }
 
     pub(crate) fn is_cleared(&self, key: &[u8]) -> bool {
@@ -128,7 +153,7 @@ impl TxnDraft {
 
     /// Returns whether only the log knows some of the keys or values that it writes.
     pub(super) fn has_unknown_writes(&self) -> bool {
-        !self.computed.is_empty() || !self.cleared.is_empty()
+        !self.sequences.is_empty() || !self.computed.is_empty() || !self.cleared.is_empty()
     }
 
     /// Returns whether the transaction has read a write that is not committed.

@@ -78,7 +78,7 @@ impl GroupView {
                 KeyWrite::Delete(delete) => delete.span(),
                 KeyWrite::Result(_) => return,
             };
-            let is_known = matches!(&span, KeySpan::Key(key) if draft.writes.contains_key(key));
+            let is_known = matches!(&span, KeySpan::Key(key) if draft.knows_value_after(key));
             if !is_known && !self.computed.contains(&span) {
                 self.computed.push(span);
             }

@@ -63,17 +63,25 @@ impl AsyncTransaction {
     pub(crate) async fn read_uncounted(&self, key: Bytes) -> Result<Option<Bytes>, Error> {
         self.queue_for(&key).await;
         self.state.lock().attempt.keys.push(key.clone());
-        if let Some(value) = self.with_draft(|draft| draft.value(&key)) {
-            return Ok(value);
+        if !self.with_draft(|draft| draft.can_serve(&key)) {
+            self.check_known(&KeySpan::Key(key.clone())).await?;
+            self.read_stored(key.clone()).await?;
         }
-        self.check_known(&KeySpan::Key(key.clone())).await?;
+        let draft = &self.state.lock().draft;
+        draft.check()?;
+        Ok(draft.value(&key).expect("the key was written or read"))
+    }
+
+    /// Lets the draft know what a key holds before the transaction.
+    pub(super) async fn read_stored(&self, key: Bytes) -> Result<(), Error> {
         let known =
             self.state.lock().attempt.view.as_ref().and_then(|it| it.keys.get(&key).cloned());
         let read = match known {
             Some(known) => known,
             None => as_read(self.fetch(Range::key(key.clone())).await?.first()),
         };
-        Ok(self.with_draft(|draft| draft.reads.entry(key).or_insert(read).value.clone()))
+        self.with_draft(|draft| draft.note_read(key, read));
+        Ok(())
     }
 
     /// Reads all keys that start with `prefix`, in ascending order, with their values. A key that
@@ -130,6 +138,8 @@ impl AsyncTransaction {
             found.insert(key.clone());
             draft.reads.insert(key.clone(), read);
         }
+        draft.note_range_read(&span);
+        draft.check()?;
         found.extend(within(&draft.writes, &span).map(|(key, _)| key.clone()));
         draft.read_count += u32::from(draft.ranges.insert((start, end)));
         Ok(found.into_iter().filter_map(|key| draft.value(&key)?.map(|it| (key, it))).collect())
@@ -137,10 +147,15 @@ impl AsyncTransaction {
 
     /// Adds an operation to the commit.
     ///
-    /// Later reads see puts of given values and deletions, also of ranges, and the last of those
-    /// counts for each key. Other operations, such as [`add`](crate::add) or
-    /// [`put_next`](crate::put_next), are computed in the log after them, and so never conflict.
-    /// Reads do not see these, and no later operation may write or delete their keys.
+    /// The operations on one key give what they would give one after the other, with all bounds of
+    /// additions, and later reads see them. If one is refused, later reads and the commit fail.
+    ///
+    /// An [`add`](crate::add) is computed in the log, and so conflicts with nothing, also if a key
+    /// gets several. That ends when the closure reads the key, or writes it in another way after
+    /// the addition.
+    ///
+    /// The log also computes [`put_next`](crate::put_next) and [`nested`](crate::nested). Reads do
+    /// not see these, and no other operation may write their keys.
     pub fn write(&mut self, op: impl Into<TxnOp>) {
         let draft = self.writing();
         draft.write_count += u32::from(draft.write(op.into()));
@@ -155,8 +170,9 @@ impl AsyncTransaction {
     pub async fn read_and_add(&mut self, add: AddOp) -> Result<i64, Error> {
         let AddOp { key, addition, ttl_ms } = add;
         let sum = addition.apply(&key, self.read(&key).await?.as_deref())?;
-        let put = self.writing().put_of_sum(key, sum, ttl_ms);
-        self.write(put);
+        let draft = self.writing();
+        let put = draft.put_of_sum(key.clone(), sum.to_string().into(), ttl_ms);
+        draft.write_count += u32::from(draft.replace(key, put));
         Ok(sum)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ReceiptKey};
-use quorate_kv_api::kept::{OWNED_RESULTS_VERSION, is_stand_in};
+use quorate_kv_api::kept::is_stand_in;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{KvError, bookkeeping};
 use serde::Serialize;
@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
 use crate::client::computed::put_with_ttl;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::lazy_call::LazyCall;
 use crate::client::txn::IdempotencyKey;
 use crate::client::typed::{canonical_json, malformed};
@@ -75,7 +76,7 @@ where
 {
     let mut tx = AsyncTransaction::new(client, ATTEMPTS_MAX);
     LazyCall::new(client, async move {
-        let mut slot = ResultSlot::new(&tx.client, receipt?);
+        let mut slot = ResultSlot::new(&tx.client, receipt?).await?;
         if let Some(first) = slot.ask(&tx.client).await? {
             return Ok(first);
         }
@@ -121,10 +122,10 @@ struct ResultSlot {
 }
 
 impl ResultSlot {
-    fn new(client: &Client, receipt: ReceiptKey) -> Self {
+    async fn new(client: &Client, receipt: ReceiptKey) -> Result<Self, Error> {
         let is_owned = !client.backend.caller().is_application()
-            && client.backend.cluster_version() >= OWNED_RESULTS_VERSION;
-        Self { receipt, is_owned }
+            && client.features().await?.has(Feature::OwnedResults);
+        Ok(Self { receipt, is_owned })
     }
 
     /// Asks the state machine for an owned result.
@@ -152,8 +153,7 @@ impl ResultSlot {
         }
     }
 
-    /// Reads a result that is not owned. A handle that has not connected or caught up learns the
-    /// cluster version only with this read.
+    /// Reads a result that is not owned, unless the cluster has begun to own them meanwhile.
     async fn read<T: DeserializeOwned>(
         &mut self,
         tx: &mut AsyncTransaction,
@@ -169,8 +169,8 @@ impl ResultSlot {
         let client = &tx.client;
         if client.backend.caller().is_application() {
             kept = kept.map(|kept| kept.filter(|_| !is_elsewhere));
-        } else if client.backend.cluster_version() >= OWNED_RESULTS_VERSION
-            || is_elsewhere && client.reaches_version(OWNED_RESULTS_VERSION).await?
+        } else if client.features().await?.has(Feature::OwnedResults)
+            || (is_elsewhere && client.gains(Feature::OwnedResults).await?)
         {
             self.is_owned = true;
             let first = self.ask(client).await;

@@ -30,11 +30,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, TxnDetails};
 use quorate_kv_api::group::GroupedTxn;
-use quorate_kv_api::indexes::{INDEXES_VERSION, KeptIndex};
+use quorate_kv_api::indexes::KeptIndex;
 use quorate_kv_api::{DeleteRangeRequest, KeySpan, RequestOp, key_after};
 
 use super::draft::{TxnDraft, within};
 use crate::client::Client;
+use crate::client::features::Feature;
 use crate::client::request::mod_revision;
 use crate::client::txn::Txn;
 
@@ -50,11 +51,13 @@ impl TxnDraft {
     /// Returns the request that commits the draft.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M115))]
     pub(super) fn request(&self, client: &Client) -> PreparedTxn {
-        let reads = self.read_count + self.requirements.len() as u32;
-        let mut details = TxnDetails { reads, writes: self.write_count, ..TxnDetails::default() };
+        let requirements = self.requirements.len() as u32;
+        let reads = self.read_count + requirements;
+        let mut details =
+            TxnDetails { reads, writes: self.write_count, requirements, ..TxnDetails::default() };
         let mut txn = client.txn();
         txn.request.compare.reserve_exact(self.reads.len().min(LISTED_MAX) + self.guards.len());
-        txn.request.success.reserve_exact(self.writes.len() + self.computed.len());
+        txn.request.success.reserve_exact(self.op_count());
         let mut sources = Vec::new();
         for (key, read) in &self.reads {
             let Some(source) = read.source else { continue };
@@ -66,8 +69,7 @@ impl TxnDraft {
         for (start, end) in self.ranges.iter().flat_map(|range| self.without_sources(range)) {
             let span = KeySpan::new(&start, &end);
             let count = within(&self.reads, &span).filter(|(_, it)| it.value.is_some()).count();
-            let is_large =
-                count > LISTED_MAX && client.backend.cluster_version() >= INDEXES_VERSION;
+            let is_large = count > LISTED_MAX && self.features.has(Feature::KeyCounts);
             counted.extend(within(&self.reads, &span).filter(|_| is_large).map(|(key, _)| key));
             ranges.push((start, end, is_large.then_some(count as u64)));
         }
@@ -85,7 +87,9 @@ impl TxnDraft {
         txn = self.guards.values().cloned().fold(txn, Txn::when);
         let first_required = txn.request.compare.len();
         txn = self.requirements.iter().cloned().fold(txn, Txn::when);
-        txn = self.writes.values().chain(&self.computed).cloned().fold(txn, Txn::then);
+        txn = self.writes.values().cloned().fold(txn, Txn::then);
+        txn = self.merged_puts().fold(txn, Txn::then);
+        txn = self.open_refreshes().chain(&self.computed).cloned().fold(txn, Txn::then);
         let (_, mut request) = txn.into_extended();
         let deletions = self.deletions(&request);
         details.indexes = self.kept_indexes(deletions.len() as u32);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::indexes::{INDEXES_VERSION, LOST, MARKED, UNTIDY, joined};
+use quorate_kv_api::indexes::{LOST, MARKED, UNTIDY, joined};
 use quorate_kv_api::{KeyValue, bookkeeping, prefix_end};
 
 use super::OpenIndex;
@@ -11,6 +11,7 @@ use super::filling::{IndexBatch, flagging};
 use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, KNOWN, SHARED};
 use super::view::{PinnedView, rest_of};
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::request::{TxnOp, delete, mod_revision, put};
 use crate::client::txn::Txn;
 use crate::client::typed::DuplicateTerm;
@@ -27,13 +28,14 @@ impl OpenIndex {
     /// Records the index if that is still needed, and takes the first step of its build.
     pub(super) async fn begin(&self) -> Result<IndexState, Error> {
         let (view, state) = self.state(0).await?;
-        if !state.needs_begin(&self.client) {
+        if !state.needs_begin() {
             return Ok(state);
         }
-        let is_tracked = self.client.backend.cluster_version() >= INDEXES_VERSION;
+        let is_tracked = state.features.has(Feature::IndexMarks);
         let is_served = self.is_served(&view, &state).await?;
         let values = self.keys.layout.values.clone();
-        let record = IndexRecord { is_tracked, is_served, built: 0, values, ..state.record };
+        let key = self.keys.record.clone();
+        let record = IndexRecord { is_tracked, is_served, built: 0, values, key, ..state.record };
         let mut txn =
             self.client.txn().when(mod_revision(self.keys.record.clone()).equals(state.changed));
         txn = txn.when(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
@@ -77,7 +79,7 @@ impl OpenIndex {
         let mut has_tidied = false;
         loop {
             let (view, state) = self.state(0).await?;
-            if state.needs_begin(&self.client) {
+            if state.needs_begin() {
                 self.begin().await?;
             } else if state.cursor.is_some() {
                 self.advance(&view, &state).await?;
@@ -162,7 +164,7 @@ impl OpenIndex {
         let mut last = None;
         loop {
             let (view, state) = self.state(0).await?;
-            if !state.is_marked || state.needs_begin(&self.client) {
+            if !state.is_marked || state.needs_begin() {
                 return Ok(counts);
             }
             let marks = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
@@ -185,7 +187,7 @@ impl OpenIndex {
         let mut last = None;
         loop {
             let (view, state) = self.state(0).await?;
-            if !state.is_shared || state.needs_begin(&self.client) {
+            if !state.is_shared || state.needs_begin() {
                 return Ok(counts);
             }
             let entries = view.list(rest_of(&self.keys.shared, last.as_ref()), BATCH_COUNT).await?;
@@ -244,7 +246,7 @@ impl OpenIndex {
         self.named_values(view, entries.iter().map(name_in).collect()).await
     }
 
-    fn removal(&self, entry: &KeyValue, value: &TermedValue) -> Txn {
+    pub(super) fn removal(&self, entry: &KeyValue, value: &TermedValue) -> Txn {
         let txn = self.client.txn().when(self.unchanged(value));
         txn.when(mod_revision(entry.key.clone()).equals(entry.mod_revision))
             .then(delete(entry.key.clone()))

@@ -44,7 +44,7 @@ impl OpenIndex {
         // A caller that may read only the entries has to trust them.
         let is_trusted =
             state.is_hidden && unless_denied(self.is_served(view, state).await)?.unwrap_or(true);
-        if !is_trusted && !state.is_built(&self.client) {
+        if !is_trusted && !state.is_built() {
             if state.cursor.as_ref().is_none_or(|cursor| cursor.last.is_none()) {
                 let Some(values) = unless_denied(self.next_values(view, None).await)? else {
                     return Ok(Some(IndexCoverage::default()));
@@ -89,16 +89,6 @@ impl OpenIndex {
 
     pub(super) async fn has_entries(&self, view: &PinnedView) -> Result<bool, Error> {
         Ok(!view.list(Range::prefix(self.keys.layout.entries.clone()), 1).await?.is_empty())
-    }
-
-    /// Returns whether the entries are those of an index that differs in being unique.
-    async fn has_twin(&self, view: &PinnedView) -> Result<bool, Error> {
-        let entries = &self.keys.layout.entries;
-        let first = view.list(Range::prefix(entries.clone()), 2).await?;
-        let has_name = |kv: &KeyValue| {
-            kv.key[entries.len()..kv.key.len().max(entries.len() + 1) - 1].contains(&b'/')
-        };
-        Ok(first.iter().any(|kv| !kv.value.is_empty() && has_name(kv) == self.keys.is_unique))
     }
 
     /// Reads all values with some terms, for a revision at which the index was incomplete.

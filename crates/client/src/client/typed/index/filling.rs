@@ -15,6 +15,7 @@ use super::state::{CURSOR, IndexState, SHARED};
 use super::view::PinnedView;
 use crate::client::IN_KIND;
 use crate::client::error::Error;
+use crate::client::features::Feature;
 use crate::client::request::{TxnOp, delete, mod_revision, put};
 use crate::client::txn::Txn;
 
@@ -36,8 +37,8 @@ pub(super) struct IndexBatch {
 }
 
 impl OpenIndex {
-    /// Returns the puts of the missing entries. Marked values get all theirs again, because their
-    /// lease or time to live may have changed.
+    /// Returns the puts of the entries. One that exists is put again if entries end with their
+    /// values, because the lease or the time to live of its value may have changed.
     pub(super) async fn fill(
         &self,
         view: &PinnedView,
@@ -50,8 +51,11 @@ impl OpenIndex {
             keys.extend(value.terms.iter().flatten().map(|it| self.keys.entry(it.0, &value.name)));
         }
         let mut entries = view.map(keys, |kv| kv).await?.into_iter();
-        let options =
-            PutOptions { ends_with_compared: state.record.is_tracked, ..PutOptions::default() };
+        let options = PutOptions {
+            ends_with_compared: state.record.is_tracked,
+            unless_equal: !are_marked && state.features.has(Feature::ExpiryComparison),
+            ..PutOptions::default()
+        };
         let mut batch = IndexBatch { lacks_marks: !are_marked, ..IndexBatch::default() };
         // The writer of such a value has put its entries.
         let is_adopted = state.record.is_served && state.record.built == 0;
@@ -67,7 +71,7 @@ impl OpenIndex {
             for term in terms.keys() {
                 let entry = entries.next().flatten();
                 let is_own = entry.as_ref().is_some_and(|it| it.value == name);
-                if is_own && !are_marked {
+                if is_own && !are_marked && !options.ends_with_compared {
                     continue;
                 }
                 let compares = self.claim(view, (term, name), entry).await?;
@@ -142,17 +146,27 @@ impl OpenIndex {
         state: &IndexState,
         batch: &mut IndexBatch,
     ) -> Result<Option<i64>, Error> {
+        let is_current = [
+            mod_revision(self.keys.record.clone()).equals(state.changed),
+            mod_revision(self.keys.flag(LOST)).equals(0),
+        ];
+        self.send_if(&is_current, state, batch).await
+    }
+
+    /// Sends a batch. Returns its last revision; `None` if it is empty, or if a guard fails.
+    pub(super) async fn send_if(
+        &self,
+        guards: &[Compare],
+        state: &IndexState,
+        batch: &mut IndexBatch,
+    ) -> Result<Option<i64>, Error> {
         let mut count = batch.ops.len();
         loop {
             count = count.min(batch.ops.len());
             if count == 0 && batch.progress.is_empty() {
                 return Ok(None);
             }
-            let mut txn = self
-                .client
-                .txn()
-                .when(mod_revision(self.keys.record.clone()).equals(state.changed));
-            txn = txn.when(mod_revision(self.keys.flag(LOST)).equals(0));
+            let mut txn = guards.iter().cloned().fold(self.client.txn(), Txn::when);
             txn = batch.ops[..count].iter().fold(txn, |txn, (_, op)| txn.then(op.clone()));
             txn = batch.flags.iter().fold(txn, |txn, it| txn.then(flagging(self.keys.flag(it))));
             if !batch.progress.is_empty() && count == batch.ops.len() {

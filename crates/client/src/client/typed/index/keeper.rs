@@ -46,7 +46,7 @@ struct IndexKeeper {
 impl OpenIndex {
     /// Has the work done that a state shows.
     pub(in crate::client::typed) fn tend(&self, state: &IndexState) {
-        let needs_begin = state.needs_begin(&self.client);
+        let needs_begin = state.needs_begin();
         if !needs_begin && !state.has_work() {
             return;
         }
@@ -133,7 +133,7 @@ impl IndexKeeper {
         let index = self.index.clone();
         let now = || index.client.now();
         let (view, state) = index.state(0).await?;
-        if state.needs_begin(&index.client) {
+        if state.needs_begin() {
             let values = Range::prefix(index.keys.layout.values.clone()).keys_only();
             if !self.slot.lock().may_begin || view.list(values, 1).await?.is_empty() {
                 return Ok(None);

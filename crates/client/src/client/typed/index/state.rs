@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::indexes::{INDEXES_VERSION, LOST, MARKED, UNTIDY};
+use quorate_kv_api::indexes::{LOST, MARKED, UNTIDY};
 use quorate_kv_api::{KeyValue, bookkeeping};
 
 use super::view::PinnedView;
 use super::{IndexKeys, OpenIndex};
-use crate::client::Client;
 use crate::client::error::Error;
+use crate::client::features::{Feature, Features};
 use crate::client::recipes::RecipeError;
 use crate::client::request::Range;
 
@@ -18,6 +18,8 @@ pub(super) const CURSOR: &str = "cursor";
 pub(super) const KNOWN: &str = "known";
 /// A flag: the index may have shared entries.
 pub(in crate::client::typed) const SHARED: &str = "shared";
+/// A flag: another form of the index was dropped in favour of this one.
+pub(in crate::client::typed) const SUCCESSOR: &str = "successor";
 
 #[derive(Clone, Default)]
 pub(in crate::client::typed) struct IndexState {
@@ -32,6 +34,9 @@ pub(in crate::client::typed) struct IndexState {
     pub(super) is_untidy: bool,
     pub(super) is_lost: bool,
     pub(super) is_known: bool,
+    pub(in crate::client::typed) is_successor: bool,
+    /// What the cluster supported when this was read.
+    pub(super) features: Features,
     /// Whether the caller may not read all this.
     pub(in crate::client::typed) is_hidden: bool,
 }
@@ -53,6 +58,33 @@ pub(super) struct IndexRecord {
     /// The prefix of the values, in the namespace of its builder.
     #[prost(bytes = "bytes", tag = "5")]
     pub(super) values: Bytes,
+    /// The key of the record itself, in the same namespace. Release 0.1.3 leaves it empty.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub(super) key: Bytes,
+}
+
+impl IndexRecord {
+    /// Returns whether the index was built for the values of `keys`. Its builder may have had
+    /// another namespace, and so have seen a longer or a shorter start of both keys.
+    fn is_for(&self, keys: &IndexKeys, namespace: &[u8]) -> bool {
+        let values = &keys.layout.values;
+        if !self.key.is_empty() {
+            return after_common_start(&self.values, &self.key)
+                == after_common_start(values, &keys.record);
+        }
+        if self.values.is_empty() || self.values == values {
+            return true;
+        }
+        // What precedes the recorded prefix was the builder's namespace, so it has the record too.
+        let whole_values = [namespace, values].concat();
+        let whole_record = [namespace, &keys.record].concat();
+        whole_values.strip_suffix(&self.values[..]).is_some_and(|it| whole_record.starts_with(it))
+    }
+}
+
+fn after_common_start<'a>(one: &'a [u8], other: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+    let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+    (&one[common..], &other[common..])
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,10 +102,12 @@ pub(in crate::client::typed) struct BuildCursor {
 impl IndexState {
     /// Picks the state of an index from some keys, which are `None` without the permission.
     pub(in crate::client::typed) fn of(
-        keys: &IndexKeys,
+        index: &OpenIndex,
         stored: Option<&[KeyValue]>,
+        features: Features,
     ) -> Result<Self, Error> {
-        let mut state = Self { is_hidden: stored.is_none(), ..Self::default() };
+        let keys = &index.keys;
+        let mut state = Self { is_hidden: stored.is_none(), features, ..Self::default() };
         for kv in stored.unwrap_or_default() {
             let value = || kv.value.slice_ref(bookkeeping::unmarked(&kv.value));
             match kv.key.strip_prefix(&keys.record[..]).and_then(|it| str::from_utf8(it).ok()) {
@@ -90,16 +124,16 @@ impl IndexState {
                 Some(SHARED) => state.is_shared = true,
                 Some(UNTIDY) => state.is_untidy = true,
                 Some(KNOWN) => state.is_known = true,
+                Some(SUCCESSOR) => state.is_successor = true,
                 Some(LOST) => state.is_lost = true,
                 _ => {}
             }
         }
-        let [own, other] = [&keys.layout.values, &state.record.values];
-        if !own.ends_with(other) && !other.ends_with(own) {
+        if !state.record.is_for(keys, index.client.namespace.as_deref().unwrap_or_default()) {
             let reason = format!(
                 "its index {:?} belongs to the values below \"{}\"",
                 keys.name,
-                other.escape_ascii()
+                state.record.values.escape_ascii()
             );
             return Err(RecipeError::invalid("prefix of indexes", reason));
         }
@@ -107,19 +141,18 @@ impl IndexState {
     }
 
     /// Returns whether the index must be built from the start.
-    pub(in crate::client::typed) fn needs_begin(&self, client: &Client) -> bool {
+    pub(in crate::client::typed) fn needs_begin(&self) -> bool {
         let is_going = match self.record.built {
             0 => self.created > 0 && self.cursor.is_some(),
             built => built == self.created,
         };
-        let lacks_marks =
-            !self.record.is_tracked && client.backend.cluster_version() >= INDEXES_VERSION;
+        let lacks_marks = !self.record.is_tracked && self.features.has(Feature::IndexMarks);
         !self.is_hidden && (!is_going || self.is_lost || lacks_marks)
     }
 
     /// Returns whether each value has its entries or a mark.
-    pub(in crate::client::typed) fn is_built(&self, client: &Client) -> bool {
-        self.record.built > 0 && !self.needs_begin(client)
+    pub(in crate::client::typed) fn is_built(&self) -> bool {
+        self.record.built > 0 && !self.needs_begin()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -139,10 +172,8 @@ impl OpenIndex {
             None => (self.client.confirm_revision().await?, None),
         };
         let revision = if revision > 0 { revision } else { newest };
-        Ok((
-            PinnedView { client: self.client.clone(), revision },
-            IndexState::of(&self.keys, stored.as_deref())?,
-        ))
+        let state = IndexState::of(self, stored.as_deref(), self.client.features().await?)?;
+        Ok((PinnedView { client: self.client.clone(), revision }, state))
     }
 }
 

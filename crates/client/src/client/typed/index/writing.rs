@@ -47,6 +47,8 @@ pub(in crate::client::typed) struct TermChange<'a> {
 pub(in crate::client::typed) struct EntryWrites {
     pub(in crate::client::typed) deleted: Vec<Bytes>,
     pub(in crate::client::typed) put: Vec<Bytes>,
+    /// Those that exist already. They may still have the expiry of the former value.
+    pub(in crate::client::typed) existing: Vec<Bytes>,
     /// Whether the keeper has to do the rest, for example because the value stays a duplicate.
     pub(in crate::client::typed) is_partial: bool,
 }
@@ -91,7 +93,9 @@ impl OpenIndex {
                     let index = self.keys.name.clone();
                     return Err(RecipeError::NotUnique { index, term: shown.clone(), owner }.into());
                 }
-                None if is_old && !expires && owner.as_deref() == Some(name) => {}
+                None if is_old && !expires && owner.as_deref() == Some(name) => {
+                    writes.existing.push(key);
+                }
                 None => writes.put.push(key),
             }
         }
@@ -241,7 +245,7 @@ impl OpenIndex {
     ) -> Result<BTreeSet<Bytes>, Error> {
         let mut names = BTreeSet::new();
         let (view, state) = self.state_in(tx).await?;
-        if state.is_built(&self.client) && !state.has_work() {
+        if state.is_built() && !state.has_work() {
             return Ok(names);
         }
         if let Some(coverage) = self.coverage_in(tx).await? {
@@ -272,7 +276,8 @@ impl OpenIndex {
             let stored = unless_denied(stored.inspect_err(|it| tx.note_failed_read(it)))?;
             tx.indexes.lock().states.insert(prefix.clone(), stored);
         }
-        Ok((view, IndexState::of(&self.keys, tx.indexes.lock().states[prefix].as_deref())?))
+        let features = tx.with_draft(|draft| draft.features);
+        Ok((view, IndexState::of(self, tx.indexes.lock().states[prefix].as_deref(), features)?))
     }
 
     async fn coverage_in(
