@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::{Command, KeyWrite};
+use quorate_kv_api::extended::ExtendedRequest;
+use quorate_kv_api::group::GroupedResult;
+use quorate_kv_api::protocol::{Command, CommandResponse, KeyWrite};
 use quorate_kv_api::{KeySpan, KvError, LimitKind};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_types::Instant;
@@ -47,12 +49,51 @@ impl<'a> Rates<'a> {
     /// Finds the rates of the keys that a command may write.
     #[doc(hidden)]
     pub fn of(prefixes: &'a Arc<LimitedPrefixes>, command: &Command) -> Self {
+        if let Command::Group(group) = command {
+            return Self::of_transactions(prefixes, group.requests());
+        }
         let mut rates = Self { prefixes, first: None, others: Vec::new() };
-        let Command::Group(group) = command else {
-            command.visit_writes(&mut |write| rates.add(write));
-            return rates;
-        };
-        for request in group.requests() {
+        command.visit_writes(&mut |write| rates.add(write));
+        rates
+    }
+
+    /// Finds the rates of the attempts in a command that their callers will repeat. A call counts
+    /// once, so these are [refunded](PrefixAdmission::refund).
+    #[doc(hidden)]
+    pub fn of_repeated(
+        prefixes: &'a Arc<LimitedPrefixes>,
+        command: &Command,
+        result: Result<&CommandResponse, &KvError>,
+    ) -> Self {
+        let mut repeated = Vec::new();
+        match (command, result) {
+            (_, Err(KvError::NotKnownToAll)) => return Self::of(prefixes, command),
+            (Command::Extended(request), Ok(CommandResponse::Extended(response))) => {
+                repeated.extend(request.has_conflicted(response).then_some(request));
+            }
+            (Command::Group(group), Ok(CommandResponse::Group(response))) => {
+                for (request, result) in group.requests().zip(&response.results) {
+                    let is_repeated = match result {
+                        GroupedResult::Executed(response) => request.has_conflicted(response),
+                        GroupedResult::Skipped => true,
+                        // It is sent again alone, with the whole room of a response.
+                        GroupedResult::Refused(KvError::ResponseTooLarge { .. }) => true,
+                        GroupedResult::Refused(_) => false,
+                    };
+                    repeated.extend(is_repeated.then_some(request));
+                }
+            }
+            _ => {}
+        }
+        Self::of_transactions(prefixes, repeated.into_iter())
+    }
+
+    fn of_transactions<'r>(
+        prefixes: &'a Arc<LimitedPrefixes>,
+        requests: impl Iterator<Item = &'r ExtendedRequest>,
+    ) -> Self {
+        let mut rates = Self { prefixes, first: None, others: Vec::new() };
+        for request in requests {
             let mut own = Self { prefixes, first: None, others: Vec::new() };
             request.visit_writes(&mut |write| own.add(write));
             rates.others.extend(own.first.into_iter().chain(own.others));
@@ -107,6 +148,20 @@ impl PrefixAdmission {
             loads[*index].busy_until = loads[*index].after_write(*rate, now).unwrap_or(now);
         }
         Ok(())
+    }
+
+    /// Stops counting writes that were admitted.
+    #[doc(hidden)]
+    pub fn refund(&self, rates: &Rates<'_>) {
+        let PrefixLoads { prefixes, loads, .. } = &mut *self.0.lock();
+        for (index, rate) in rates.first.iter().chain(&rates.others) {
+            // The limits may have changed since the admission.
+            if let Ok(index) = prefixes.index_of(&rates.prefixes.at(*index).0) {
+                let share = BURST_NS.checked_div(*rate).unwrap_or(0);
+                let busy_until = loads[index].busy_until.as_nanos().saturating_sub(share);
+                loads[index].busy_until = Instant::from_nanos(busy_until);
+            }
+        }
     }
 
     /// Reserves a watch for each prefix of the first key of `span`.

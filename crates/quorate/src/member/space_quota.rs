@@ -4,8 +4,8 @@ use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
 use quorate_kv_api::protocol::{Command, KeyWrite};
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest, AlarmType, DeleteRangeRequest, HoldRequest, KvError, LimitKind,
-    PutRequest, RangeRequest, RestoreRequest,
+    AlarmAction, AlarmRequest, AlarmType, Caller, DeleteRangeRequest, HoldRequest, KvError,
+    LimitKind, PutRequest, RangeRequest, RestoreRequest,
 };
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
@@ -58,6 +58,25 @@ impl SpaceQuota {
             }
         });
         checked
+    }
+
+    /// Refuses a lease of a restricted caller if leases take more space than is left for all keys.
+    /// A lease belongs to no prefix, so no other limit keeps them from filling the store.
+    pub(crate) fn check_leases(
+        self,
+        reader: &Reader,
+        caller: &Caller,
+        command: &Command,
+        size: impl FnOnce() -> u64,
+    ) -> Result<(), KvError> {
+        if !matches!(command, Command::LeaseGrant(_)) || !reader.is_restricted(caller) {
+            return Ok(());
+        }
+        let leases_size = reader.lease_count() as u64 * command.space_cost();
+        match self.short_room(size) {
+            Some(room) if leases_size > room => Err(KvError::NoSpace),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the write that a command counts as, if it finds its keys only when it is applied.

@@ -81,16 +81,18 @@ impl TaggedWrites for SimulatedMember {
         tag: Option<WriteTag>,
         timeout: Duration,
     ) -> Pending<Response> {
-        if let Some((prefixes, admission)) = self.stage.admission(self.slot, self.incarnation)
-            && let Err(refused) = admission.admit_write(&Rates::of(&prefixes, &command), self.now())
-        {
+        let member = Self { caller: caller.clone(), ..self.clone() };
+        let Some((prefixes, admission)) = self.stage.admission(self.slot, self.incarnation) else {
+            return member.call(CallKind::Command(command), tag, timeout);
+        };
+        if let Err(refused) = admission.admit_write(&Rates::of(&prefixes, &command), self.now()) {
             return Pending::ready(Err(refused.into()));
         }
-        Self { caller: caller.clone(), ..self.clone() }.call(
-            CallKind::Command(command),
-            tag,
-            timeout,
-        )
+        member.call(CallKind::Command(command.clone()), tag, timeout).observed_by(move |response| {
+            if let Response::Command(result) = response {
+                admission.refund(&Rates::of_repeated(&prefixes, &command, Ok(result)));
+            }
+        })
     }
 }
 

@@ -1,20 +1,21 @@
 //! Commands on their way to consensus, and the limits that this member enforces for them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::protocol::shared_payload;
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, KvError};
-use quorate_mvcc::Operation;
+use quorate_mvcc::{LimitedPrefixes, Operation};
 
 use super::MemberBackend;
 use crate::client::backend::{Backend as _, Runtime as _};
 use crate::client::pending::Pending;
 use crate::error::Error;
-use crate::member::CommandResult;
 use crate::member::admission::Rates;
 use crate::member::space_quota::SpaceQuota;
+use crate::member::{CommandResult, Member};
 
 impl MemberBackend {
     /// Proposes a command, unless this member refuses it.
@@ -25,14 +26,21 @@ impl MemberBackend {
         timeout: Duration,
     ) -> Result<Pending<Response>, Error> {
         // A client takes the refusal of a withdrawal for the result of its write.
+        let mut rated = None;
         if !matches!(command, Command::Withdraw(_)) {
             let counted = self.counted_write(&mut command)?;
             self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
+            rated = self.check_prefixes(counted.as_ref().unwrap_or(&command))?;
         }
         let payload = shared_payload(&command, self.caller(), tag.as_ref());
         let proposed = self.member.driver.propose(command.name(), payload, timeout);
-        Ok(self.pending(proposed, |member, response: CommandResult| {
-            Ok(member.signed(response?.into()))
+        let may_be_repeated = matches!(command, Command::Extended(_) | Command::Group(_));
+        let Some(prefixes) = rated.filter(|_| may_be_repeated) else {
+            return Ok(self.pending(proposed, respond));
+        };
+        Ok(self.pending(proposed, move |member, response: CommandResult| {
+            member.admission.refund(&Rates::of_repeated(&prefixes, &command, response.as_ref()));
+            respond(member, response)
         }))
     }
 
@@ -68,25 +76,27 @@ impl MemberBackend {
             if is_full || reader.members().version().max(command.since()) < AUTH_VERSION {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
+            let size = || member.size_for_quota();
+            member.memory.quota.check_leases(&reader, self.caller(), command, size)?;
         }
         if is_full {
             // If it is lost, the next write raises it again.
             let _abandoned = member.propose(&SpaceQuota::alarm_command(member.member_id), timeout);
             return Err(KvError::NoSpace.into());
         }
-        self.check_prefixes(command)
+        Ok(())
     }
 
     /// Checks the old versions of the prefixes of a command, and counts it against their writes per
-    /// second.
-    fn check_prefixes(&self, command: &Command) -> Result<(), Error> {
-        let Ok(reader) = self.member.reader() else { return Ok(()) };
-        let Some(prefixes) = reader.limited_prefixes() else { return Ok(()) };
+    /// second. Returns the limited prefixes if it was counted.
+    fn check_prefixes(&self, command: &Command) -> Result<Option<Arc<LimitedPrefixes>>, Error> {
+        let Ok(reader) = self.member.reader() else { return Ok(None) };
+        let Some(prefixes) = reader.limited_prefixes() else { return Ok(None) };
         let size = || self.member.size_for_quota();
         let share = self.member.memory.quota.check_old_versions(&reader, command, size);
         let rates = Rates::of(&prefixes, command);
         if rates.is_empty() && share.is_ok() {
-            return Ok(());
+            return Ok(None);
         }
         // A caller without the permission must not use up the writes of others. The state machine
         // refuses it, unless a grant is on its way to this member.
@@ -96,9 +106,14 @@ impl MemberBackend {
         {
             // The state machine would apply the other transactions of a group.
             let is_group = matches!(command, Command::Group(_));
-            return if is_group { Err(self.member.read_error(denied)) } else { Ok(()) };
+            return if is_group { Err(self.member.read_error(denied)) } else { Ok(None) };
         }
         share.map_err(|error| self.member.read_error(error))?;
-        Ok(self.member.admission.admit_write(&rates, self.now())?)
+        self.member.admission.admit_write(&rates, self.now())?;
+        Ok(Some(prefixes))
     }
+}
+
+fn respond(member: &Member, response: CommandResult) -> Result<Response, Error> {
+    Ok(member.signed(response?.into()))
 }
