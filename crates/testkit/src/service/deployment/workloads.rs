@@ -66,14 +66,14 @@ workloads! {
     caches: follow, load, catch_up;
     schedules: step_by_step, claim_late, run_hindered, keep_time, contend => audit;
     transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last,
-        run_programs, take_turns, repeat;
+        run_programs, take_turns, read_much, repeat;
     shards: hand_over, rearrange, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, interrupt, persevere, contend => audit;
     indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat,
-        follow_model, build, keep_values => audit;
+        follow_model, build, keep_values, make_permanent, change_form => audit;
     queues: take, lose_responses, meet, meet_again, meet_narrowly, close_again, look_at_once;
-    tenants: restrict, limit, work_at_the_limit, go_back, revisit, confine;
+    tenants: restrict, limit, count_calls, work_at_the_limit, go_back, revisit, confine;
 }
 
 /// Returns the workloads of a seed. A few seeds in a row have all, each time in other company.

@@ -1,6 +1,7 @@
 //! Typed values, their indexes and their pages.
 
 mod model;
+mod upkeep;
 mod values;
 mod versions;
 
@@ -14,6 +15,7 @@ use tokio::time::sleep;
 use tokio::try_join;
 
 pub(super) use self::model::{build, follow_model};
+pub(super) use self::upkeep::{change_form, make_permanent};
 pub(super) use self::values::keep_values;
 pub(super) use self::versions::{audit, fill_last_seat, roll};
 use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};

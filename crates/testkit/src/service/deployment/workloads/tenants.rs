@@ -82,6 +82,17 @@ pub(super) async fn limit(me: &Caller) -> Tried {
     me.own.put("a/3", "").await.map(drop)
 }
 
+/// Lets as many transactions contend as the rate of their prefix admits at once.
+pub(super) async fn count_calls(me: &Caller) -> Tried {
+    me.own.set_limits("a/", PrefixLimits::default().writes_per_second(5)).await?;
+    let count = async || me.own.transact(async |tx| tx.add(add("a/count", 1)).await).await;
+    let counted = try_join!(count(), count(), count(), count(), count());
+    let is_limited = |it: &Error| matches!(it, Error::Refused(KvError::LimitExceeded { .. }));
+    let is_refused = is_refused(counted, is_limited)?;
+    me.expect(!is_refused, "a call counts once for a rate", "five calls");
+    me.own.remove_limits("a/").await.map(drop)
+}
+
 /// Makes requests of each kind in a namespace that has neighbours.
 pub(super) async fn confine(me: &Caller) -> Tried {
     let outer = me.without_gaps();

@@ -299,6 +299,32 @@ pub(super) async fn take_turns(me: &Caller) -> Tried {
     }
 }
 
+/// Reads more keys than a waiter has room for, while fast transactions change the last of them.
+pub(super) async fn read_much(me: &Caller) -> Tried {
+    let key = |number: u64| format!("{number:02}/{:01500}", 0);
+    let busy = async |number| {
+        loop {
+            me.own.transact(async |tx| tx.add(add(key(number), 1)).await).await?;
+            sleep(millis(60)).await;
+        }
+    };
+    let (far, _) = UnreliableBackend::at_distance(&me.own, millis(10));
+    let summed = far.transact(async |tx| {
+        for number in 0..9 {
+            tx.read(key(number)).await?;
+        }
+        sleep(millis(200)).await;
+        tx.write(put("sum", ""));
+        Tried::Ok(())
+    });
+    tokio::select! {
+        biased;
+        failed = busy(7) => failed,
+        failed = busy(8) => failed,
+        done = me.within(secs(8), TURN, summed) => done.map(drop),
+    }
+}
+
 /// Checks what counts as the same request, and as its result.
 pub(super) async fn repeat(me: &Caller) -> Tried {
     let db = &me.own;

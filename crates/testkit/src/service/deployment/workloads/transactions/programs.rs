@@ -31,7 +31,9 @@ enum ClosureStep {
     Delete(&'static str),
     Clear(&'static str),
     Add(&'static str),
-    /// The log computes the next three, so they come last.
+    /// Adds twice without reading.
+    Bump(&'static str),
+    /// Reads do not see an appended key, and the others end the call, so these come last.
     Count,
     Append,
     Overdraw,
@@ -40,7 +42,7 @@ enum ClosureStep {
 }
 
 use ClosureStep::{
-    Add, Append, Clear, Count, Delete, Fail, List, Overdraw, Put, Read, ReadBoth, Require,
+    Add, Append, Bump, Clear, Count, Delete, Fail, List, Overdraw, Put, Read, ReadBoth, Require,
 };
 
 pub(in super::super) async fn run_programs(me: &Caller) -> Tried {
@@ -80,7 +82,7 @@ fn draw() -> ClosureStep {
     let (key, prefix) = (pick(&KEYS), pick(&["r/", "r/a", "r/b", "r/b/log/0"]));
     let clear = Clear(pick(&["r/a1", "r/b"]));
     let read = pick(&[Read(key), Read(COUNTER), ReadBoth(key, prefix)]);
-    pick(&[read, read, List(prefix), Put(key, unique()), Delete(key), clear, Add(key)])
+    pick(&[read, read, List(prefix), Put(key, unique()), Delete(key), clear, Add(key), Bump(key)])
 }
 
 /// Commits `intrusion` at the end of the attempt with the number `hit`.
@@ -147,6 +149,7 @@ async fn execute(tx: &mut AsyncTransaction, step: ClosureStep) -> Tried<NumberRo
         Put(key, number) => tx.write(put(key, number.to_string())),
         Delete(key) => tx.write(delete(key)),
         Clear(prefix) => tx.write(delete_prefix(prefix)),
+        Bump(key) => (0..2).for_each(|_| tx.write(add(key, 1).at_least(1))),
         Count => tx.write(add(COUNTER, 1).at_least(1)),
         Append => tx.write(put_next("r/b/log/", "1")),
         Overdraw => {
@@ -162,6 +165,7 @@ async fn execute(tx: &mut AsyncTransaction, step: ClosureStep) -> Tried<NumberRo
 fn model(rows: &mut NumberRows, step: ClosureStep, revision: i64) -> NumberRows {
     match step {
         Add(key) => *rows.entry(key.to_owned()).or_default() += 1,
+        Bump(key) => *rows.entry(key.to_owned()).or_default() += 2,
         Put(key, number) => _ = rows.insert(key.to_owned(), number),
         Delete(key) => _ = rows.remove(key),
         Clear(prefix) => rows.retain(|key, _| !key.starts_with(prefix)),
