@@ -43,6 +43,8 @@ pub(crate) struct OpenData {
     pub(crate) identity: Identity,
     pub(crate) data_id: DataId,
     pub(crate) engine: Arc<dyn Engine>,
+    /// `None` for data in memory.
+    pub(crate) engine_kind: Option<crate::config::engine::Engine>,
     pub(crate) log: Box<dyn LogStore>,
     pub(crate) folder: HeldData,
     /// `None` for data in memory.
@@ -313,10 +315,19 @@ fn open_memory(data: &MemoryData, folder: HeldData, identity: Identity) -> OpenD
     data.log.reopen();
     let engine = Arc::new(data.engine.clone());
     let log = Box::new(data.log.clone());
-    let quota_default = None;
     let data_id = data.data_id;
     let repairs = Vec::new();
-    OpenData { identity, data_id, engine, log, folder, disk: None, quota_default, repairs }
+    OpenData {
+        identity,
+        data_id,
+        engine,
+        engine_kind: None,
+        log,
+        folder,
+        disk: None,
+        quota_default: None,
+        repairs,
+    }
 }
 
 fn memory_path() -> PathBuf {

@@ -216,6 +216,7 @@ fn open_stores(
         identity,
         data_id,
         engine,
+        engine_kind: Some(kind),
         log,
         folder,
         disk: Some(disk),

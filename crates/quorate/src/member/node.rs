@@ -17,6 +17,7 @@ use quorate_types::{ClusterId, DataId, MemberId};
 use crate::address;
 use crate::client::Client;
 use crate::client::pending::{Pending, Wait as _};
+use crate::config::engine::Engine;
 use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};
 use crate::data::OpenData;
@@ -71,6 +72,7 @@ pub struct Node {
     pub(crate) operator: Operator,
     owner: StopHandle,
     clients: Option<Box<ClientServer>>,
+    engine: Option<Engine>,
 }
 
 impl Node {
@@ -185,13 +187,32 @@ impl Node {
         growth.connect(&maintenance, &member.housekeeping);
         member.driver.receive_strangers(join::join_handler(&member, config.replica));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
-        Ok(Self::of(member, owner, config.request_timeout))
+        Ok(Self::of(member, owner, data.engine_kind, config.request_timeout))
     }
 
-    fn of(member: Arc<Member>, owner: StopHandle, timeout: Duration) -> Self {
+    fn of(
+        member: Arc<Member>,
+        owner: StopHandle,
+        engine: Option<Engine>,
+        timeout: Duration,
+    ) -> Self {
         let client = MemberBackend::client(&member, timeout);
         member.inquiries.work.lock().push(client.work_board().clone());
-        Self { operator: Operator { member, client }, owner, clients: None }
+        Self { operator: Operator { member, client }, owner, clients: None, engine }
+    }
+
+    /// Returns the engine that stores the member's state; `None` if its data are
+    /// [in memory](Config::in_memory).
+    ///
+    /// ```
+    /// # let folder = tempfile::tempdir().unwrap();
+    /// use quorate::{Config, Node, settings::Engine};
+    /// let node = Node::open(Config::new(folder.path()).engine(Engine::Checkpoint))?;
+    /// assert_eq!(node.engine(), Some(Engine::Checkpoint));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn engine(&self) -> Option<Engine> {
+        self.engine
     }
 
     /// Returns a handle that can be cloned and sent to other threads.
