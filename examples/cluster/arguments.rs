@@ -121,7 +121,7 @@ loads a file, kills the leader during writes, starts it again, restarts all
 members, and compares each of them with all acknowledged writes.
 
 Usage: cluster load [FILE] [--data DIR] [--tcp]
-       cargo run --release --example cluster -- load [FILE]
+       cargo run --release -p quorate-demo -- load [FILE]
 
   FILE        file to load; `-` reads standard input.
               Default: the configuration of an invented company, 15,758 entries

@@ -2,7 +2,7 @@
 //! no acknowledged write was lost.
 //!
 //! ```text
-//! cargo run --release --example cluster -- load [FILE]
+//! cargo run --release -p quorate-demo -- load [FILE]
 //! ```
 
 mod arguments;

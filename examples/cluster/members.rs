@@ -89,6 +89,22 @@ impl Members {
         nodes.filter_map(|(name, node)| Some((name, node.as_ref()?.client()))).collect()
     }
 
+    /// Returns the engines that the running members report, such as `rocksdb`. Each member is named
+    /// if they differ, as they can in a folder of an earlier run.
+    pub(crate) fn engines(&self) -> String {
+        let mut engines = Vec::new();
+        for (name, node) in NAMES.into_iter().zip(&self.nodes) {
+            engines.extend(node.as_ref().and_then(Node::engine).map(|engine| (name, engine)));
+        }
+        if let Some((_, first)) = engines.first()
+            && engines.iter().all(|(_, engine)| engine == first)
+        {
+            return first.to_string();
+        }
+        let named = engines.iter().map(|(name, engine)| format!("{engine} at {name}"));
+        named.collect::<Vec<_>>().join(", ")
+    }
+
     /// Returns the consensus state of a member, unless it is down.
     pub(crate) fn consensus(&self, index: usize) -> Option<Consensus> {
         self.nodes[index].as_ref()?.status().wait().ok()?.consensus.ok()
@@ -128,3 +144,32 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Timeout of one check of the leader; the check is repeated later.
 const LEADER_CHECK_WAIT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use quorate::repair::convert_engine;
+    use quorate::settings::Engine;
+
+    use super::*;
+    use crate::arguments::{Arguments, Source};
+
+    #[test]
+    fn the_engines_are_those_that_the_members_run() {
+        let root = tempfile::tempdir().unwrap();
+        let data = Some(root.path().join("data"));
+        let arguments = Arguments { source: Source::Standard, data, tcp: false };
+        let mut members = Members::open(Folder::open(&arguments).unwrap()).unwrap();
+        let mut convert = |name, engine| {
+            members.close_all().unwrap();
+            convert_engine(members.folder.member(name), engine).unwrap();
+            members.open_all().unwrap();
+            members.engines()
+        };
+        if cfg!(feature = "rocksdb") {
+            let mixed = convert("a", Engine::Checkpoint);
+            assert_eq!(mixed, "checkpoint at a, rocksdb at b, rocksdb at c");
+            convert("b", Engine::Checkpoint);
+        }
+        assert_eq!(convert("c", Engine::Checkpoint), "checkpoint");
+    }
+}

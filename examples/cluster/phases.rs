@@ -57,8 +57,8 @@ impl Run {
     fn start(arguments: &Arguments) -> Result<Self, Failure> {
         let folder = Folder::open(arguments)?;
         let network = if folder.is_tcp() { "over TCP" } else { "in this process" };
-        let doing = if folder.is_reused { "Opening" } else { "Founding" };
-        say(format_args!("{doing} a cluster of members a, b, c on RocksDB, {network}"));
+        let doing = if folder.is_reused { "Opening" } else { "Bootstrapping" };
+        say(format_args!("{doing} a cluster of members a, b, c, {network}"));
         say(format_args!("  data: {}", folder.shown()));
         if folder.is_tcp() {
             say(format_args!("  addresses: {}", folder.addresses.join(" ")));
@@ -66,6 +66,7 @@ impl Run {
         let is_reused = folder.is_reused;
         let started = Instant::now();
         let run = Self { members: Members::open(folder)?, expected: ExpectedContent::default() };
+        say(format_args!("  engine: {}", run.members.engines()));
         run.say_leader(started)?;
         if is_reused { run.adopt() } else { Ok(run) }
     }
