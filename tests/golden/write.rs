@@ -1,19 +1,34 @@
-//! Writes the golden folders and the golden backup of the newest state format:
+//! Writes the golden folders, archives and backup of the newest state format:
 //!
 //! ```sh
 //! . tests/common/build.sh
 //! cargo run -p quorate-tests --example write_golden -- tests/golden/format-10
 //! ```
 //!
+//! `tests/upgrade/run golden tests/golden/format-10` does that with the code of the latest release.
+//! Remove the former files of that format first.
+//!
 //! Each set of folders gets a text with its whole content, as this version reads it. The test
 //! `cluster::golden` compares what later versions read with that text.
 
+#[path = "../tests/cluster/golden/archives.rs"]
+mod archives;
 #[path = "../tests/cluster/golden/contents.rs"]
 mod contents;
+#[path = "../tests/cluster/golden/eras.rs"]
+mod eras;
 #[path = "../tests/cluster/golden/folders.rs"]
 mod folders;
 #[path = "../tests/cluster/golden/history.rs"]
 mod history;
+#[path = "write/of_archives.rs"]
+mod of_archives;
+#[path = "write/of_eras.rs"]
+mod of_eras;
+#[path = "write/of_recipes.rs"]
+mod of_recipes;
+#[path = "../tests/cluster/golden/recipes.rs"]
+mod recipes;
 #[path = "../tests/cluster/golden/replicas.rs"]
 mod replicas;
 #[path = "../tests/cluster/golden/services.rs"]
@@ -37,15 +52,18 @@ use tempfile::TempDir;
 
 use folders::{copy, one_member, three_members};
 
-type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
+pub(crate) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-fn main() -> Outcome {
+pub(crate) fn main() -> Outcome {
     let stem = std::env::args().nth(1).ok_or("name the folder, such as tests/golden/format-9")?;
     write(&format!("{stem}-rocksdb"), one_member, &[Engine::RocksDb])?;
     write(&format!("{stem}-checkpoint"), one_member, &[Engine::Checkpoint])?;
     write(&stem, three_members, &[Engine::RocksDb, Engine::Checkpoint, Engine::RocksDb])?;
     write_services(Path::new(&format!("{stem}-services")))?;
     write_replicas(Path::new(&format!("{stem}-replicas")))?;
+    of_recipes::write(Path::new(&format!("{stem}-recipes")))?;
+    of_eras::write(&format!("{stem}-fork"))?;
+    of_archives::write(&stem)?;
     write_backup(&stem)
 }
 

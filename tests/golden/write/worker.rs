@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Sender};
 
 use quorate::{Client, ClientCredentials, Connector, Dialer, Socket};
 
-use crate::Outcome;
+use super::Outcome;
 
 /// Connects a new worker, and lets it write once. Saves `stem.hello` and `stem.write`.
 pub(crate) fn record<T>(

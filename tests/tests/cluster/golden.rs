@@ -22,16 +22,24 @@
 //!   `format-9-replicas` also has the notes of replicas, and receipts with the bytes that their
 //!   workers sent.
 //! - `format-10` and its further folders, by version 0.1.3: the same with results in protobuf.
+//!   `format-10-recipes` has groups of jobs, and indexes that are built, marked, forgotten and half
+//!   built. `format-10-fork` has three members whose eras differ. `format-10-archive` and
+//!   `format-10-archive-age` have two claims, and a regular and a final backup with such recipes.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
 //! leases: 20 keys, two on a lease, some overwritten and one deleted, compacted there with a
 //! complete garbage collection, an alarm raised, closed, opened, two keys deleted, killed.
 
+mod archives;
 mod contents;
+mod eras;
 mod folders;
 mod history;
+mod of_archives;
+mod of_recipes;
 mod of_replicas;
+mod recipes;
 mod replicas;
 mod services;
 mod users;
@@ -46,6 +54,7 @@ use quorate::{Range, error::KvError};
 use tempfile::TempDir;
 
 use super::group::quicken;
+use super::replicas::fleet::eventually;
 use folders::{copy, one_member};
 
 fn golden(name: &str) -> PathBuf {
@@ -133,6 +142,23 @@ fn check_services(format: u32) -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     Ok(())
+}
+
+#[test]
+fn stored_eras_show_where_two_histories_have_forked() {
+    for format in 10..=STATE_FORMAT {
+        let name = format!("format-{format}-fork");
+        let folder = copy_of(&name);
+        let mut configs = folders::three_members(folder.path()).into_iter().map(quicken);
+        let mut open = || Node::open(configs.next().unwrap()).unwrap();
+        let quorum = [open(), open()];
+        assert_eq!(quorum[0].get("side").wait().unwrap().unwrap().value, "a and b");
+        let forked = open();
+        let stopped = eventually(|| forked.status().wait().unwrap().consensus, Result::is_err);
+        let cause = stopped.unwrap_err();
+        let expected = fs::read_to_string(golden(&format!("{name}.txt"))).unwrap();
+        assert_eq!(eras::fork(&cause), Some(expected), "{cause}");
+    }
 }
 
 #[test]

@@ -10,7 +10,6 @@ pub(crate) fn one_member(folder: &Path) -> Vec<Config> {
     vec![Config::new(folder).named("golden")]
 }
 
-#[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "these folders have RocksDB"))]
 pub(crate) fn three_members(folder: &Path) -> Vec<Config> {
     let hub = Hub::new();
     let config = |name: &str| {
