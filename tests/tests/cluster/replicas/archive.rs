@@ -255,8 +255,9 @@ fn the_last_replica_reports_the_loss_and_the_next_one_its_empty_start() {
 
 #[test]
 fn the_cluster_version_is_held_until_the_setting_goes() {
+    const PRESENT: u32 = quorate::COMMANDS_VERSION;
     let mut fleet = Fleet::with(|replicas| replicas.voters(1));
-    for (held, expected) in [(6, 6), (7, 7), (6, 7)] {
+    for (held, expected) in [(6, 6), (7, 7), (6, 7), (PRESENT, PRESENT), (7, PRESENT)] {
         fleet.start_with(0, |config, replicas| (config.hold_cluster_version(held), replicas));
         eventually(
             || fleet.client(0).members().wait().unwrap(),
@@ -315,7 +316,7 @@ fn a_renamed_service_keeps_its_archive_and_a_mistyped_one_stalls_the_update() {
     assert!(fleet.client(2).get("k").wait().unwrap().is_some());
 }
 
-/// A single replica of 0.1.3 has written the folder: twice it has started, put `k`, and stopped.
+/// A single replica of commit `e9f039c7` wrote the folder: twice it started, put `k`, and stopped.
 #[test]
 fn the_golden_archive_is_continued() {
     let archive = tempdir().unwrap();
