@@ -27,7 +27,10 @@ impl Watch for MemberAccess {
         let settings = self.watch_settings(request.extensions());
         // As in etcd, each watch is refused, and not the stream.
         let (caller, requests) = self.identify(request).await?;
-        let watching = WatchStream::new(caller.client, requests, settings, self.splits.clone());
+        let mut watching = WatchStream::new(caller.client, requests, settings, self.splits.clone());
+        // etcd sends the head with its first response. So clients take the head for a sign that
+        // their watch exists, and expect the event of their next write.
+        watching.take_first().await;
         // The next response is created only when the client has received the last one. A slow
         // client therefore has one response in memory and does not delay others.
         let responses = unfold(watching, |mut watching| async move {

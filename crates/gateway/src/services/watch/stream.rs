@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate::api::ResponseHeader;
 use quorate::error::KvError;
@@ -19,11 +20,13 @@ use crate::refusal;
 use crate::services::access::header;
 use crate::settings::WatchSettings;
 
-/// A stream of watches. Nothing is prepared before [`Self::next`] is called.
+/// A stream of watches. It works only within [`Self::take_first`] and [`Self::next`].
 pub(super) struct WatchStream {
     client: Client,
     /// `None` once the client has sent its last request; its watches continue.
     requests: Option<Streaming<WatchRequest>>,
+    /// What [`Self::take_first`] has left for [`Self::next`].
+    deferred: Option<StreamEvent>,
     watches: WatchSet,
     settings: WatchSettings,
     splits: Arc<SplitCounts>,
@@ -48,6 +51,7 @@ enum StreamEvent {
     Requested(Option<Result<WatchRequest, Status>>),
     Update(WatchUpdate),
     Passed(Result<(), Status>),
+    Failed(Status),
 }
 
 impl WatchStream {
@@ -60,6 +64,7 @@ impl WatchStream {
         Self {
             client,
             requests: Some(requests),
+            deferred: None,
             watches: WatchSet::default(),
             settings,
             splits,
@@ -71,6 +76,16 @@ impl WatchStream {
             wants_round: false,
             last_start: 0,
         }
+    }
+
+    /// Carries out the first request, if it arrives within [`FIRST_REQUEST_TIMEOUT`].
+    pub(super) async fn take_first(&mut self) {
+        self.deferred = match tokio::time::timeout(FIRST_REQUEST_TIMEOUT, self.step()).await.ok() {
+            Some(StreamEvent::Requested(Some(Ok(request)))) => {
+                self.take(request).await.err().map(StreamEvent::Failed)
+            }
+            other => other,
+        };
     }
 
     /// Waits for the next response. An error is the last item.
@@ -107,6 +122,7 @@ impl WatchStream {
                 }
                 // There is no quorum; the client will ask again.
                 StreamEvent::Passed(Err(_)) => self.next_round().await,
+                StreamEvent::Failed(status) => Err(status),
             };
             if let Err(status) = result {
                 return Some(Err(status));
@@ -116,6 +132,9 @@ impl WatchStream {
 
     /// Waits for the next event. Cancelling it loses no other event.
     async fn step(&mut self) -> StreamEvent {
+        if let Some(event) = self.deferred.take() {
+            return event;
+        }
         if let Some(id) = self.fragmented {
             return StreamEvent::Update(self.watches.next_of(id).await);
         }
@@ -326,6 +345,10 @@ fn reserve(free: &Arc<Semaphore>, request: &WatchCreateRequest) -> Option<OwnedS
     let count = u32::try_from(1 + size / 1024).ok()?;
     free.clone().try_acquire_many_owned(count).ok()
 }
+
+/// Clients of etcd send their first request at once, but not in the packet that opens the call. A
+/// client that first waits for the head of the response gets it after this time.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The id in responses that do not concern a running watch.
 const NO_WATCH: i64 = -1;
