@@ -10,7 +10,7 @@ use quorate::ByteSize;
 use quorate::gateway::GatewayHost;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceExt};
+use tower::{BoxError, service_fn};
 
 use crate::browsers::{self, BrowserPolicy};
 use crate::calls::arrival::ArrivalQueue;
@@ -23,6 +23,7 @@ use crate::login::Authenticator;
 use crate::login::settings::AuthSettings;
 use crate::metrics::GatewayMetrics;
 use crate::server::Gateway;
+use crate::server::channel::PipeConnector;
 use crate::server::connection::OfferedServices;
 use crate::server::socket::{ListenError, Socket};
 use crate::server::tls::{LoadedTls, Tls};
@@ -184,6 +185,9 @@ impl Builder {
     /// That server must reserve file descriptors for the member's stores, or clients can stop the
     /// member: [`Share`](quorate::descriptors::Share) returns how many connections it may hold.
     /// It must also limit failed logins, and its certificates name no users.
+    ///
+    /// A router needs a server, because a stream progresses only while its response is polled. For
+    /// a client in this process, take [`Self::into_channel`].
     pub fn into_router(self) -> Router {
         self.routers(ShutdownSignal::never()).of(ServiceSet::Everything).http
     }
@@ -196,13 +200,19 @@ impl Builder {
     /// let etcd = Client::from_channel(Channel::Custom(channel), None).await?;
     /// ```
     ///
-    /// Calls run in the tasks of their callers, which need tokio's timers.
+    /// Each call is an HTTP/2 connection in memory, which is served like a socket. So its requests
+    /// take effect while nothing reads its responses, until those fill its window: 2 MiB for
+    /// renewals and for up to 16 streams of watches, else 64 KiB. An unread stream delays no other
+    /// call. The [limits](Self::limits) of a connection apply to each call.
+    ///
+    /// The channel can be created anywhere, and shared between runtimes. A call needs a tokio
+    /// runtime with timers, and runs in a task of the one that first polls it.
     pub fn into_channel(mut self) -> GrpcChannel {
         self.console = None;
-        let grpc = self.routers(ShutdownSignal::never()).grpc;
-        let grpc =
-            ServiceExt::<Request<Body>>::map_response(grpc, |response| response.map(Body::new));
-        BoxCloneSyncService::new(ServiceExt::<Request<Body>>::map_err(grpc, |never| match never {}))
+        let limits = self.limits;
+        let offered = self.routers(ShutdownSignal::never()).of(ServiceSet::Grpc);
+        let connector = Arc::new(PipeConnector::new(offered, limits));
+        GrpcChannel::new(service_fn(move |request| connector.clone().call(request)))
     }
 
     /// Returns only the routes of the [console](Self::with_console), below `/console`. Merge or

@@ -1,6 +1,7 @@
 //! The gateway as a separate server.
 
 pub(crate) mod authority;
+pub(crate) mod channel;
 pub(crate) mod connection;
 mod frames;
 mod inline;
@@ -27,7 +28,7 @@ use tracing::{info, warn};
 
 use crate::builder::Builder;
 use crate::calls::{ShutdownGuard, ShutdownSignal};
-use crate::server::connection::OfferedServices;
+use crate::server::connection::{ClientOrigin, OfferedServices};
 use crate::server::socket::{ListenError, Listener, Socket, SocketFile};
 use crate::server::tls::LoadedTls;
 use crate::server::warnings::WarningThrottle;
@@ -197,15 +198,17 @@ impl Server {
         let Self { limits, closing, warnings, .. } = self;
         let is_loopback = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
         let loopback = is_loopback.then_some(LocalMarker);
+        let mut origin = ClientOrigin { tls: None, loopback, permit: Some(permit) };
         let Some(credentials) = credentials else {
-            return connection::serve(io, None, loopback, permit, offered, limits, closing).await;
+            return connection::serve(io, origin, offered, limits, closing).await;
         };
         let handshake = credentials.acceptor().accept(io);
         let secured = tokio::time::timeout(limits.handshake_timeout, handshake).await;
         let secured = secured.unwrap_or_else(|elapsed| Err(elapsed.into()));
         match secured.and_then(|io| credentials.check_names(io.get_ref().1).map(|tls| (io, tls))) {
             Ok((io, tls)) => {
-                connection::serve(io, Some(tls), loopback, permit, offered, limits, closing).await
+                origin.tls = Some(tls);
+                connection::serve(io, origin, offered, limits, closing).await
             }
             Err(error) => {
                 let address = address.map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
+use quorate_gateway::Gateway;
 use quorate_kv_api::{DeleteRangeRequest, PutRequest};
 
 use crate::compare::{Context, Rule, Verdict, compare, may_crash_etcd};
@@ -68,6 +69,8 @@ pub enum Subject<'a> {
     Quorate,
     /// A member behind a gateway.
     Gateway(Protocol),
+    /// A member behind the channel of a gateway, without a socket.
+    Channel,
     /// Another etcd, to find changes between two versions.
     Etcd(&'a Binary),
 }
@@ -130,6 +133,10 @@ fn run_round(
             protocol = asked;
             served = TestServer::open()?;
             protocol.connect(served.url())?
+        }
+        Subject::Channel => {
+            served = TestServer::open()?;
+            Box::new(Wire::through(Gateway::builder(served.node()).into_channel())?)
         }
         Subject::Etcd(binary) => {
             other = Etcd::start(binary)?;

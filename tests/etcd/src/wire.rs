@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use prost::Message;
+use quorate_gateway::GrpcChannel;
 use quorate_kv_api::{LeaseKeepAliveResponse, RangeRequest, RangeResponse};
 use tokio::runtime::{Builder, Runtime};
 use tokio_stream::Stream;
 use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Code, IntoRequest, Status, Streaming};
 use tonic_prost::ProstCodec;
+use tower::ServiceExt as _;
 
 use crate::operation::{OpResult, Operation, Responder};
 use crate::watch::WatchCreateRequest;
@@ -25,8 +27,9 @@ pub use self::locks::{LockRequest, LockResponse, UnlockRequest};
 /// A connection to one server. Every call has a timeout.
 pub struct Wire {
     runtime: Runtime,
-    endpoint: Endpoint,
-    calls: Channel,
+    /// `None` for a channel in this process.
+    endpoint: Option<Endpoint>,
+    calls: GrpcChannel,
     /// Set by the first watch.
     watches: Option<Watches>,
 }
@@ -38,16 +41,21 @@ impl Wire {
     ///
     /// Returns an error if the address is invalid, or if no runtime can be created.
     pub fn new(url: &str) -> Result<Self, String> {
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+        let runtime = runtime()?;
         let endpoint = Endpoint::from_shared(url.to_owned());
         let endpoint = endpoint.map_err(|error| format!("{url}: {error}"))?;
         let endpoint = endpoint.connect_timeout(CALL_TIMEOUT).tcp_nodelay(true);
-        let calls = {
-            let _inside = runtime.enter();
-            endpoint.connect_lazy()
-        };
-        Ok(Self { runtime, endpoint, calls, watches: None })
+        let calls = connect(&endpoint, &runtime);
+        Ok(Self { runtime, endpoint: Some(endpoint), calls, watches: None })
+    }
+
+    /// Creates a client that makes all calls through a channel.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if no runtime can be created.
+    pub fn through(channel: GrpcChannel) -> Result<Self, String> {
+        Ok(Self { runtime: runtime()?, endpoint: None, calls: channel, watches: None })
     }
 
     /// Checks that the server serves linearizable reads.
@@ -80,7 +88,7 @@ impl Wire {
     /// Opens a bidirectional stream.
     fn stream<Request, Response>(
         &self,
-        channel: Channel,
+        channel: GrpcChannel,
         method: &str,
         requests: impl Stream<Item = Request> + Send + 'static,
     ) -> Result<Streaming<Response>, Status>
@@ -194,6 +202,17 @@ impl Responder for Wire {
     }
 }
 
+/// Returns a connection that runs on `runtime`, and is opened by its first call.
+pub fn connect(endpoint: &Endpoint, runtime: &Runtime) -> GrpcChannel {
+    let _inside = runtime.enter();
+    GrpcChannel::new(endpoint.connect_lazy().map_err(Into::into))
+}
+
+fn runtime() -> Result<Runtime, String> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("no runtime: {error}"))
+}
+
 /// Returns whether an error comes from the connection or from a broken server, instead of being a
 /// response.
 fn is_broken(status: &Status) -> bool {
@@ -207,7 +226,7 @@ fn path(method: &str) -> PathAndQuery {
     path.expect("the names of the services are paths")
 }
 
-async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {
+async fn ready(client: &mut Grpc<GrpcChannel>) -> Result<(), Status> {
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))
 }
 

@@ -136,6 +136,36 @@ fn each_replica_writes_watches_and_follows_the_members_through_its_roles() {
     sim.must_reach("client to client").run_for(secs(40)).seeds(sampling::seeds(0..50)).run();
 }
 
+/// Renews a short lease for many times its time to live, and reads no response.
+async fn renew_without_reading(env: Env) -> ServiceResult {
+    let replica = Replica::start(env.replica_config(), env.replicas().voters(1))?;
+    replica.on_ready().await?;
+    let db = replica.client();
+    let id = db.lease_grant(4).await?.id;
+    db.put_with(quorate::put("k", "").lease(id)).await?;
+    // A number is encoded as the field 1, which is the lease.
+    let renewals = stream::repeat(id).then(async |id| {
+        sleep(secs(1)).await;
+        id
+    });
+    let mut grpc = Grpc::new(Gateway::for_replica(&replica).into_channel());
+    grpc.ready().await.map_err(|error| error.to_string())?;
+    let path = "/etcdserverpb.Lease/LeaseKeepAlive".parse()?;
+    let codec = ProstCodec::<i64, ()>::default();
+    let _unread = grpc.streaming(Request::new(renewals), path, codec).await?;
+    sleep(secs(20)).await;
+    assert!(db.get("k").await?.is_some(), "the lease has expired");
+    env.reached("the lease is kept");
+    env.shutdown().await;
+    Ok(replica.shutdown().await?)
+}
+
+#[test]
+fn renewals_keep_a_lease_although_no_response_is_read() {
+    let sim = Sim::new("app").replicas(1, renew_without_reading).faults(Faults::none());
+    sim.must_reach("the lease is kept").run_for(secs(30)).seeds(0..1).run();
+}
+
 #[test]
 fn the_page_of_metrics_is_the_same_in_two_runs_of_a_seed() {
     let sim = Sim::new("app").etcd(1).workers(1, async |env| {

@@ -43,13 +43,19 @@ pub(crate) struct OfferedServices {
     pub(crate) arrivals: Option<ArrivalQueue>,
 }
 
+/// How a client has connected. The default is that of a channel, which has no socket.
+#[derive(Default)]
+pub(crate) struct ClientOrigin {
+    pub(crate) tls: Option<TlsStream>,
+    pub(crate) loopback: Option<LocalMarker>,
+    pub(crate) permit: Option<ConnectionPermit>,
+}
+
 /// Handles the requests of a connection, in HTTP/1.1 or HTTP/2, until the client disconnects or the
 /// server shuts down.
 pub(crate) async fn serve(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    tls: Option<TlsStream>,
-    loopback: Option<LocalMarker>,
-    permit: ConnectionPermit,
+    origin: ClientOrigin,
     mut offered: OfferedServices,
     limits: ClientLimits,
     closing: ShutdownSignal,
@@ -73,9 +79,7 @@ pub(crate) async fn serve(
     let service = RequestHandler {
         offered,
         permits: WatchPermits::new(&limits),
-        permit,
-        tls,
-        loopback,
+        origin,
         attempts: LoginQueue::default(),
         outlet,
     };
@@ -102,9 +106,7 @@ pub(crate) async fn serve(
 struct RequestHandler {
     offered: OfferedServices,
     permits: WatchPermits,
-    permit: ConnectionPermit,
-    tls: Option<TlsStream>,
-    loopback: Option<LocalMarker>,
+    origin: ClientOrigin,
     attempts: LoginQueue,
     outlet: Arc<Outlet>,
 }
@@ -120,7 +122,7 @@ impl Service<Request<Incoming>> for RequestHandler {
         if let Some(queue) = &self.offered.arrivals {
             request.extensions_mut().insert(queue.clone());
         }
-        if let Some(TlsStream { name: Some(name) }) = &self.tls {
+        if let Some(TlsStream { name: Some(name) }) = &self.origin.tls {
             request.extensions_mut().insert(name.clone());
         }
         // The call of a web page takes the way through the guards.
@@ -130,12 +132,14 @@ impl Service<Request<Incoming>> for RequestHandler {
         {
             return services.clone().call(request);
         }
-        request.extensions_mut().insert(self.permit.clone());
+        if let Some(permit) = &self.origin.permit {
+            request.extensions_mut().insert(permit.clone());
+        }
         request.extensions_mut().insert(self.outlet.clone());
-        if self.tls.is_some() {
+        if self.origin.tls.is_some() {
             request.extensions_mut().insert(TlsMarker);
         }
-        if let Some(loopback) = self.loopback {
+        if let Some(loopback) = self.origin.loopback {
             request.extensions_mut().insert(loopback);
         }
         Box::pin(self.offered.http.clone().call(request))

@@ -7,7 +7,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::Wire;
+use super::{Wire, connect};
 use crate::watch::{
     WatchCancelRequest, WatchCreateRequest, WatchLog, WatchRequest, WatchResponse, over,
 };
@@ -25,10 +25,10 @@ pub(super) struct Watches {
 impl Watches {
     /// Opens a stream with its first watch.
     pub(super) fn open(wire: &Wire, request: WatchRequest) -> Result<Self, Status> {
-        // A separate connection, because watches that are not read would block the other calls.
-        let channel = {
-            let _inside = wire.runtime.enter();
-            wire.endpoint.connect_lazy()
+        let channel = match &wire.endpoint {
+            // Watches that are not read would block the other calls of their connection.
+            Some(endpoint) => connect(endpoint, &wire.runtime),
+            None => wire.calls.clone(),
         };
         let (requests, sent) = unbounded_channel();
         // The server only responds after the first request.

@@ -2,16 +2,17 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate::Range;
 use quorate::api::ResponseHeader;
+use quorate_gateway::GrpcChannel;
 use tokio::runtime::Builder;
 use tonic::Status;
-use tonic::transport::Endpoint;
 
-use crate::{TIMEOUT, TestGateway, call};
+use crate::{POLL, TIMEOUT, TestGateway, call, connect};
 
 /// `LockRequest`, and `CampaignRequest` without a value.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -39,14 +40,17 @@ struct Line {
 impl Line {
     fn new(path: &'static str) -> Self {
         let line = Self { served: TestGateway::new(), path };
-        let first = line.stand();
+        let first = line.stand(line.served.connect());
         line.served.runtime.block_on(first).expect("the queue was empty");
         line
     }
 
     /// Joins the queue.
-    fn stand(&self) -> impl Future<Output = Result<EntryResponse, Status>> + Send + use<> {
-        call(self.served.connect(), self.path, self.entry())
+    fn stand(
+        &self,
+        channel: GrpcChannel,
+    ) -> impl Future<Output = Result<EntryResponse, Status>> + use<> {
+        call(channel, self.path, self.entry())
     }
 
     /// Returns a request with a lease that outlives the test.
@@ -75,12 +79,15 @@ impl Line {
 fn a_cancelled_call_leaves_the_queue() {
     for path in CALLS {
         let line = Line::new(path);
+        let channel = line.served.channel();
         for milliseconds in [0, 1, 2, 3, 5, 10, 50] {
             let waiting = Duration::from_millis(milliseconds);
             // Some calls are cancelled while their key is being written.
             for _ in 0..5 {
-                let waited = async { tokio::time::timeout(waiting, line.stand()).await };
-                assert!(line.served.runtime.block_on(waited).is_err(), "two are first");
+                for way in [line.served.connect(), channel.clone()] {
+                    let waited = async { tokio::time::timeout(waiting, line.stand(way)).await };
+                    assert!(line.served.runtime.block_on(waited).is_err(), "two are first");
+                }
             }
         }
         line.until(1);
@@ -94,13 +101,11 @@ fn a_disconnected_client_leaves_the_queue() {
         let address = line.served.gateway.urls()[0].clone();
         let entry = line.entry();
         let client = Builder::new_current_thread().enable_all().build().expect("it starts");
-        client.block_on(async {
-            let channel = Endpoint::from_shared(address).expect("it is a URL").connect_lazy();
-            tokio::spawn(call::<EntryResponse>(channel, path, entry));
-            while line.count() != 2 {
-                tokio::time::sleep(POLL).await;
-            }
-        });
+        let mut waiting = pin!(call::<EntryResponse>(connect(&address, &client), path, entry));
+        while line.count() != 2 {
+            let waited = async { tokio::time::timeout(POLL, waiting.as_mut()).await };
+            assert!(client.block_on(waited).is_err(), "two are first");
+        }
         // This closes its connection without a message.
         drop(client);
         line.until(1);
@@ -121,5 +126,3 @@ fn a_disconnected_json_client_leaves_the_queue() {
         line.until(1);
     }
 }
-
-const POLL: Duration = Duration::from_millis(5);

@@ -58,6 +58,14 @@ fn the_gateway_responds_like_etcd() {
     }
 }
 
+#[test]
+fn the_channel_responds_like_etcd() {
+    let settings = settings(OPERATIONS);
+    for peer in &peers(1) {
+        compare("through the channel", Subject::Channel, peer, ALL, settings);
+    }
+}
+
 /// The v2 API, over plain HTTP. Since etcd 3.5 the time to live of a directory cannot be changed:
 /// the response is an internal error.
 #[test]

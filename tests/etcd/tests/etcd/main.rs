@@ -2,6 +2,7 @@
 
 mod cancelled;
 mod certificates;
+mod channel;
 mod differential;
 #[path = "../../../common/ports.rs"]
 mod ports;
@@ -10,6 +11,7 @@ mod reflection;
 #[path = "../../../common/sampling.rs"]
 mod sampling;
 mod schema;
+mod unread;
 
 use std::time::Duration;
 
@@ -17,18 +19,23 @@ use http::uri::PathAndQuery;
 use prost::Message;
 use quorate::{Config, MemoryData, Node};
 use quorate_etcd_tests::etcd::{Binary, HOW_TO_GET, binaries};
-use quorate_gateway::Gateway;
+use quorate_etcd_tests::watch::{WatchCreateRequest, WatchRequest};
+use quorate_etcd_tests::wire;
+use quorate_gateway::{Gateway, GrpcChannel};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 /// A member in memory, and everything that clients need to call it.
 struct TestGateway {
+    /// Dropped first. Otherwise the gateway waits for its idle connections to close.
+    runtime: Runtime,
     node: Node,
     gateway: Gateway,
-    runtime: Runtime,
 }
 
 impl TestGateway {
@@ -41,16 +48,33 @@ impl TestGateway {
     }
 
     /// Opens a new connection.
-    fn connect(&self) -> Channel {
-        let _inside = self.runtime.enter();
-        let endpoint = Endpoint::from_shared(self.gateway.urls()[0].clone()).expect("it is a URL");
-        endpoint.connect_lazy()
+    fn connect(&self) -> GrpcChannel {
+        connect(&self.gateway.urls()[0], &self.runtime)
     }
+
+    /// Returns a channel to the same member, without a socket.
+    fn channel(&self) -> GrpcChannel {
+        Gateway::builder(&self.node).into_channel()
+    }
+
+    fn run<T>(&self, steps: impl Future<Output = T>) -> T {
+        in_time(&self.runtime, steps)
+    }
+}
+
+/// Runs the steps of a client, which must end in time.
+fn in_time<T>(runtime: &Runtime, steps: impl Future<Output = T>) -> T {
+    let limited = async { tokio::time::timeout(TIMEOUT, steps).await };
+    runtime.block_on(limited).expect("the steps end in time")
+}
+
+fn connect(url: &str, runtime: &Runtime) -> GrpcChannel {
+    wire::connect(&Endpoint::from_shared(url.to_owned()).expect("it is a URL"), runtime)
 }
 
 /// Calls a method with one response.
 async fn call<Reply: Message + Default + 'static>(
-    channel: Channel,
+    channel: GrpcChannel,
     path: &'static str,
     request: impl Message + 'static,
 ) -> Result<Reply, Status> {
@@ -63,7 +87,7 @@ async fn call<Reply: Message + Default + 'static>(
 
 /// Calls a method with a stream of responses.
 async fn stream<Reply: Message + Default + 'static>(
-    channel: Channel,
+    channel: GrpcChannel,
     path: &'static str,
     request: impl Message + 'static,
 ) -> Result<Streaming<Reply>, Status> {
@@ -75,6 +99,27 @@ async fn stream<Reply: Message + Default + 'static>(
     responses.map(tonic::Response::into_inner)
 }
 
+/// Opens a stream in both directions with its first request, and reads no response.
+async fn open<Sent: Message + 'static, Reply: Message + Default + 'static>(
+    channel: GrpcChannel,
+    path: &'static str,
+    first: Sent,
+) -> (UnboundedSender<Sent>, Streaming<Reply>) {
+    let (sender, receiver) = unbounded_channel();
+    sender.send(first).expect(WORKS);
+    let mut client = Grpc::new(channel).max_decoding_message_size(usize::MAX);
+    client.ready().await.expect(WORKS);
+    let requests = Request::new(UnboundedReceiverStream::new(receiver));
+    let opened = client.streaming(requests, PathAndQuery::from_static(path), ProstCodec::default());
+    (sender, opened.await.expect(WORKS).into_inner())
+}
+
+/// Returns the request that watches a key from now on.
+fn watch_of(key: &'static str) -> WatchRequest {
+    let create_request = Some(WatchCreateRequest { key: key.into(), ..Default::default() });
+    WatchRequest { create_request, ..Default::default() }
+}
+
 /// Returns every etcd of this machine.
 fn peers() -> Vec<Binary> {
     let found = binaries().expect(WORKS);
@@ -82,6 +127,13 @@ fn peers() -> Vec<Binary> {
     assert!(!found.is_empty() || !is_required, "there is no etcd; {HOW_TO_GET}");
     found
 }
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const RENEW: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
+/// The pause between two looks.
+const POLL: Duration = Duration::from_millis(5);
 
 const WORKS: &str = "the test's own step works";
 

@@ -17,15 +17,15 @@ use quorate::members::NewMember;
 use quorate::{ByteSize, Cluster, Config, MemoryData, Node};
 use quorate_etcd_tests::etcd::{Etcd, Version};
 use quorate_etcd_tests::gateway::TestServer;
-use tokio::runtime::Builder;
+use quorate_gateway::{AuthSettings, Gateway, GrpcChannel};
+use tokio::runtime::{Builder, Runtime};
 use tokio_stream::StreamExt as _;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder};
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::{ProstCodec, ProstEncoder};
 
-use crate::{TIMEOUT, WORKS, peers};
+use crate::{TIMEOUT, WORKS, connect, peers};
 
 #[test]
 fn every_response_has_the_fields_that_etcd_sends() {
@@ -38,6 +38,14 @@ fn every_response_has_the_fields_that_etcd_sends() {
 }
 
 #[test]
+fn every_method_has_the_same_responses_through_the_channel() {
+    let node = Node::open(config()).unwrap();
+    let quick = AuthSettings::default().bcrypt_cost(4).unwrap();
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    run_through(&Gateway::builder(&node).auth(quick).into_channel(), &runtime, None);
+}
+
+#[test]
 fn a_promotion_has_the_fields_of_other_changes_of_members() {
     let hub = Hub::new();
     let config = |name| config().named(name).in_process(&hub);
@@ -46,8 +54,7 @@ fn a_promotion_has_the_fields_of_other_changes_of_members() {
     let _learner = Node::open(config("b").join("a")).unwrap();
     let request = format!(r#"{{"ID":"{}"}}"#, added.id);
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-    let endpoint = Endpoint::from_shared(served.url().to_owned()).unwrap();
-    let channel = runtime.block_on(endpoint.connect()).unwrap();
+    let channel = connect(served.url(), &runtime);
     let deadline = Instant::now() + TIMEOUT;
     let responses = loop {
         let mut noted = SavedValues::default();
@@ -89,8 +96,10 @@ fn steps() -> impl Iterator<Item = [&'static str; 3]> {
 /// Runs the script on Quorate, or on this version of etcd.
 fn run(url: &str, etcd: Option<Version>) {
     let runtime = Builder::new_current_thread().enable_all().build().expect(WORKS);
-    let endpoint = Endpoint::from_shared(url.to_owned()).expect(WORKS);
-    let channel = runtime.block_on(endpoint.connect()).expect(WORKS);
+    run_through(&connect(url, &runtime), &runtime, etcd);
+}
+
+fn run_through(channel: &GrpcChannel, runtime: &Runtime, etcd: Option<Version>) {
     let mut noted = SavedValues::default();
     let mut wrong = Vec::new();
     for [name, requests, expected] in steps() {
@@ -132,7 +141,7 @@ struct SavedValues {
 impl SavedValues {
     async fn call(
         &mut self,
-        channel: Channel,
+        channel: GrpcChannel,
         name: &str,
         requests: &str,
         count: usize,
@@ -163,7 +172,7 @@ impl SavedValues {
 
 /// Calls a method with one request in JSON, or with several that `|` separates.
 pub(crate) async fn open(
-    channel: Channel,
+    channel: GrpcChannel,
     name: &str,
     requests: &str,
     token: Option<&str>,
