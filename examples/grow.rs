@@ -38,8 +38,11 @@ fn main() -> Outcome {
         println!("{count} puts, the longest took {longest:.1?}");
         println!("the election timeout is {ELECTION_TIMEOUT:?}");
         let found = nodes.last().ok_or("no member is left")?.range(quorate::Range::all()).wait()?;
-        println!("the last member has all {} of them", found.count);
-        if found.count != count { Err("puts were lost".into()) } else { Ok(()) }
+        if found.count != count {
+            return Err(format!("the last member has {} keys", found.count).into());
+        }
+        println!("the last member has all {count} of them");
+        Ok(())
     })
 }
 

@@ -53,8 +53,11 @@ async fn work(db: Client, shard: Shard) {
     while !shard.is_revoked() {
         let step = add(format!("steps/{}", shard.number()), 1);
         // The fence refuses the write if the shard has moved without this process knowing.
-        if let Err(error) = db.txn().when(shard.held()).then(step).commit().await {
-            println!("a step of {shard:?} has failed: {error}");
+        match db.txn().when(shard.held()).then(step).commit().await {
+            Ok(_) => {}
+            // The process has ended, which here leaves its tasks behind.
+            Err(quorate::Error::Stopped(_)) => return,
+            Err(error) => println!("a step of {shard:?} has failed: {error}"),
         }
         tokio::select! {
             _ = shard.revoked() => {}

@@ -23,7 +23,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let limits = PrefixLimits::default().keys(*keys).writes_per_second(500);
         node.set_limits(prefix, limits).wait()?;
     }
-    println!("the blog may store {:?} keys; known for {:.1?}", cached.get("blog"), cached.age());
+    let plan = cached.get("blog").ok_or("the blog has no plan")?;
+    println!("the blog may store {plan} keys; the cache is at most {:.1?} behind", cached.age());
 
     for tenant in ["blog", "shop"] {
         let own = node.namespaced(format!("tenants/{tenant}/"));

@@ -46,10 +46,13 @@ impl Progress {
 
     /// Prints a line for each mark that was passed.
     fn report(&self, before: u64, after: u64) {
-        let Some(mark) = passed(self.total, before, after) else { return };
+        if passed(self.total, before, after).is_none() {
+            return;
+        }
+        let percent = after * 100 / self.total;
         let done = text::grouped(after);
         let total = text::grouped(self.total);
-        text::say(format_args!("  {mark:>3} %  {done} of {total} {}", self.unit));
+        text::say(format_args!("  {percent:>3} %  {done} of {total} {}", self.unit));
     }
 }
 

@@ -8,6 +8,9 @@
 //!     cargo run --example shop
 //! ```
 //!
+//! It serves once all three replicas run. Start the others with their own `SHOP_ADDRESS`,
+//! `SHOP_HTTP` and `SHOP_DATA`.
+//!
 //! | variable | meaning |
 //! |---|---|
 //! | `SHOP_REPLICAS` | `dns=NAME:PORT`, `stateful-set=SERVICE:PORT` or `list=ADDRESS,…` |
