@@ -69,6 +69,21 @@ show_help() {
     exit
 }
 
+# Prints the fenced block that follows the line `<!-- NAME -->` in the README.
+readme_command() {
+    local block
+    block="$(awk -v marker="<!-- $1 -->" '
+        $0 == marker { found = 1; next }
+        found && /^```/ { if (inside) exit; inside = 1; next }
+        inside { print }
+    ' "$ROOT/README.md")"
+    if [[ -z "$block" ]]; then
+        echo "README.md has no fenced block after '<!-- $1 -->'" >&2
+        return 1
+    fi
+    echo "$block"
+}
+
 # Ends the script unless this program of the workspace is built.
 require_program() {
     if [[ ! -x "$PROGRAMS/$1" ]]; then
