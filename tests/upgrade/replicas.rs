@@ -1,13 +1,14 @@
-//! Rolls five replicas to the present version, back and forth again, beside workers of both
-//! versions.
+//! Rolls five replicas of a release to the present version, back and forth again, beside workers of
+//! both versions.
 
+use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::service::{Pod, Shop, TIMEOUT, Version, enqueue_in_group};
+use crate::service::{Pod, Release, Shop, TIMEOUT, Version, enqueue_in_group};
 use crate::{Outcome, ports};
 
 /// Three voters, a stand-by, and a replica without data.
@@ -19,9 +20,8 @@ struct Fleet {
     folder: TempDir,
 }
 
-/// Checks that no write of a worker fails or is repeated, and that its watch and its lock last.
-pub(crate) fn roll() -> Outcome {
-    let [from, to] = [Version::Released, Version::Present];
+pub(crate) fn roll(release: Release) -> Outcome {
+    let from = Version::Released(release);
     let mut fleet = Fleet {
         pods: Vec::new(),
         addresses: ROLES.map(|_| format!("127.0.0.1:{}", ports::free_port())),
@@ -29,7 +29,19 @@ pub(crate) fn roll() -> Outcome {
     };
     fleet.pods = (0..ROLES.len()).map(|pod| fleet.start(pod, from)).collect::<Outcome<_>>()?;
     fleet.await_roles()?;
-    let workers = [from.connect(&fleet.addresses)?, to.connect(&fleet.addresses)?];
+    let addresses = fleet.addresses.clone();
+    beside_workers(release, &addresses, |workers| fleet.roll(release, workers))
+}
+
+/// Calls `roll` while a worker of the release and a present one write. Checks that no write fails
+/// or is repeated, and that their watches and locks last.
+pub(crate) fn beside_workers(
+    release: Release,
+    addresses: &[String],
+    roll: impl FnOnce(&[Box<dyn Shop>]) -> Outcome,
+) -> Outcome {
+    let workers =
+        [Version::Released(release).connect(addresses)?, Version::Present.connect(addresses)?];
     let counters = ["first", "second"];
     let watches = [workers[1].follow(counters[0])?, workers[0].follow(counters[1])?];
     let fences = [workers[0].hold("locks/first")?, workers[1].hold("locks/second")?];
@@ -40,13 +52,14 @@ pub(crate) fn roll() -> Outcome {
             let worker = &*workers[index];
             scope.spawn(move || count_until(worker, counters[index], is_over))
         });
-        let rolled = fleet.roll(from, to, &workers);
+        // A panic must not keep the writers running.
+        let rolled = panic::catch_unwind(AssertUnwindSafe(|| roll(&workers)));
         is_over.store(true, Ordering::Relaxed);
         (rolled, writers.map(|writer| writer.join().expect("a writer returns its errors")))
     });
-    rolled?;
+    rolled.map_err(|_| "the roll has panicked")??;
     for names in [["a", "b", "c"]; 2] {
-        enqueue_in_group(&fleet.addresses, &names)?;
+        enqueue_in_group(addresses, &names)?;
         for name in names {
             assert_eq!(workers[0].ship()?, name, "a released worker lets a group go on");
         }
@@ -73,19 +86,55 @@ fn count_until(worker: &dyn Shop, counter: &str, is_over: &AtomicBool) -> Outcom
     Ok(count)
 }
 
+/// Checks that each shop repeats the result of an order, and that the first one ships it.
+pub(crate) fn check_order(shops: &[&dyn Shop], order: &str, number: i64) -> Outcome {
+    for shop in shops {
+        if shop.order(order)? != [number; 2] {
+            return Err(format!("{order} has another result when it is repeated").into());
+        }
+        if !shop.sees_refusals() {
+            return Err("a refusal arrives as another error".into());
+        }
+    }
+    if shops[0].ship()? != order {
+        return Err(format!("another job comes before {order}").into());
+    }
+    Ok(())
+}
+
+/// Repeats a check until it passes. Returns its last error after the timeout.
+pub(crate) fn eventually(check: impl Fn() -> Outcome) -> Outcome {
+    let started = Instant::now();
+    loop {
+        match check() {
+            Err(_) if started.elapsed() < TIMEOUT => thread::sleep(Duration::from_millis(20)),
+            result => return result,
+        }
+    }
+}
+
+/// Waits until the cluster has the version that replicas of `version` lead to.
+pub(crate) fn await_cluster_version(pod: &dyn Pod, version: Version) -> Outcome {
+    eventually(|| match pod.cluster_version()? {
+        found if found == version.cluster_version() => Ok(()),
+        found => Err(format!("the cluster of {version:?} has the version {found}").into()),
+    })
+}
+
 impl Fleet {
     fn start(&self, pod: usize, version: Version) -> Outcome<Box<dyn Pod>> {
         version.start(&self.folder.path().join(pod.to_string()), pod, &self.addresses)
     }
 
     /// Replaces the replicas. Each places an order before, and its successor ships that.
-    fn roll(&mut self, from: Version, to: Version, workers: &[Box<dyn Shop>]) -> Outcome {
+    fn roll(&mut self, release: Release, workers: &[Box<dyn Shop>]) -> Outcome {
+        let [from, to] = [Version::Released(release), Version::Present];
         // The way back is open while one member has not been updated, or while they hold the
         // version. In the last round, the released worker finds the receipts of the present one.
         let held = self.pods.iter().position(|pod| pod.state() == "Ready(Voter)");
         let rounds = [(to, held), (from, held)]
             .into_iter()
-            .chain([Version::Holding, from, to, to].map(|version| (version, None)));
+            .chain([Version::Holding(release), from, to, to].map(|version| (version, None)));
         let steps = rounds.flat_map(|(version, held)| {
             (0..ROLES.len()).filter(move |pod| Some(*pod) != held).map(move |pod| (pod, version))
         });
@@ -94,22 +143,11 @@ impl Fleet {
             self.pods[pod].shop().order(&order)?;
             self.replace(pod, version)?;
             let shops: Vec<Box<dyn Shop>> = self.pods.iter().map(|pod| pod.shop()).collect();
-            for shop in shops.iter().chain(workers) {
-                if shop.order(&order)? != [number; 2] {
-                    return Err(format!("{order} has another result when it is repeated").into());
-                }
-                if !shop.sees_refusals() {
-                    return Err("a refusal arrives as another error".into());
-                }
-            }
-            if shops[pod].ship()? != order {
-                return Err(format!("another job comes before {order}").into());
-            }
+            let mut all: Vec<&dyn Shop> = shops.iter().chain(workers).map(Box::as_ref).collect();
+            all.swap(0, pod);
+            check_order(&all, &order, number)?;
         }
-        match self.pods[0].cluster_version()? {
-            quorate::COMMANDS_VERSION => Ok(()),
-            other => Err(format!("the cluster stays at version {other} without a hold").into()),
-        }
+        await_cluster_version(&*self.pods[0], to)
     }
 
     /// Restarts a replica. One of them crashes, and another one loses its folder.
@@ -128,17 +166,13 @@ impl Fleet {
     }
 
     fn await_roles(&self) -> Outcome {
-        let started = Instant::now();
-        loop {
+        eventually(|| {
             let mut states: Vec<String> = self.pods.iter().map(|pod| pod.state()).collect();
             states.sort();
-            if states == ROLES.map(|role| format!("Ready({role})")) {
-                return Ok(());
-            }
-            if started.elapsed() > TIMEOUT {
+            if states != ROLES.map(|role| format!("Ready({role})")) {
                 return Err(format!("the replicas stay at {states:?}").into());
             }
-            thread::sleep(Duration::from_millis(20));
-        }
+            Ok(())
+        })
     }
 }

@@ -6,6 +6,7 @@
 mod ports;
 mod replicas;
 mod service;
+mod without_volumes;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -17,10 +18,12 @@ use std::time::{Duration, Instant};
 use quorate::error::KvError;
 use quorate_kv_api::protocol::Command;
 
+use service::Release;
+
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The cluster version once all members run the present version.
-const PRESENT_VERSION: u32 = 7;
+const PRESENT_VERSION: u32 = quorate::COMMANDS_VERSION;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -35,6 +38,8 @@ enum Start {
     Second,
     /// 0.1.2.
     Third,
+    /// 0.1.3.
+    Fourth,
 }
 
 /// A member that runs one of the versions.
@@ -43,6 +48,7 @@ enum Node {
     First(v0_1_0::Node),
     Second(v0_1_1::Node),
     Third(v0_1_2::Node),
+    Fourth(v0_1_3::Node),
     Present(quorate::Node),
 }
 
@@ -102,6 +108,7 @@ impl Cluster {
             Start::First => self.open_first(slot),
             Start::Second => self.open_second(slot),
             Start::Third => Ok(Node::Third(open!(v0_1_2, self, slot)?)),
+            Start::Fourth => Ok(Node::Fourth(open!(v0_1_3, self, slot)?)),
         }
     }
 
@@ -123,6 +130,7 @@ impl Cluster {
             Some(Node::First(node)) => node.close().wait()?,
             Some(Node::Second(node)) => node.close().wait()?,
             Some(Node::Third(node)) => node.close().wait()?,
+            Some(Node::Fourth(node)) => node.close().wait()?,
             Some(Node::Present(node)) => node.close().wait()?,
             None => {}
         }
@@ -150,6 +158,7 @@ impl Cluster {
                 Some(Node::First(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Second(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Third(node)) => node.put(key, value).wait().is_ok(),
+                Some(Node::Fourth(node)) => node.put(key, value).wait().is_ok(),
                 Some(Node::Present(node)) => node.put(key, value).wait().is_ok(),
                 None => false,
             };
@@ -207,12 +216,22 @@ fn main() -> Outcome {
     roll(Start::First)?;
     roll(Start::Second)?;
     roll(Start::Third)?;
-    [Start::First, Start::Second, Start::Third].into_iter().try_for_each(start_late)?;
-    replicas::roll()
+    roll(Start::Fourth)?;
+    let releases = [Start::First, Start::Second, Start::Third, Start::Fourth];
+    releases.into_iter().try_for_each(start_late)?;
+    // These mostly wait for their replicas, so they run at once.
+    std::thread::scope(|scope| {
+        let rolls = [
+            scope.spawn(|| replicas::roll(Release::Third)),
+            scope.spawn(|| replicas::roll(Release::Fourth)),
+            scope.spawn(without_volumes::roll),
+        ];
+        rolls.into_iter().try_for_each(|roll| roll.join().map_err(|_| "a roll has panicked")?)
+    })
 }
 
-/// Starts a released bootstrap member after two present ones have used the cluster. Release 0.1.2
-/// takes part. An earlier one stops and names the cause, and takes part once it is updated.
+/// Starts a released bootstrap member after two present ones have used the cluster. From 0.1.2 on
+/// it takes part. An earlier one stops and names the cause, and takes part once it is updated.
 fn start_late(start: Start) -> Outcome {
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::new(start, folder.path().to_owned());
@@ -225,10 +244,12 @@ fn start_late(start: Start) -> Outcome {
         Node::First(node) => format!("{:?}", node.with_timeout(long).get("sum").wait()),
         Node::Second(node) => format!("{:?}", node.with_timeout(long).get("sum").wait()),
         Node::Third(node) => format!("{:?}", node.with_timeout(long).add("sum", 1).wait()),
+        Node::Fourth(node) => format!("{:?}", node.with_timeout(long).add("sum", 1).wait()),
         _ => unreachable!("a release has started"),
     };
     println!("a late member of the version {start:?}: {said}");
-    assert!(said.contains(if start == Start::Third { "Ok(2)" } else { "NewerVersion" }));
+    let takes_part = matches!(start, Start::Third | Start::Fourth);
+    assert!(said.contains(if takes_part { "Ok(2)" } else { "NewerVersion" }));
     *cluster.nodes[2].lock().unwrap() = Some(cluster.open_present(2)?);
     cluster.wait_for_version(PRESENT_VERSION)?;
     check(&cluster)
@@ -243,14 +264,17 @@ fn roll(start: Start) -> Outcome {
     }
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.write());
-        let updated = match start {
+        // On a thread of its own, a failed assertion does not keep the writer running.
+        let updating = scope.spawn(|| match start {
             Start::Earlier => update_earlier(&cluster),
             Start::First => update_first(&cluster),
             Start::Second => update_second(&cluster),
             Start::Third => update_third(&cluster),
-        };
+            Start::Fourth => update_fourth(&cluster),
+        });
+        let updated = updating.join();
         cluster.ends.store(true, Ordering::Relaxed);
-        updated
+        updated.map_err(|_| "the update has panicked")?
     })?;
     check(&cluster)
 }
@@ -367,13 +391,63 @@ fn update_third(cluster: &Cluster) -> Outcome {
     update(1)
 }
 
+/// Version 0.1.3 has the present state format. So only the cluster version keeps it from data whose
+/// rules it does not know.
+fn update_fourth(cluster: &Cluster) -> Outcome {
+    use service::Shop as _;
+    let update = |slot| cluster.replace(slot, || cluster.open_present(slot), "the present version");
+    let order = |slot: usize, name| match &*cluster.nodes[slot].lock().unwrap() {
+        Some(Node::Fourth(node)) => node.client().order(name),
+        Some(Node::Present(node)) => node.client().order(name),
+        _ => unreachable!("the member runs one of the two"),
+    };
+    cluster.wait_until_written(200);
+    (0..2).try_for_each(update)?;
+    cluster.wait_for_version(7)?;
+    for (slot, name, number) in [(2, "old", 1), (0, "old", 1), (0, "new", 2), (2, "new", 2)] {
+        assert_eq!(order(slot, name)?, [number; 2]);
+    }
+    check_later_commands_wait(cluster, 7)?;
+    restore_with_fourth(cluster)?;
+    cluster.replace(1, || cluster.open_start(1), "0.1.3 again")?;
+    (1..3).try_for_each(update)?;
+    cluster.wait_for_version(PRESENT_VERSION)?;
+    for (name, number) in [("old", 1), ("new", 2), ("newest", 3)] {
+        assert_eq!(order(1, name)?, [number; 2]);
+    }
+    let of_backup = restore_with_fourth(cluster).err().ok_or("0.1.3 takes a later backup")?;
+    cluster.close(1)?;
+    let of_folder = cluster.open_start(1).err().ok_or("0.1.3 opens a later folder")?;
+    for (error, cause) in [(of_backup, "newer format"), (of_folder, "NewerVersion")] {
+        println!("0.1.3 is refused: {error}");
+        assert!(format!("{error:?}").contains(cause), "{error:?}");
+    }
+    update(1)
+}
+
+/// Lets 0.1.3 restore and open a backup of the first member, which runs the present version.
+fn restore_with_fourth(cluster: &Cluster) -> Outcome {
+    let mut saved = Vec::new();
+    cluster.present(0, |node| Ok(node.backup(&mut saved)?))?;
+    let folder = tempfile::tempdir()?;
+    let config = v0_1_3::Config::new(folder.path());
+    v0_1_3::backup::restore(&saved[..], &config, &v0_1_3::backup::Restore::default())?;
+    let orders = v0_1_3::Node::open(config)?.with_timeout(service::TIMEOUT).get("orders").wait()?;
+    assert!(orders.is_some(), "the backup lacks the orders");
+    Ok(())
+}
+
 /// Proposes each row of the table of commands that the third member, a released one, does not
 /// support: it has `version`. All must be refused, and that member must go on applying the log.
 fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
     let client = cluster.present(0, |node| Ok(node.client()))?;
     let mut later = Command::of_each_row();
     later.retain(|command| command.since() > version);
-    assert!(!later.is_empty(), "no command is newer than cluster version {version}");
+    // Version 8 changes the rules of existing commands, so it needs no row.
+    assert!(
+        version >= 7 || !later.is_empty(),
+        "no command is newer than cluster version {version}"
+    );
     for command in later {
         let result = client.backend().submit(command.clone(), Duration::from_secs(60)).wait();
         let waits = matches!(result, Err(quorate::Error::Refused(KvError::NotKnownToAll)));
@@ -397,6 +471,9 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
             node.get("after the refusals").wait()?.map(|it| it.mod_revision)
         }
         Some(Node::Third(node)) => node.get("after the refusals").wait()?.map(|it| it.mod_revision),
+        Some(Node::Fourth(node)) => {
+            node.get("after the refusals").wait()?.map(|it| it.mod_revision)
+        }
         _ => return Err("the third member is not a released one".into()),
     };
     assert_eq!(read, Some(written));

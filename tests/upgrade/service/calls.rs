@@ -16,12 +16,13 @@ pub(super) fn start(
     folder: &Path,
     pod: usize,
     all: &[String],
-    adapt: fn(Config) -> Config,
+    adapt: impl FnOnce(Config, Replicas) -> (Config, Replicas),
 ) -> Outcome<Box<dyn Pod>> {
     let config = Config::new(folder).named(format!("shop-{pod}")).at(&all[pod]);
     let config = config.request_timeout(TIMEOUT).over_tcp(Security::shared_secret(MEMBER_SECRET));
     let config = config.remote_clients(RemoteClients::secret(CLIENT_SECRET));
-    Ok(Box::new(Replica::start(adapt(config), Replicas::list(all))?))
+    let (config, replicas) = adapt(config, Replicas::list(all));
+    Ok(Box::new(Replica::start(config, replicas)?))
 }
 
 pub(super) fn connect(addresses: &[String]) -> Outcome<Box<dyn Shop>> {
