@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! . tests/common/build.sh
-//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-10
+//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-11
 //! ```
 //!
 //! `tests/upgrade/run golden tests/golden/format-10` does that with the code of the latest release.

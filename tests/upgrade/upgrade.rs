@@ -418,9 +418,9 @@ fn update_fourth(cluster: &Cluster) -> Outcome {
     let of_backup = restore_with_fourth(cluster).err().ok_or("0.1.3 takes a later backup")?;
     cluster.close(1)?;
     let of_folder = cluster.open_start(1).err().ok_or("0.1.3 opens a later folder")?;
-    for (error, cause) in [(of_backup, "newer format"), (of_folder, "NewerVersion")] {
+    for error in [of_backup, of_folder] {
         println!("0.1.3 is refused: {error}");
-        assert!(format!("{error:?}").contains(cause), "{error:?}");
+        assert!(format!("{error:?}").contains("NewerFormat"), "{error:?}");
     }
     update(1)
 }

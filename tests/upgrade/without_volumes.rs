@@ -68,7 +68,9 @@ impl Deployment {
         self.scale_down(POD_COUNT)?;
         self.start(RELEASED)?;
         eventually(|| match self.newest().state() {
-            state if state.starts_with("Waiting") && state.contains("newer format") => Ok(()),
+            // Damage would make it offer to continue from an older backup.
+            state if state.contains("damaged") => Err(format!("0.1.3 reports {state}").into()),
+            state if state.starts_with("Waiting") && state.contains("format") => Ok(()),
             state => Err(format!("0.1.3 stays at {state} beside a later archive").into()),
         })?;
         println!("0.1.3 is refused: {}", self.newest().state());

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use quorate_kv_api::{AUTH_VERSION, GUARDED_VERSION, NATIVE_VERSION, V2_VERSION};
 use quorate_storage::{Engine, StorageError, WriteBatch};
+use quorate_types::lineage::ERAS_VERSION;
 use quorate_types::{LogIndex, LogPosition, Term};
 
 use crate::tables::codec::{Decoder, Malformed};
@@ -22,7 +23,14 @@ use crate::{META, StoreError};
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
 /// | 10 | receipts and the results of idempotency keys in protobuf; eras |
-pub(crate) const FORMAT: u32 = 10;
+/// | 11 | the same records, under the rules of cluster version 8 |
+///
+/// Each cluster version needs a format of its own. An earlier release then refuses a snapshot or a
+/// backup at its head, and does not take the unknown version in its rows for damage.
+pub(crate) const FORMAT: u32 = 11;
+
+/// The format while some members take a key with another expiry for unchanged.
+const ERAS_FORMAT: u32 = 10;
 
 /// The format while some members keep results in the encoding of release 0.1.2.
 const GUARDED_FORMAT: u32 = 9;
@@ -199,6 +207,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
         NATIVE_VERSION => NATIVE_FORMAT,
         GUARDED_VERSION => GUARDED_FORMAT,
+        ERAS_VERSION => ERAS_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
@@ -253,13 +262,20 @@ mod tests {
     }
 
     #[test]
+    fn each_cluster_version_has_a_higher_format() {
+        for version in 1..quorate_kv_api::COMMANDS_VERSION {
+            assert!(members_format(version) < members_format(version + 1), "after {version}");
+        }
+    }
+
+    #[test]
     fn only_known_formats_are_accepted() {
         for known in 1..=FORMAT {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 11])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 11, supported: 10 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 12])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 12, supported: 11 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

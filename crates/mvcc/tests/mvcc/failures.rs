@@ -71,9 +71,9 @@ fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<St
 
 #[test]
 fn invalid_tables_are_refused() {
-    let newer = open_with(META, "format", &[0, 0, 0, 11]).err();
+    let newer = open_with(META, "format", &[0, 0, 0, 12]).err();
     assert!(
-        matches!(newer, Some(StoreError::NewerFormat { found: 11, supported: 10 })),
+        matches!(newer, Some(StoreError::NewerFormat { found: 12, supported: 11 })),
         "{newer:?}"
     );
     let others = [Table("sessions"), Table("leases")].map(|table| (table, "bad"));
