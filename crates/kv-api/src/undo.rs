@@ -87,6 +87,18 @@ struct UndoneKey {
     outdated: Option<Box<Option<KeyValue>>>,
     /// Whether another revision has changed it between two chosen ones.
     is_interrupted: bool,
+    /// Whether it has gained or lost its time to live since its last chosen change.
+    has_newer_expiry: bool,
+}
+
+/// Whether the current key has gained or lost a time to live, beside two of its earlier versions.
+/// Each field is false unless [`needs_expiry_check`] holds for its version.
+#[derive(Clone, Copy, Debug)]
+pub struct ExpiryChanges {
+    /// Since the version that the chosen revisions have found.
+    pub since_found: bool,
+    /// Since the version that they have left.
+    pub since_left: bool,
 }
 
 impl UndoneKeys {
@@ -117,12 +129,10 @@ impl UndoneKeys {
         Some(DiffQuery { span, from: 0, to: 0 }.continued(self.end.clone()?).span)
     }
 
-    /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first. If `current`
-    /// [equals](is_equal) the key before the step, `has_other_expiry` says whether only one of the
-    /// two has a time to live.
-    pub fn add(&mut self, step: Difference, current: Option<KeyValue>, has_other_expiry: bool) {
+    /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first.
+    pub fn add(&mut self, step: Difference, current: Option<KeyValue>, expiry: ExpiryChanges) {
         if self.end.as_ref().is_none_or(|end| step.key < *end) {
-            self.insert(step, current, has_other_expiry);
+            self.insert(step, current, expiry);
         }
         while self.size > self.size_max
             && self.keys.len() > 1
@@ -133,7 +143,7 @@ impl UndoneKeys {
         }
     }
 
-    fn insert(&mut self, mut step: Difference, current: Option<KeyValue>, has_other_expiry: bool) {
+    fn insert(&mut self, mut step: Difference, current: Option<KeyValue>, expiry: ExpiryChanges) {
         let left = step.before.take();
         let outdated = (content(&left) != content(&current)).then(|| Box::new(left));
         if let Some(known) = self.keys.get_mut(&step.key) {
@@ -141,10 +151,11 @@ impl UndoneKeys {
             known.is_interrupted |= content(expected) != content(&step.after);
             self.size -= known.size(&step.key);
             known.outdated = outdated;
+            known.has_newer_expiry = expiry.since_left;
             self.size += known.size(&step.key);
             return;
         }
-        let differs = !is_equal(&current, &step.after) || has_other_expiry;
+        let differs = content(&current) != content(&step.after) || expiry.since_found;
         // Copied, so that the key does not keep a page in memory.
         step.key = Bytes::copy_from_slice(&step.key);
         step.is_bookkeeping |= current.as_ref().is_some_and(|kv| bookkeeping::is_marked(&kv.value));
@@ -155,7 +166,8 @@ impl UndoneKeys {
         }
         let key = step.key.clone();
         let difference = differs.then_some(step);
-        let undone = UndoneKey { difference, outdated, is_interrupted: false };
+        let has_newer_expiry = expiry.since_left;
+        let undone = UndoneKey { difference, outdated, is_interrupted: false, has_newer_expiry };
         self.size += undone.size(&key);
         self.keys.insert(key, undone);
     }
@@ -163,13 +175,15 @@ impl UndoneKeys {
     /// Returns the differences in key order, each with whether its key is in conflict. The values
     /// in [`Difference::before`] are empty.
     pub fn differences(&self) -> impl Iterator<Item = (&Difference, bool)> {
-        self.keys.values().filter_map(|key| {
-            Some((key.difference.as_ref()?, key.is_interrupted || key.outdated.is_some()))
-        })
+        self.keys.values().filter_map(|key| Some((key.difference.as_ref()?, key.is_in_conflict())))
     }
 }
 
 impl UndoneKey {
+    fn is_in_conflict(&self) -> bool {
+        self.is_interrupted || self.outdated.is_some() || self.has_newer_expiry
+    }
+
     fn size(&self, key: &Bytes) -> u64 {
         let versions = self.difference.iter().map(|it| &it.after).chain(self.outdated.as_deref());
         let values: usize = versions.flatten().map(|kv| kv.key.len() + kv.value.len()).sum();
@@ -187,9 +201,10 @@ pub fn is_restored(difference: &Difference, includes_leased: bool) -> bool {
     }
 }
 
-/// Returns whether two versions of a key have the same value and the same lease.
-pub fn is_equal(one: &Option<KeyValue>, other: &Option<KeyValue>) -> bool {
-    content(one) == content(other)
+/// Returns whether these are two versions of a key that differ at most in their time to live.
+pub fn needs_expiry_check(one: &Option<KeyValue>, other: &Option<KeyValue>) -> bool {
+    let (Some(first), Some(second)) = (one, other) else { return false };
+    first.mod_revision != second.mod_revision && content(one) == content(other)
 }
 
 fn content(kv: &Option<KeyValue>) -> Option<(&Bytes, i64)> {

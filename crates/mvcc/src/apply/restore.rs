@@ -1,7 +1,9 @@
 //! Restores and undos: keys get the values that they had at an earlier revision.
 
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::undo::{ConflictRule, UndoOptions, UndoneKeys, is_equal, is_restored};
+use quorate_kv_api::undo::{
+    ConflictRule, ExpiryChanges, UndoOptions, UndoneKeys, is_restored, needs_expiry_check,
+};
 use quorate_kv_api::{
     Caller, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan,
     KeyValue, KvError, PutRequest, Restored,
@@ -92,16 +94,28 @@ impl Execution<'_, '_> {
                         let header = decode_live(&step.key, &record)?;
                         current = Some(header.key_value(step.key.clone(), &record));
                     }
-                    let has_other_expiry = is_equal(&current, &step.after)
-                        && self.with_diff_rules(|rules| {
-                            rules.has_other_expiry(&*self.changeset, [&current, &step.after])
-                        })?;
-                    undone.add(step, current, has_other_expiry);
+                    let expiry = ExpiryChanges {
+                        since_found: self.has_other_expiry(&current, &step.after)?,
+                        since_left: self.has_other_expiry(&current, &step.before)?,
+                    };
+                    undone.add(step, current, expiry);
                 }
                 rest = page.next.map(|next| query.continued(next));
             }
         }
         Ok(undone)
+    }
+
+    /// Returns whether two versions of a key are equal, except that only one has a time to live.
+    fn has_other_expiry(
+        &self,
+        one: &Option<KeyValue>,
+        other: &Option<KeyValue>,
+    ) -> Result<bool, StoreError> {
+        if !needs_expiry_check(one, other) {
+            return Ok(false);
+        }
+        self.with_diff_rules(|rules| rules.has_other_expiry(&*self.changeset, [one, other]))
     }
 
     /// Calls `visit` with the `first` keys of an undo and all others, and whether they conflict.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::undo::{
-    ConflictRule, RevisionRange, UndoOptions, UndoneKeys, is_equal, is_restored,
+    ConflictRule, ExpiryChanges, RevisionRange, UndoOptions, UndoneKeys, is_restored,
+    needs_expiry_check,
 };
 use quorate_kv_api::{
     DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KvError, RestoreRequest,
@@ -60,8 +61,9 @@ impl Client {
     /// [other keys](Keys). Keys that those revisions have not changed stay as they are.
     ///
     /// Each key gets the value that it had before the first of these changes. It is *in conflict*
-    /// if it no longer has the value that they left it with. A key that already has its earlier
-    /// value is neither touched nor in conflict. Otherwise the rules of [`Self::restore`] hold.
+    /// if it no longer has the value that they left it with, or has gained or lost a time to live
+    /// since. A key that already has its earlier value is neither touched nor in conflict.
+    /// Otherwise the rules of [`Self::restore`] hold.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -177,9 +179,15 @@ impl Undo {
                     let reads: Vec<_> = steps.iter().map(read).collect();
                     for (step, current) in steps.iter().zip(reads) {
                         let current = current.await?;
-                        let has_other_expiry = is_equal(&current, &step.after)
+                        let since_found = needs_expiry_check(&current, &step.after)
                             && self.has_other_expiry(step, now, range.after).await?;
-                        undone.add(step.clone(), current, has_other_expiry);
+                        let since_left = needs_expiry_check(&current, &step.before)
+                            && self.has_other_expiry(step, now, range.last).await?;
+                        undone.add(
+                            step.clone(),
+                            current,
+                            ExpiryChanges { since_found, since_left },
+                        );
                     }
                 }
                 rest = page.next.map(|next| query.continued(next));
@@ -194,7 +202,7 @@ impl Undo {
 
     /// Returns whether a key with equal values at two revisions has a time to live at only one.
     async fn has_other_expiry(&self, step: &Difference, from: i64, to: i64) -> Result<bool, Error> {
-        if step.after.is_none() || !self.client.features().await?.has(Feature::ExpiryComparison) {
+        if !self.client.features().await?.has(Feature::ExpiryComparison) {
             return Ok(false);
         }
         let mut rest = Some(DiffQuery { span: KeySpan::Key(step.key.clone()), from, to });

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use quorate::error::KvError;
 use quorate::history::Keys;
 use quorate::typed::Indexed;
 use quorate::{COMMANDS_VERSION, Client, Config, Error, KeyValue, MemoryData, Node, Range, put};
 
-use super::{RESPONDS, eventually, open};
+use super::{RESPONDS, eventually, open, refusal};
 
 const BRIEF: Duration = Duration::from_secs(2);
 
@@ -93,5 +94,23 @@ fn a_restore_and_an_undo_make_an_equal_value_permanent_again() -> Result<(), Err
     assert_eq!(node.diff("c", first, third).count(), 1);
     outlast(&node);
     assert_eq!(node.range(Range::all()).wait()?.count, 3);
+    Ok(())
+}
+
+#[test]
+fn an_undo_conflicts_with_a_later_put_that_only_changes_the_expiry() -> Result<(), Error> {
+    let node = open();
+    let long = Duration::from_secs(3_600);
+    let first = node.put_with_ttl("confirmed", "1", long).wait()?.header.revision;
+    node.put("expiring", "1").wait()?;
+    let last = node.put("repeated", "1").wait()?.header.revision;
+    node.put("confirmed", "1").wait()?;
+    node.put_with_ttl("expiring", "1", long).wait()?;
+    node.put("repeated", "1").wait()?;
+    let undo = node.undo(Keys::all(), first..=last);
+    assert_eq!(undo.plan().wait()?.conflicts, ["confirmed", "expiring"]);
+    let refused = refusal(undo.commit().wait());
+    assert_eq!(refused, KvError::UndoConflict { key: b"confirmed".to_vec(), count: 2 });
+    assert_eq!(undo.skip_conflicts().commit().wait()?.deleted, 1);
     Ok(())
 }

@@ -57,13 +57,15 @@ impl Model {
                 continue;
             }
             count += 1;
+            let is_as_left = !self.differs(&now, &chain[chain.len() - 1]);
             chain.push(now.clone());
             let was_marked = self.is_bookkeeping(&key, [&chain[0], &chain[1]], self.moments().last);
             let versions = (key, now, chain[0].clone());
             if was_marked || !self.restores(request, &versions) {
                 continue;
             }
-            let is_unbroken = chain[1..].chunks(2).all(|it| content(&it[0]) == content(&it[1]));
+            let is_unbroken =
+                is_as_left && chain[1..].chunks(2).all(|it| content(&it[0]) == content(&it[1]));
             let is_named = undo.overwritten.contains(&versions.0);
             match is_unbroken || is_named || undo.conflicts() == ConflictRule::Overwrite {
                 true => wanted.push(versions),
