@@ -45,8 +45,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     ///
     /// # Errors
     ///
-    /// [`RecipeError::InvalidSetting`] if another handle builds it again meanwhile, and the errors
-    /// of [`Txn::commit`].
+    /// - [`RecipeError::InvalidSetting`] if another handle builds it again meanwhile.
+    /// - [`KvError::NoSpace`] in a full store, if a unique form would stay. Repeat the call later.
+    /// - The errors of [`Txn::commit`].
     pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
         let indexed = self.clone();
         let name = name.to_owned();
@@ -128,8 +129,11 @@ impl IndexRemoval {
             deletions.fold(guarded(client, &guards), Txn::then)
         };
         if let Some(successor) = &self.successor {
-            let noted = rest().then(flagging(successor.keys.flag(SUCCESSOR)));
-            if let Some(response) = if_room(noted.commit().await)? {
+            let noted = rest().then(flagging(successor.keys.flag(SUCCESSOR))).commit().await;
+            // Without the flag, a repeated call drops the successor. Its next build repairs that,
+            // but would come too late for the duplicates that a unique index must refuse.
+            let noted = if successor.keys.is_unique { Some(noted?) } else { if_room(noted)? };
+            if let Some(response) = noted {
                 return Ok(response.succeeded);
             }
         }

@@ -4,11 +4,13 @@
 
 use std::time::Duration;
 
+use quorate::api::AlarmType;
+use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
 use quorate::typed::{Indexed, PageQuery};
 use quorate::{Client, Range};
 
-use super::{RESPONDS, open};
+use super::{RESPONDS, open, refusal};
 
 /// More values than one step of a build or a removal takes.
 const COUNT: i64 = 300;
@@ -78,6 +80,22 @@ fn a_forgotten_form_can_be_dropped_at_the_limit_of_its_prefix() {
         live.drop_index("mail").wait().unwrap();
         assert_eq!(count(&node, Range::prefix("app/by/mail")), COUNT);
         assert_eq!(count(&node, Range::prefix("app/by/%index/marks/")), 0);
+    }
+}
+
+#[test]
+fn a_removal_in_a_full_store_never_costs_the_unique_form() {
+    let node = open();
+    let live = change_form(&node, "index", "unique");
+    node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
+    for _ in 0..2 {
+        assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);
+    }
+    node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
+    for _ in 0..2 {
+        live.drop_index("mail").wait().unwrap();
+        assert_eq!(count(&node, Range::prefix("app/by/mail")), COUNT);
+        assert_eq!(live.put("copy", &"299@".to_owned()).wait().unwrap_err().http_status(), 409);
     }
 }
 
