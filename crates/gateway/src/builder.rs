@@ -320,12 +320,27 @@ impl Routers {
     }
 }
 
-/// Returns the largest size of a client's message: the configured one, or else enough for every
-/// request that the member accepts.
+/// Returns the largest size of a client's message. Unless the setting is below its default, that is
+/// enough for every request that the member accepts.
 fn message_size_max(limits: &ClientLimits, request_bytes_max: u32) -> usize {
     let mut size = limits.message_size_max.bytes();
-    if limits.message_size_max == ClientLimits::default().message_size_max {
+    if limits.message_size_max >= ClientLimits::default().message_size_max {
         size = size.max(u64::from(request_bytes_max) + ByteSize::kib(512).bytes());
     }
     usize::try_from(size).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_size_above_the_default_lowers_nothing() {
+        let effective = |mib| {
+            let limits =
+                ClientLimits { message_size_max: ByteSize::mib(mib), ..Default::default() };
+            message_size_max(&limits, 8 << 20) >> 10
+        };
+        assert_eq!([1, 2, 3, 9].map(effective), [1_024, 8_704, 8_704, 9_216]);
+    }
 }

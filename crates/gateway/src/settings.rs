@@ -36,8 +36,8 @@ pub struct ClientLimits {
     /// keys. Default 100,000.
     pub watches_max: u32,
     /// The largest size of a client's message. Default 2 MiB, as in etcd: the default of
-    /// [`Limits::request_bytes_max`](quorate::settings::Limits::request_bytes_max) plus 512 KiB. At
-    /// its default, it grows with that limit.
+    /// [`Limits::request_bytes_max`](quorate::settings::Limits::request_bytes_max) plus 512 KiB.
+    /// Unless it is below its default, it grows with that limit.
     pub message_size_max: ByteSize,
     /// The timeout for the TLS handshake, and for the first bytes after it. Default 20 s.
     pub handshake_timeout: Duration,
