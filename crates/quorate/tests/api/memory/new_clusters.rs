@@ -54,6 +54,10 @@ fn a_held_version_is_no_reason_to_wait_again() {
     store_rows(&node);
     let reads = || node.metrics().work.reads.count();
     let before = reads();
-    node.transact(async |tx| Ok::<_, Error>(tx.write(put("k", "")))).wait().unwrap();
+    let writing = node.transact(async |tx| {
+        tx.write(put("k", ""));
+        Ok::<_, Error>(())
+    });
+    writing.wait().unwrap();
     assert_eq!(reads(), before);
 }

@@ -51,7 +51,8 @@ fn a_transaction_that_misses_its_requirement_counts_too() {
     let fenced = async |_| {
         let fenced = db.transact(async |tx| {
             tx.require(version("lock").greater(0));
-            Ok::<_, Error>(tx.write(put("k", "")))
+            tx.write(put("k", ""));
+            Ok::<_, Error>(())
         });
         fenced.await.unwrap_err()
     };
@@ -86,7 +87,8 @@ fn a_transaction_that_reads_many_keys_gets_its_turn() {
                 tx.read(key(number)).await?;
             }
             db.after(Duration::from_millis(50)).await?;
-            Ok::<_, Error>(tx.write(put("report", "")))
+            tx.write(put("report", ""));
+            Ok::<_, Error>(())
         });
         report.await.inspect_err(|_| is_done.set(true)).unwrap();
         is_done.set(true);
