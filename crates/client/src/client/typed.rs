@@ -13,7 +13,9 @@ mod page;
 mod query;
 mod removal;
 mod status;
+mod storing;
 mod term;
+mod untyped;
 
 use std::marker::PhantomData;
 use std::sync::Arc;

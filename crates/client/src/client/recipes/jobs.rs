@@ -89,17 +89,7 @@ pub struct JobCounts {
 impl Jobs {
     /// Returns the queue with this name, whose payloads are bytes. Nothing is sent yet.
     pub fn new(client: &Client, name: impl Into<String>) -> Self {
-        let folder = Bytes::from(name.into() + "/");
-        let queue = JobQueue {
-            client: client.clone(),
-            pool: client.local.shared(ScopedKey::new(client, folder.clone())),
-            folder,
-            visibility_timeout: Duration::from_secs(30),
-            attempts_max: 10,
-            backoff: (Duration::from_secs(1), Duration::from_secs(600)),
-            decode_timeout: Duration::from_secs(3_600),
-            keep_dead: None,
-        };
+        let queue = JobQueue::new(client, name.into());
         Self { queue, encode: |payload| Ok(payload.clone()), decode: Ok }
     }
 }
@@ -221,6 +211,20 @@ impl JobCounts {
 }
 
 impl JobQueue {
+    fn new(client: &Client, name: String) -> Self {
+        let folder = Bytes::from(name + "/");
+        Self {
+            client: client.clone(),
+            pool: client.local.shared(ScopedKey::new(client, folder.clone())),
+            folder,
+            visibility_timeout: Duration::from_secs(30),
+            attempts_max: 10,
+            backoff: (Duration::from_secs(1), Duration::from_secs(600)),
+            decode_timeout: Duration::from_secs(3_600),
+            keep_dead: None,
+        }
+    }
+
     fn key(&self, kind: &str, id: &str) -> Bytes {
         jobs::key(&self.folder, kind, id.as_bytes())
     }

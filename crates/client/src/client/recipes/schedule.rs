@@ -155,7 +155,7 @@ impl Schedule {
     /// # Ok(()) }
     /// ```
     pub fn runner(&self) -> Runner<Tick> {
-        Runner::new(&self.client, self.clone())
+        Runner::new(&self.client, Arc::new(self.clone()))
     }
 
     /// Runs each tick that this caller claims as a [runner](Self::runner) does, but never drops a

@@ -15,13 +15,17 @@ mod lane;
 mod nesting;
 #[cfg(feature = "serde")]
 mod once;
+mod owned;
 mod request;
+#[cfg(feature = "serde")]
+mod result_slot;
 mod sequence;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
 #[cfg(feature = "serde")]
 pub(crate) use self::draft::TxnDraft;
 pub use self::handle::AsyncTransaction;
+use self::owned::OwnedTransaction;
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
@@ -76,11 +80,12 @@ impl Client {
         E: From<Error>,
         F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
     {
-        let mut tx = AsyncTransaction::new(self, ATTEMPTS_MAX);
+        let mut tx = OwnedTransaction::new(self, ATTEMPTS_MAX);
         LazyCall::new(self, async move {
             loop {
                 tx.begin().await?;
-                let Some(result) = nesting::run(tx.interruption(), body.clone()(&mut tx)).await
+                let interruption = tx.get().interruption();
+                let Some(result) = nesting::run(interruption, body.clone()(tx.get_mut())).await
                 else {
                     continue;
                 };

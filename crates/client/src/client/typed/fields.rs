@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::merge::RoundTrip;
-use super::collection::expiring;
 use super::json::JsonNode;
+use super::storing::expiring;
 use super::{Json, Malformed, Typed, malformed};
 use crate::client::backend::TaskKind;
 use crate::client::error::Error;
@@ -25,7 +25,8 @@ use crate::client::recipes::AsyncTransaction;
 use crate::client::{Client, IN_KIND};
 
 #[derive(Clone, Default)]
-pub(super) struct FieldRules {
+#[doc(hidden)]
+pub struct FieldRules {
     conversions: Vec<Arc<Conversion>>,
     /// Present if unknown fields are kept.
     round_trip: Option<RoundTrip>,
@@ -67,6 +68,12 @@ impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
     pub fn convert(mut self, step: impl Fn(&mut Value) + Send + Sync + 'static) -> Self {
         self.fields.conversions.push(Arc::new(step));
         self
+    }
+}
+
+impl std::fmt::Debug for FieldRules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FieldRules").finish_non_exhaustive()
     }
 }
 

@@ -22,9 +22,8 @@ use crate::client::Client;
 /// The terms of one value as they stand in keys, each with its form for messages.
 pub(super) type ValueTerms = BTreeMap<Vec<u8>, String>;
 
-/// The declaration of an index. Applications must not use it.
-#[doc(hidden)]
-pub struct Index<T> {
+/// The declaration of an index.
+pub(super) struct Index<T> {
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<dyn Fn(&T) -> ValueTerms + Send + Sync>,
 }
@@ -47,7 +46,8 @@ pub(super) struct IndexKeys {
 
 /// An index with what it takes to read and to build it.
 #[derive(Clone)]
-pub(super) struct OpenIndex {
+#[doc(hidden)]
+pub struct OpenIndex {
     pub(super) client: Client,
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<TermDecoder>,
@@ -114,6 +114,18 @@ impl IndexKeys {
     }
 }
 
+/// Returns the terms of a value in an index that is not sorted.
+pub(super) fn plain_terms(text: Option<String>) -> ValueTerms {
+    let mut terms = ValueTerms::new();
+    terms.extend(text.map(|text| (plain_term(&text), text)));
+    terms
+}
+
+/// Returns the terms of a value in a sorted index. A generic caller would compile the map again.
+pub(super) fn sorted_terms(terms: Vec<(Vec<u8>, String)>) -> ValueTerms {
+    ValueTerms::from_iter(terms)
+}
+
 impl OpenIndex {
     /// Returns whether a value has a term. One that cannot be decoded may, for another version.
     pub(super) fn may_have(&self, value: Option<&Bytes>, term: &[u8]) -> bool {
@@ -143,5 +155,11 @@ impl<T> Clone for Index<T> {
 impl<T> std::fmt::Debug for Index<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Index").field(&self.keys.layout.entries).finish()
+    }
+}
+
+impl std::fmt::Debug for OpenIndex {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("OpenIndex").field(&self.keys.layout.entries).finish()
     }
 }

@@ -6,13 +6,17 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::index::{Index, IndexKeys, plain_term};
+use super::index::{Index, IndexKeys, plain_terms, sorted_terms};
+use super::storing::{remove_alone, store_alone};
 use super::term::{IndexTerm as _, IndexTerms, bytes_of};
+use super::untyped::UntypedCollection;
 use super::{Collection, Encoding, Entry, Json, Page, PageQuery, Typed};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
-use crate::client::recipes::{AsyncTransaction, RecipeError};
+#[cfg(doc)]
+use crate::client::recipes::AsyncTransaction;
+use crate::client::recipes::RecipeError;
 
 /// Typed values that can also be found by *terms*, which functions derive from them. Each write
 /// changes the value and its entries in the indexes in one transaction.
@@ -128,9 +132,7 @@ impl<T, E> Indexed<T, E> {
         term: impl Fn(&T) -> R + Send + Sync + 'static,
     ) -> Self {
         let keys = Arc::new(IndexKeys::new(self.prefixes(), name, is_unique, ""));
-        let terms = move |value: &T| {
-            term(value).into().into_iter().map(|it| (plain_term(&it), it)).collect()
-        };
+        let terms = move |value: &T| plain_terms(term(value).into());
         self.with(Index { keys, terms: Arc::new(terms) })
     }
 
@@ -149,7 +151,8 @@ impl<T, E> Indexed<T, E> {
                     String::new()
                 }
             };
-            terms(value).into_terms().iter().map(|it| (bytes_of(it), shown(it))).collect()
+            let terms = terms(value).into_terms();
+            sorted_terms(terms.iter().map(|term| (bytes_of(term), shown(term))).collect())
         };
         self.with(Index { keys, terms: Arc::new(terms) })
     }
@@ -209,12 +212,7 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     }
 
     fn store(&self, name: &str, value: &T, ttl: Option<Duration>) -> LazyRequest<i64> {
-        let request = self.values.encode(name, value);
-        let indexed = self.clone();
-        let put = self.values.client.transact(async move |tx: &mut AsyncTransaction| {
-            tx.store(&indexed, request?, ttl).await
-        });
-        LazyRequest::new(self.values.client.runtime(), async { Ok(put.await?.revision) })
+        store_alone(Arc::new(self.clone()), self.values.encode(name, value), ttl)
     }
 
     /// Deletes a value in a transaction of its own. Returns whether it existed.
@@ -223,13 +221,7 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     ///
     /// As [`Client::transact`](crate::Client::transact).
     pub fn delete(&self, name: &str) -> LazyRequest<bool> {
-        let indexed = self.clone();
-        let name = name.to_owned();
-        let delete = self.values.client.transact(async move |tx| {
-            let existed = tx.read(indexed.values.key(&name)).await?.is_some();
-            tx.delete(&indexed, &name).await.map(|()| existed)
-        });
-        LazyRequest::new(self.values.client.runtime(), async { Ok(delete.await?.value) })
+        remove_alone(Arc::new(self.clone()), self.values.key(name).into())
     }
 }
 
@@ -241,8 +233,8 @@ impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Inde
         &self.values
     }
 
-    fn indexes(&self) -> &[Index<T>] {
-        &self.indexes
+    fn untyped(&self) -> &dyn UntypedCollection {
+        self
     }
 }
 

@@ -1,20 +1,20 @@
 //! Finds values by their terms.
 
 mod candidates;
+mod search;
 mod span;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use futures_util::future::try_join_all;
+use quorate_kv_api::KeyValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::candidates::CandidateMerge;
+use self::search::TermSearch;
 pub(super) use self::span::TermSpan;
 use self::span::{ResultOrder, ResultPosition};
-use super::index::Index;
 use super::index::view::READS_AT_ONCE;
+use super::index::{Index, ValueTerms};
 use super::{Encoding, Entry, Indexed, Page, PageQuery, TermRange, Typed};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
@@ -99,9 +99,25 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
         order: ResultOrder,
         query: PageQuery,
     ) -> LazyRequest<Page<T>> {
-        let values = self.values.clone();
-        LazyRequest::new(values.client.runtime(), async move {
-            selection?.page(&values, order, query).await
+        let client = &self.values.client;
+        let reader = self.values.reader();
+        let opened = selection.map(|TermSelection { index, span }| {
+            (TermSearch { index: index.open(&self.values, client), span }, index.terms)
+        });
+        LazyRequest::new(client.runtime(), async move {
+            let (search, terms_of) = opened?;
+            let mut entries = Vec::new();
+            let mut take = |stored: KeyValue, is_wanted: &dyn Fn(ValueTerms) -> bool| {
+                let entry: Entry<T> = reader.read(stored)?;
+                let is_taken = is_wanted(terms_of(&entry.value));
+                if is_taken {
+                    entries.push(entry);
+                }
+                Ok(is_taken)
+            };
+            let Page { revision, next, malformed, .. } =
+                search.page(order, query, &mut take).await?;
+            Ok(Page { entries, revision, next, malformed })
         })
     }
 }
@@ -155,76 +171,22 @@ struct TermSelection<T> {
 }
 
 impl<T: DeserializeOwned + 'static> TermSelection<T> {
-    async fn page<E: Encoding>(
-        &self,
-        values: &Typed<T, E>,
-        order: ResultOrder,
-        query: PageQuery,
-    ) -> Result<Page<T>, Error> {
-        let mut last =
-            query.after.as_deref().map(|it| order.position(&self.span, it)).transpose()?;
-        let limit = if query.limit == 0 { usize::MAX } else { query.limit as usize };
-        let keys = &self.index.keys;
-        let index = self.index.open(values, &values.client);
-        let (view, state, coverage) = if query.revision > 0 {
-            let (view, state) = index.state(query.revision).await?;
-            let coverage = match index.coverage(&view, &state).await? {
-                Some(coverage) => coverage,
-                None => index.scanned(&view, &self.span).await?,
-            };
-            (view, state, coverage)
-        } else {
-            index.covered(values.client.timeout).await?
-        };
-        let mut candidates =
-            CandidateMerge::new(keys, (&state, &coverage), &self.span, last.clone(), limit);
-        let mut page = Page::at(view.revision);
-        if last.is_none() {
-            page.malformed.extend(coverage.values.into_iter().filter_map(|it| it.terms.err()));
-        }
-        let reader = values.reader();
-        while page.entries.len() < limit {
-            let found =
-                candidates.take(&view, READS_AT_ONCE.min(limit - page.entries.len())).await?;
-            if found.is_empty() {
-                break;
-            }
-            let stored = found.iter().map(|it| keys.value(&it.name)).collect();
-            for (kv, position) in view.map(stored, |kv| kv).await?.into_iter().zip(found) {
-                // An entry may be outdated.
-                let is_here = |it: &Entry<T>| self.position(it).as_ref() == Some(&position);
-                if let Some(read) =
-                    kv.map(|kv| reader.read(kv)).filter(|it| it.as_ref().map_or(true, is_here))
-                {
-                    page.add(read, reader.prefix, query.skips_malformed)?;
-                }
-                last = Some(position);
-            }
-        }
-        page.malformed.sort_by(|one, other| one.name.cmp(&other.name));
-        page.malformed.dedup();
-        if !candidates.take(&view, 1).await?.is_empty() {
-            page.next = last.map(|last| query.after(order.cursor(&last)).revision(view.revision));
-        }
-        Ok(page)
-    }
-
     async fn all<E: Encoding>(
         &self,
         values: &Typed<T, E>,
         tx: &AsyncTransaction,
     ) -> Result<Vec<(String, T)>, Error> {
         tx.client.check_same_namespace(&values.client)?;
-        let names = self.index.open(values, &tx.client).candidates(tx, &self.span).await?;
-        let keys: Vec<Bytes> = names.iter().map(|name| self.index.keys.value(name)).collect();
+        let index = self.index.open(values, &tx.client);
+        let keys = search::candidate_keys(tx, &index, &self.span).await?;
         let reader = values.reader();
         let mut found = BTreeMap::new();
         for keys in keys.chunks(READS_AT_ONCE) {
-            let reads: Vec<_> = keys.iter().map(|key| tx.read_uncounted(key.clone())).collect();
-            for (value, key) in try_join_all(reads).await?.into_iter().zip(keys) {
-                let Some(value) = value else { continue };
-                let entry = reader.read(tx.as_read(key.clone(), value))?;
-                found.extend(self.position(&entry).map(|it| (it, (entry.name, entry.value))));
+            for stored in search::read_existing(tx, keys).await? {
+                let entry = reader.read(stored)?;
+                if let Some(position) = self.position(&entry) {
+                    found.insert(position, (entry.name, entry.value));
+                }
             }
         }
         Ok(found.into_values().collect())

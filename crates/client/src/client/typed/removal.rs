@@ -13,6 +13,7 @@ use super::index::filling::flagging;
 use super::index::state::SUCCESSOR;
 use super::index::view::rest_of;
 use super::index::{IndexKeys, OpenIndex};
+use super::status::IndexSet;
 use super::{Encoding, Indexed};
 use crate::client::Client;
 use crate::client::error::Error;
@@ -49,15 +50,19 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// - [`KvError::NoSpace`] in a full store, if a unique form would stay. Repeat the call later.
     /// - The errors of [`Txn::commit`].
     pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
-        let indexed = self.clone();
-        let name = name.to_owned();
-        LazyRequest::new(self.values.client.runtime(), async move {
-            let removal = indexed.plan_removal(&name).await?;
-            if removal.carry_out(&indexed.values.client).await? {
+        self.index_set().remove(name.to_owned())
+    }
+}
+
+impl IndexSet {
+    fn remove(self, name: String) -> LazyRequest<()> {
+        LazyRequest::new(self.client.runtime(), async move {
+            let removal = self.plan_removal(&name).await?;
+            if removal.carry_out(&self.client).await? {
                 return Ok(());
             }
             // Another process may have completed the same removal.
-            let stored = indexed.stored_indexes().await?;
+            let stored = self.stored().await?;
             if removal.forms.keys().any(|record| stored.contains_key(record)) {
                 return Err(RecipeError::invalid(
                     "index to drop",
@@ -70,19 +75,17 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
 
     /// Chooses the forms of a name that go.
     async fn plan_removal(&self, name: &str) -> Result<IndexRemoval, Error> {
-        let client = &self.values.client;
-        let mut forms = self.stored_indexes().await?;
+        let mut forms = self.stored().await?;
         forms.retain(|_, keys| keys.name == name);
         // An index of release 0.1.2 has one of these forms, and no record.
         let [plain, unique] = [false, true].map(|it| IndexKeys::new(self.prefixes(), name, it, ""));
         let mut successor = None;
-        if let Ok(declared) = self.named(name) {
-            let declared = declared.open(&self.values, client);
+        if let Some(declared) = self.declared.iter().find(|index| index.keys.name == name) {
             let (view, state) = declared.state(0).await?;
             let has_other_form = forms.keys().any(|record| *record != declared.keys.record)
                 || declared.has_foreign_entries(&view, &plain).await?;
             if has_other_form {
-                successor = Some(declared);
+                successor = Some(declared.clone());
             } else if state.is_successor {
                 // This call repeats one that has dropped the other form.
                 return Ok(IndexRemoval { forms: BTreeMap::new(), successor: None });

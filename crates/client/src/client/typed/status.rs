@@ -8,7 +8,9 @@ use serde::de::DeserializeOwned;
 
 use super::index::coverage::MARKS_MAX;
 use super::index::{IndexKeys, OpenIndex};
+use super::untyped::UntypedCollection;
 use super::{Encoding, Indexed, MalformedValue};
+use crate::client::Client;
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
@@ -55,15 +57,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// [`RecipeError::IndexNotReady`] if the store refuses a build or more than 1,000 values cannot
     /// be decoded, and the [errors of every request](crate::Client#errors) that are not retryable.
     pub fn ready(&self) -> LazyRequest<()> {
-        let indexes = self.open_all();
-        LazyRequest::new(self.values.client.runtime(), async move {
-            for index in &indexes {
-                while !index.is_ready().await? {
-                    index.client.after(RETRY_INTERVAL).await?;
-                }
-            }
-            Ok(())
-        })
+        self.index_set().ready()
     }
 
     /// Reads the states of the indexes of this handle, and names the further ones in the store.
@@ -80,21 +74,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn index_status(&self) -> LazyRequest<Vec<IndexStatus>> {
-        let indexed = self.clone();
-        LazyRequest::new(self.values.client.runtime(), async move {
-            let mut stored = indexed.stored_indexes().await?;
-            let mut all = Vec::new();
-            for index in indexed.open_all() {
-                stored.remove(&index.keys.record);
-                all.push(index.status().await?);
-            }
-            all.extend(
-                stored
-                    .into_values()
-                    .map(|it| IndexStatus { name: it.name, ..IndexStatus::default() }),
-            );
-            Ok(all)
-        })
+        self.index_set().status()
     }
 
     /// Compares all indexes with the values now, at full speed, and corrects them. That is needed
@@ -107,37 +87,88 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// [`Error::Malformed`] for the first value that cannot be decoded. The errors of
     /// [`Txn::commit`](crate::Txn::commit).
     pub fn reindex(&self) -> LazyRequest<()> {
-        let indexes = self.open_all();
-        LazyRequest::new(self.values.client.runtime(), async move {
-            let mut result = Ok(());
-            for index in &indexes {
-                index.rebuild().await?;
-                let status = index.status().await?;
-                if let Some(DuplicateTerm { term, owner, .. }) =
-                    status.duplicates.into_iter().next()
-                {
-                    result =
-                        result.and(Err(
-                            RecipeError::NotUnique { index: status.name, term, owner }.into()
-                        ));
-                } else if let Some(it) = status.malformed.into_iter().next() {
-                    result = result.and(Err(it.into_error(&index.keys.layout.values)));
-                }
-            }
-            result
-        })
+        self.index_set().rebuild()
+    }
+
+    pub(super) fn index_set(&self) -> IndexSet {
+        IndexSet::of(self, &self.prefix)
+    }
+}
+
+/// The indexes that a handle declares.
+pub(super) struct IndexSet {
+    pub(super) client: Client,
+    pub(super) declared: Vec<OpenIndex>,
+    values_prefix: String,
+    prefix: String,
+}
+
+impl IndexSet {
+    fn of(collection: &dyn UntypedCollection, prefix: &str) -> Self {
+        let client = collection.client();
+        let open = |position| collection.open_index(position, client);
+        Self {
+            client: client.clone(),
+            declared: (0..collection.index_count()).map(open).collect(),
+            values_prefix: collection.prefix().to_owned(),
+            prefix: prefix.to_owned(),
+        }
+    }
+
+    pub(super) fn prefixes(&self) -> [&str; 2] {
+        [&self.values_prefix, &self.prefix]
     }
 
     /// Reads the indexes that have a state, by their records.
-    pub(super) async fn stored_indexes(&self) -> Result<BTreeMap<Bytes, IndexKeys>, Error> {
-        let stored =
-            self.values.client.list(Range::prefix(IndexKeys::states(&self.prefix))).await?;
+    pub(super) async fn stored(&self) -> Result<BTreeMap<Bytes, IndexKeys>, Error> {
+        let stored = self.client.list(Range::prefix(IndexKeys::states(&self.prefix))).await?;
         let all = stored.iter().filter_map(|kv| IndexKeys::of_state(self.prefixes(), &kv.key));
         Ok(all.map(|keys| (keys.record.clone(), keys)).collect())
     }
 
-    fn open_all(&self) -> Vec<OpenIndex> {
-        self.indexes.iter().map(|index| index.open(&self.values, &self.values.client)).collect()
+    fn ready(self) -> LazyRequest<()> {
+        LazyRequest::new(self.client.runtime(), async move {
+            for index in &self.declared {
+                while !index.is_ready().await? {
+                    index.client.after(RETRY_INTERVAL).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn status(self) -> LazyRequest<Vec<IndexStatus>> {
+        LazyRequest::new(self.client.runtime(), async move {
+            let mut forgotten = self.stored().await?;
+            let mut all = Vec::new();
+            for index in &self.declared {
+                forgotten.remove(&index.keys.record);
+                all.push(index.status().await?);
+            }
+            for keys in forgotten.into_values() {
+                all.push(IndexStatus { name: keys.name, ..IndexStatus::default() });
+            }
+            Ok(all)
+        })
+    }
+
+    /// Rebuilds all indexes, and then returns the first fault that one of them has.
+    fn rebuild(self) -> LazyRequest<()> {
+        LazyRequest::new(self.client.runtime(), async move {
+            let mut first_fault = None;
+            for index in &self.declared {
+                index.rebuild().await?;
+                let status = index.status().await?;
+                if let Some(duplicate) = status.duplicates.into_iter().next() {
+                    let DuplicateTerm { term, owner, .. } = duplicate;
+                    let fault = RecipeError::NotUnique { index: status.name, term, owner };
+                    first_fault.get_or_insert(fault.into());
+                } else if let Some(value) = status.malformed.into_iter().next() {
+                    first_fault.get_or_insert(value.into_error(&index.keys.layout.values));
+                }
+            }
+            first_fault.map_or(Ok(()), Err)
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, READY};
 use quorate_kv_api::{KeyValue, OpResponse, TxnResponse};
@@ -30,6 +31,7 @@ use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::limit::TimeLimit;
 use crate::client::recipes::making::{CreationWait, TakeBack};
 use crate::client::recipes::runner::attempt::RunContext;
+use crate::client::recipes::runner::{AnyItem, item_of};
 use crate::client::request::Range;
 use crate::client::wait_line::WaitLine;
 use crate::client::watch::Watch;
@@ -105,7 +107,8 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     /// a setting, and the [errors of every request](crate::Client#errors). After an unknown
     /// outcome, a job may have lost an attempt, and returns after its visibility timeout.
     pub fn claim(&self) -> LazyRequest<Job<T>> {
-        self.claim_by_hand(None).then(|job| Ok(job.expect("there is no time limit")))
+        let claim = self.source().claim_by_hand(None);
+        claim.then(|job| Ok(item_of(job.expect("there is no time limit"))))
     }
 
     /// Claims a job, or returns `None` if there is none within `timeout`, which may be zero.
@@ -114,13 +117,51 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     ///
     /// As [`Self::claim`].
     pub fn claim_timeout(&self, timeout: Duration) -> LazyRequest<Option<Job<T>>> {
-        self.claim_by_hand(Some(timeout))
+        self.source().claim_by_hand(Some(timeout)).then(|job| Ok(job.map(item_of)))
     }
 
-    fn claim_by_hand(&self, timeout: Option<Duration>) -> LazyRequest<Option<Job<T>>> {
-        let jobs = self.clone();
+    pub(super) fn source(&self) -> JobSource {
+        JobSource { queue: self.queue.clone(), decoder: Arc::new(self.decode) }
+    }
+}
+
+/// The jobs of a queue, whatever the type of their payloads.
+#[derive(Clone)]
+pub(super) struct JobSource {
+    pub(super) queue: JobQueue,
+    decoder: Arc<dyn JobDecoder>,
+}
+
+/// The part of a claim that knows that type.
+trait JobDecoder: Send + Sync {
+    fn can_decode(&self, payload: Bytes) -> bool;
+
+    /// Returns a [`Job`].
+    fn job(&self, claim: &Arc<JobClaim>, payload: Bytes) -> Result<AnyItem, PayloadError>;
+}
+
+impl<T: Send + 'static> JobDecoder for Decoder<T> {
+    fn can_decode(&self, payload: Bytes) -> bool {
+        self(payload).is_ok()
+    }
+
+    fn job(&self, claim: &Arc<JobClaim>, payload: Bytes) -> Result<AnyItem, PayloadError> {
+        Ok(Box::new(Job { payload: self(payload)?, claim: claim.clone() }))
+    }
+}
+
+/// The result of a claim.
+pub(super) struct ClaimedJob {
+    pub(super) job: AnyItem,
+    pub(super) claim: Arc<JobClaim>,
+    /// It delays a shutdown until the runner keeps the claim.
+    _guard: Option<WorkGuard>,
+}
+
+impl JobSource {
+    fn claim_by_hand(self, timeout: Option<Duration>) -> LazyRequest<Option<AnyItem>> {
         LazyRequest::new(self.queue.client.runtime(), async move {
-            Ok(jobs.claim_within(timeout, None).await?.map(|(job, _)| job))
+            Ok(self.claim_within(timeout, None).await?.map(|claimed| claimed.job))
         })
     }
 
@@ -129,7 +170,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
         &self,
         timeout: Option<Duration>,
         runner: Option<&RunContext>,
-    ) -> Result<Option<(Job<T>, Option<WorkGuard>)>, Error> {
+    ) -> Result<Option<ClaimedJob>, Error> {
         let queue = &self.queue;
         let client = &queue.client;
         queue.claim_request()?;
@@ -138,15 +179,15 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
         loop {
             let permit = match runner {
                 Some(runner) => {
-                    unless(runner.stop.begun(), queue.permit(self.decode)).await.transpose()?
+                    unless(runner.stop.begun(), queue.permit(&*self.decoder)).await.transpose()?
                 }
-                None => limit.wait(client, queue.permit(self.decode)).await?,
+                None => limit.wait(client, queue.permit(&*self.decoder)).await?,
             };
             let guard = runner.and_then(|runner| runner.stop.admit());
             let is_last = permit.is_none();
             // This member may lag, so only a quorum can say that there is no job.
-            if runner.is_some() && guard.is_none()
-                || is_last && client.range(queue.ready(1)).await?.kvs.is_empty()
+            if (runner.is_some() && guard.is_none())
+                || (is_last && client.range(queue.ready(1)).await?.kvs.is_empty())
             {
                 return Ok(None);
             }
@@ -163,8 +204,8 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
             match response.kvs(0) {
                 [state, payload] => {
                     let claim = JobClaim::new(queue, state);
-                    match (self.decode)(payload.value.clone()) {
-                        Ok(payload) => return Ok(Some((Job { claim, payload }, guard))),
+                    match self.decoder.job(&claim, payload.value.clone()) {
+                        Ok(job) => return Ok(Some(ClaimedJob { job, claim, _guard: guard })),
                         Err(cause) => count(queue.pass_on(claim, &cause)),
                     }
                     if is_last && !passed.insert(state.key.clone()) {
@@ -215,7 +256,7 @@ impl JobQueue {
     }
 
     /// Waits until there seems to be a job for this worker.
-    async fn permit<T>(&self, decode: Decoder<T>) -> Result<ClaimPermit, Error> {
+    async fn permit(&self, decoder: &dyn JobDecoder) -> Result<ClaimPermit, Error> {
         let ticket = self.pool.line.join();
         if !ticket.is_first() {
             self.pool.supervision.get_or_init(|| {
@@ -230,7 +271,7 @@ impl JobQueue {
             });
         }
         ticket.first().await;
-        let mut found = pin!(self.look_for_job(decode));
+        let mut found = pin!(self.look_for_job(decoder));
         poll_fn(|context| {
             ticket.note_poll(context.waker());
             found.as_mut().poll(context)
@@ -238,7 +279,7 @@ impl JobQueue {
         .await
     }
 
-    async fn look_for_job<T>(&self, decode: Decoder<T>) -> Result<ClaimPermit, Error> {
+    async fn look_for_job(&self, decoder: &dyn JobDecoder) -> Result<ClaimPermit, Error> {
         let mut pause = PAUSE_FIRST;
         let mut yielding: Option<(i64, Instant)> = None;
         loop {
@@ -261,7 +302,7 @@ impl JobQueue {
             let now = self.client.now();
             yielding.take_if(|it| it.0 != first);
             let (_, until) = *yielding.get_or_insert((first, now + SPREAD_MAX + PAUSE_MAX));
-            if now < until && !found.more && self.are_undecodable(&found.kvs, decode).await? {
+            if now < until && !found.more && self.are_undecodable(&found.kvs, decoder).await? {
                 TimeLimit::new(&self.client, Some(until - now))
                     .wait(&self.client, self.next_job(revision))
                     .await?;
@@ -274,10 +315,10 @@ impl JobQueue {
     }
 
     /// Looks at payloads before their claims, but only after one has failed.
-    async fn are_undecodable<T>(
+    async fn are_undecodable(
         &self,
         ready: &[KeyValue],
-        decode: Decoder<T>,
+        decoder: &dyn JobDecoder,
     ) -> Result<bool, Error> {
         if !self.meets_undecodable() {
             return Ok(false);
@@ -285,7 +326,7 @@ impl JobQueue {
         for state in ready.iter().rev() {
             let payload =
                 self.client.get(Range::key(self.key(PAYLOAD, &id_in(&state.key))).local());
-            if payload.await?.is_some_and(|it| decode(it.value).is_ok()) {
+            if payload.await?.is_some_and(|kv| decoder.can_decode(kv.value)) {
                 return Ok(false);
             }
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_kv_api::jobs::{self, DEAD, PAYLOAD, READY, decode_state, encode_state};
 use quorate_kv_api::key_after;
 
-use super::{Jobs, id_in};
+use super::{JobQueue, Jobs, id_in};
 use crate::client::lazy_request::LazyRequest;
 use crate::client::pending::Pending;
 use crate::client::request::{Range, delete, put, version};
@@ -31,23 +31,7 @@ impl<T> Jobs<T> {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn dead(&self, after: &str, limit: u32) -> LazyRequest<Vec<DeadJob>> {
-        let queue = self.queue.clone();
-        let (start, end) = jobs::range(&queue.folder, DEAD);
-        let range = Range::between(key_after(&queue.key(DEAD, after)).max(start), end);
-        LazyRequest::new(queue.client.runtime(), async move {
-            let found = queue.client.range(range.limit(limit.into()).without_count()).await?;
-            let revision = found.header.revision;
-            let mut dead = Vec::new();
-            for state in found.kvs {
-                let id = id_in(&state.key);
-                let key = Range::key(queue.key(PAYLOAD, &id)).revision(revision).at_least(revision);
-                let payload = queue.client.get(key).await?.unwrap_or_default().value;
-                let (attempts, reason) = decode_state(&state.value);
-                let reason = String::from_utf8_lossy(reason).into_owned();
-                dead.push(DeadJob { id, payload, attempts, reason });
-            }
-            Ok(dead)
-        })
+        self.queue.dead(after, limit)
     }
 
     /// Makes a dead job ready, with all its attempts. Returns whether it was dead.
@@ -71,5 +55,27 @@ impl<T> Jobs<T> {
         let txn = self.queue.client.txn().when(version(dead.clone()).greater(0)).then(delete(dead));
         let ready = put(self.queue.key(READY, id), encode_state(0, ""));
         txn.then(ready).commit().then(|txn| Ok(txn.succeeded))
+    }
+}
+
+impl JobQueue {
+    fn dead(&self, after: &str, limit: u32) -> LazyRequest<Vec<DeadJob>> {
+        let queue = self.clone();
+        let (start, end) = jobs::range(&queue.folder, DEAD);
+        let range = Range::between(key_after(&queue.key(DEAD, after)).max(start), end);
+        LazyRequest::new(queue.client.runtime(), async move {
+            let found = queue.client.range(range.limit(limit.into()).without_count()).await?;
+            let revision = found.header.revision;
+            let mut dead = Vec::new();
+            for state in found.kvs {
+                let id = id_in(&state.key);
+                let key = Range::key(queue.key(PAYLOAD, &id)).revision(revision).at_least(revision);
+                let payload = queue.client.get(key).await?.unwrap_or_default().value;
+                let (attempts, reason) = decode_state(&state.value);
+                let reason = String::from_utf8_lossy(reason).into_owned();
+                dead.push(DeadJob { id, payload, attempts, reason });
+            }
+            Ok(dead)
+        })
     }
 }

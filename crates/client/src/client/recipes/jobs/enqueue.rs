@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::extended::{PutOptions, sequence};
 use quorate_kv_api::jobs::labels::{JobLabel, LABEL, unique_key};
 use quorate_kv_api::jobs::{LATER, PAYLOAD, READY, encode_state};
 
-use super::{Jobs, id_in};
+use super::{JobQueue, Jobs, PayloadError, id_in};
 use crate::client::IN_KIND;
 use crate::client::computed::{put_next, whole_millis};
 use crate::client::error::Error;
@@ -168,16 +170,7 @@ impl<T> Jobs<T> {
     /// key gets [`KvError::NotKnownToAll`](crate::error::KvError::NotKnownToAll) while a member
     /// runs release 0.1.2.
     pub fn enqueue_with(&self, payload: &T, options: &JobOptions) -> Pending<EnqueuedJob> {
-        match self.enqueuing_with(payload, options) {
-            Ok(op) => self
-                .queue
-                .client
-                .txn()
-                .then(op)
-                .commit()
-                .then(|txn| Ok(EnqueuedJob::of(&txn, 0).expect(IN_KIND))),
-            Err(error) => Pending::ready(Err(error)),
-        }
+        self.queue.send_enqueuing(self.enqueuing_with(payload, options))
     }
 
     /// Returns an operation that adds a job, for a transaction in the same namespace.
@@ -196,41 +189,59 @@ impl<T> Jobs<T> {
     ///
     /// As [`Self::enqueuing`], and [`RecipeError::InvalidSetting`] for an option.
     pub fn enqueuing_with(&self, payload: &T, options: &JobOptions) -> Result<TxnOp, Error> {
+        self.queue.enqueuing((self.encode)(payload), options)
+    }
+}
+
+type EncodedPayload = Result<Bytes, PayloadError>;
+
+impl JobQueue {
+    fn send_enqueuing(&self, enqueuing: Result<TxnOp, Error>) -> Pending<EnqueuedJob> {
+        match enqueuing {
+            Ok(op) => {
+                let sent = self.client.txn().then(op).commit();
+                sent.then(|txn| Ok(EnqueuedJob::of(&txn, 0).expect(IN_KIND)))
+            }
+            Err(error) => Pending::ready(Err(error)),
+        }
+    }
+
+    fn enqueuing(&self, payload: EncodedPayload, options: &JobOptions) -> Result<TxnOp, Error> {
         let puts = self.puts(payload, options)?;
         let Some(unique) = &options.label.unique else { return Ok(puts.into()) };
-        let key = unique_key(&self.queue.folder, unique);
+        let key = unique_key(&self.folder, unique);
         Ok(puts.when(version(key.clone()).equals(0)).or_else(Range::key(key)).into())
     }
 
-    fn puts(&self, payload: &T, JobOptions { delay, label }: &JobOptions) -> Result<Txn, Error> {
+    fn puts(&self, payload: EncodedPayload, options: &JobOptions) -> Result<Txn, Error> {
+        let JobOptions { delay, label } = options;
         if let Some((setting, reason)) = label.fault() {
             return Err(RecipeError::invalid(setting, reason));
         }
-        let key = self.queue.key(PAYLOAD, "");
-        let payload = (self.encode)(payload).map_err(|cause| Error::Malformed {
+        let key = self.key(PAYLOAD, "");
+        let payload = payload.map_err(|cause| Error::Malformed {
             key: key.clone(),
             revision: 0,
             cause: cause.into(),
         })?;
-        let mut txn = self.queue.client.txn().then(put_next(key, payload));
+        let mut txn = self.client.txn().then(put_next(key, payload));
         let with_id = PutOptions { is_next: true, is_job: true, ..PutOptions::default() };
         let ttl_ms = (!delay.is_zero()).then(|| whole_millis(*delay));
         // The group of a job that is due decides its state.
         if ttl_ms.is_some() || label.group.is_none() {
-            let state = self.queue.key(if delay.is_zero() { READY } else { LATER }, "");
+            let state = self.key(if delay.is_zero() { READY } else { LATER }, "");
             txn = txn.then(TxnOp::put_with(
                 put(state, encode_state(0, "")),
                 PutOptions { ttl_ms, ..with_id },
             ));
         }
         if *label != JobLabel::default() {
-            let label = put(self.queue.key(LABEL, ""), label.to_value());
+            let label = put(self.key(LABEL, ""), label.to_value());
             txn = txn.then(TxnOp::put_with(label, PutOptions { is_label: true, ..with_id }));
         }
         if let Some(unique) = &label.unique {
             let options = PutOptions { is_label: true, ..PutOptions::default() };
-            txn =
-                txn.then(TxnOp::put_with(put(unique_key(&self.queue.folder, unique), ""), options));
+            txn = txn.then(TxnOp::put_with(put(unique_key(&self.folder, unique), ""), options));
         }
         Ok(txn)
     }
@@ -288,18 +299,29 @@ impl AsyncTransaction {
         options: &JobOptions,
     ) -> Result<JobTicket, Error> {
         self.client.check_same_namespace(&jobs.queue.client)?;
-        let puts = jobs.puts(payload, options)?;
-        let unique = options.label.unique.as_ref().map(|it| unique_key(&jobs.queue.folder, it));
-        if let Some(unique) = &unique
-            && let Some(id) = self.read(unique).await?.as_deref().map(id_in)
-            && self.read(jobs.queue.key(PAYLOAD, &id)).await?.is_some()
-        {
-            return Ok(JobTicket { existing: Some(id), number: 0 });
-        }
-        let (number, has_unique) = self.count_next_keys(unique.as_ref());
-        if !has_unique {
-            self.write(puts);
-        }
-        Ok(JobTicket { existing: None, number: number + u32::from(!has_unique) })
+        self.enqueue_encoded(&jobs.queue, (jobs.encode)(payload), options).await
+    }
+
+    fn enqueue_encoded<'a>(
+        &'a mut self,
+        queue: &'a JobQueue,
+        payload: EncodedPayload,
+        options: &'a JobOptions,
+    ) -> BoxFuture<'a, Result<JobTicket, Error>> {
+        Box::pin(async move {
+            let puts = queue.puts(payload, options)?;
+            let unique = options.label.unique.as_ref().map(|key| unique_key(&queue.folder, key));
+            if let Some(unique) = &unique
+                && let Some(id) = self.read(unique).await?.as_deref().map(id_in)
+                && self.read(queue.key(PAYLOAD, &id)).await?.is_some()
+            {
+                return Ok(JobTicket { existing: Some(id), number: 0 });
+            }
+            let (number, has_unique) = self.count_next_keys(unique.as_ref());
+            if !has_unique {
+                self.write(puts);
+            }
+            Ok(JobTicket { existing: None, number: number + u32::from(!has_unique) })
+        })
     }
 }

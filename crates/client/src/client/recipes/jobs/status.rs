@@ -59,8 +59,14 @@ impl<T> Jobs<T> {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn status(&self, id: &str) -> LazyRequest<Option<JobStatus>> {
+        self.queue.status(id)
+    }
+}
+
+impl JobQueue {
+    fn status(&self, id: &str) -> LazyRequest<Option<JobStatus>> {
         use JobState::{Claimed, Dead, Delayed, Ready};
-        let queue = self.queue.clone();
+        let queue = self.clone();
         let id = id.to_owned();
         LazyRequest::new(queue.client.runtime(), async move {
             let txn = queue.client.txn().then(Range::key(queue.key(PAYLOAD, &id)).count_only());
@@ -82,9 +88,7 @@ impl<T> Jobs<T> {
             }))
         })
     }
-}
 
-impl JobQueue {
     async fn state_in_group(
         &self,
         group: &str,

@@ -8,6 +8,7 @@ use quorate_kv_api::jobs::{JobStep, PAYLOAD};
 use quorate_types::executor::TaskFuture;
 use tracing::{Span, info_span};
 
+use super::claiming::JobSource;
 use super::ending::{JobClaim, JobEnding};
 use super::monitor::QueueMonitor;
 use super::postponed::PostponeCause;
@@ -38,7 +39,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     /// # Ok(()) }
     /// ```
     pub fn runner(&self) -> Runner<Job<T>> {
-        Runner::new(&self.queue.client, self.clone())
+        Runner::new(&self.queue.client, self.source().into_shared())
     }
 
     /// Works on one job after the other as a [runner](Self::runner) does, but never drops a
@@ -59,24 +60,30 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
 impl<T> Runner<Job<T>> {
     /// Sets how many handlers run at once. Default 1, which is also the least.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
-        self.concurrency = concurrency;
+        self.settings.concurrency = concurrency;
         self
     }
 }
 
-impl<T: Send + Unpin + 'static> WorkSource<Job<T>> for Jobs<T> {
+impl JobSource {
+    fn into_shared(self) -> Arc<dyn WorkSource> {
+        Arc::new(self)
+    }
+}
+
+impl WorkSource for JobSource {
     fn name(&self) -> (&'static str, String) {
         ("jobs", self.queue.name())
     }
 
-    fn claim(&self, context: Arc<RunContext>) -> NextClaim<Job<T>> {
-        let jobs = self.clone();
+    fn claim(&self, context: Arc<RunContext>) -> NextClaim {
+        let source = self.clone();
         Pending::steps(self.queue.client.runtime(), async move {
-            let Some((job, _guard)) = jobs.claim_within(None, Some(&context)).await? else {
+            let Some(claimed) = source.claim_within(None, Some(&context)).await? else {
                 return Ok(None);
             };
-            let kept = KeptClaim::new(AnyClaim(job.claim.clone()), &context);
-            Ok(Some((job, kept)))
+            let kept = KeptClaim::new(AnyClaim(claimed.claim), &context);
+            Ok(Some((claimed.job, kept)))
         })
     }
 

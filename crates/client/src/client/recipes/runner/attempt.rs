@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::Instant;
 use tracing::{Instrument as _, warn};
@@ -43,7 +44,7 @@ pub(in crate::client) struct KeptClaim {
 }
 
 /// Passes an item to a handler, and records the outcome.
-pub(super) fn attempt<I, E, F>(item: I, mut kept: KeptClaim, handler: F) -> impl Future<Output = ()>
+pub(super) fn attempt<I, E, F>(item: I, kept: KeptClaim, handler: F) -> impl Future<Output = ()>
 where
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
     F: AsyncFnOnce(&I) -> Result<(), E>,
@@ -72,11 +73,7 @@ where
             let end = interruption.or_else(|| claim.noticed_interruption());
             end.unwrap_or(failure.map_or(AttemptEnd::Succeeded, AttemptEnd::Failed))
         };
-        kept.record(end.clone()).await;
-        drop(kept);
-        if matches!(end, AttemptEnd::Failed(it) if it.refuses_all(&context.entry.name)) {
-            context.pause().await;
-        }
+        kept.finish(end).await;
     };
     attempt.instrument(span)
 }
@@ -95,6 +92,19 @@ impl KeptClaim {
         let _running = context.entry.begin_attempt(client);
         let end = Some(AttemptEnd::Stopped);
         Self { work, context: context.clone(), end, _running, _keeper }
+    }
+
+    /// Records the end, and then pauses if the store refuses all work.
+    fn finish(mut self, end: AttemptEnd) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let context = self.context.clone();
+            self.record(end.clone()).await;
+            drop(self);
+            if matches!(end, AttemptEnd::Failed(failure) if failure.refuses_all(&context.entry.name))
+            {
+                context.pause().await;
+            }
+        })
     }
 
     pub(in crate::client) async fn record(&mut self, end: AttemptEnd) {

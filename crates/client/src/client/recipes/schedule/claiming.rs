@@ -18,7 +18,7 @@ use crate::client::recipes::changes::ChangeFeed;
 use crate::client::recipes::making::{CreationWait, TakeBack};
 use crate::client::recipes::runner::attempt::{KeptClaim, RunContext, end_claim};
 use crate::client::recipes::runner::claim::AttemptEnd;
-use crate::client::recipes::runner::{MONITOR_INTERVAL, NextClaim, WorkSource};
+use crate::client::recipes::runner::{AnyItem, MONITOR_INTERVAL, NextClaim, WorkSource};
 use crate::client::request::{Range, version};
 use crate::client::watch::Watch;
 use crate::client::work_report::{WorkEntry, WorkFault};
@@ -135,12 +135,12 @@ impl Schedule {
     }
 }
 
-impl WorkSource<Tick> for Schedule {
+impl WorkSource for Schedule {
     fn name(&self) -> (&'static str, String) {
         ("schedule", self.name.clone())
     }
 
-    fn claim(&self, context: Arc<RunContext>) -> NextClaim<Tick> {
+    fn claim(&self, context: Arc<RunContext>) -> NextClaim {
         let schedule = self.clone();
         Pending::steps(self.client.runtime(), async move {
             while let Some(due) = unless(context.stop.begun(), schedule.due(true)).await
@@ -148,7 +148,7 @@ impl WorkSource<Tick> for Schedule {
             {
                 if let Some(tick) = schedule.take(due?).await? {
                     let kept = KeptClaim::new(tick.any_claim(), &context);
-                    return Ok(Some((tick, kept)));
+                    return Ok(Some((Box::new(tick) as AnyItem, kept)));
                 }
             }
             Ok(None)

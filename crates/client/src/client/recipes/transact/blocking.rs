@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted};
+use super::owned::OwnedTransaction;
+use super::{ATTEMPTS_MAX, Transacted};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
@@ -58,8 +59,8 @@ pub fn transact_up_to<T, E: From<Error>>(
     attempts_max: u32,
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<Transacted<T>, E> {
-    let mut tx = Transaction { inner: AsyncTransaction::new(client, attempts_max.max(1)) };
-    tx.inner.state.get_mut().attempts.is_blocking = true;
+    let mut tx = Transaction { inner: OwnedTransaction::new(client, attempts_max.max(1)) };
+    tx.inner.get_mut().state.get_mut().attempts.is_blocking = true;
     loop {
         LazyCall::new(client, tx.inner.begin()).wait()?;
         let result = super::nesting::call(|| body(&mut tx));
@@ -94,7 +95,7 @@ pub fn transact_up_to<T, E: From<Error>>(
 /// ```
 #[derive(Debug)]
 pub struct Transaction {
-    inner: AsyncTransaction,
+    inner: OwnedTransaction,
 }
 
 impl Transaction {
@@ -113,7 +114,8 @@ impl Transaction {
     /// The [errors of every request](crate::Client#errors). Return the error from `body`: the
     /// transaction may have to run again.
     pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        LazyCall::new(&self.inner.client.clone(), self.inner.read(key.into())).wait()
+        let tx = self.inner.get();
+        LazyCall::new(&tx.client, tx.read_counted(key.into())).wait()
     }
 
     /// Reads all keys that start with `prefix`, in ascending order, with their values. An empty
@@ -132,7 +134,8 @@ impl Transaction {
     ///
     /// As [`Self::get`].
     pub fn prefix(&mut self, prefix: impl Into<Bytes>) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.inner.client.clone(), self.inner.read_prefix(prefix.into())).wait()
+        let tx = self.inner.get();
+        LazyCall::new(&tx.client, tx.read_prefix(prefix.into())).wait()
     }
 
     /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::prefix`] does.
@@ -153,8 +156,8 @@ impl Transaction {
         start: impl Into<Bytes>,
         end: impl Into<Bytes>,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        LazyCall::new(&self.inner.client.clone(), self.inner.read_between(start.into(), end.into()))
-            .wait()
+        let tx = self.inner.get();
+        LazyCall::new(&tx.client, tx.read_between(start.into(), end.into())).wait()
     }
 
     /// Sets `key` to `value`.
@@ -183,7 +186,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn put_with_lease(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
-        self.inner.write(put(key, value).lease(lease));
+        self.inner.get_mut().write(put(key, value).lease(lease));
     }
 
     /// Deletes `key`.
@@ -198,6 +201,6 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete(&mut self, key: impl Into<Bytes>) {
-        self.inner.write(delete(key));
+        self.inner.get_mut().write(delete(key));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::visit_puts;
 use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, prefix_end};
@@ -31,6 +32,8 @@ pub struct AsyncTransaction {
     pub(crate) unsent: Vec<UnsentMark>,
 }
 
+type KeyValues = Vec<(Bytes, Bytes)>;
+
 impl AsyncTransaction {
     /// Reads the value of `key`; `None` if it does not exist.
     ///
@@ -54,9 +57,13 @@ impl AsyncTransaction {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        let key = Bytes::copy_from_slice(key.as_ref());
+        self.read_counted(Bytes::copy_from_slice(key.as_ref())).await
+    }
+
+    /// Reads a key for the application.
+    pub(crate) fn read_counted(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         self.with_draft(|draft| draft.read_count += u32::from(draft.value(&key).is_none()));
-        self.read_uncounted(key).await
+        Box::pin(self.read_uncounted(key))
     }
 
     /// Reads a key that does not count for the limits.
@@ -126,6 +133,14 @@ impl AsyncTransaction {
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let start = Bytes::copy_from_slice(start.as_ref());
         let end = Bytes::copy_from_slice(end.as_ref());
+        self.read_span_boxed(start, end).await
+    }
+
+    fn read_span_boxed(&self, start: Bytes, end: Bytes) -> BoxFuture<'_, Result<KeyValues, Error>> {
+        Box::pin(self.read_span(start, end))
+    }
+
+    async fn read_span(&self, start: Bytes, end: Bytes) -> Result<KeyValues, Error> {
         let span = KeySpan::new(&start, &end);
         self.state.lock().begin_read();
         self.check_known(&span).await?;
@@ -157,8 +172,12 @@ impl AsyncTransaction {
     /// The log also computes [`put_next`](crate::put_next) and [`nested`](crate::nested). Reads do
     /// not see these, and no other operation may write their keys.
     pub fn write(&mut self, op: impl Into<TxnOp>) {
+        self.write_counted(op.into());
+    }
+
+    fn write_counted(&mut self, op: TxnOp) {
         let draft = self.writing();
-        draft.write_count += u32::from(draft.write(op.into()));
+        draft.write_count += u32::from(draft.write(op));
     }
 
     /// Reads a number, adds to it, and returns the sum. As it reads, it conflicts with every other
@@ -168,8 +187,13 @@ impl AsyncTransaction {
     ///
     /// As [`Client::add_with`]; the number is unchanged then.
     pub async fn read_and_add(&mut self, add: AddOp) -> Result<i64, Error> {
+        let current = self.read_counted(add.key.clone()).await?;
+        self.write_sum(add, current)
+    }
+
+    fn write_sum(&mut self, add: AddOp, current: Option<Bytes>) -> Result<i64, Error> {
         let AddOp { key, addition, ttl_ms } = add;
-        let sum = addition.apply(&key, self.read(&key).await?.as_deref())?;
+        let sum = addition.apply(&key, current.as_deref())?;
         let draft = self.writing();
         let put = draft.put_of_sum(key.clone(), sum.to_string().into(), ttl_ms);
         draft.write_count += u32::from(draft.replace(key, put));

@@ -1,24 +1,20 @@
-//! Transactions with an idempotency key. The application reads and writes its result like any other
-//! key. That of a user is out of its reach, so the state machine finds and keeps it.
+//! Transactions with an idempotency key.
 
-use std::time::Duration;
-
-use bytes::Bytes;
-use quorate_kv_api::extended::{ExtendedRequest, ReceiptKey};
-use quorate_kv_api::kept::is_stand_in;
-use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{KvError, bookkeeping};
+use quorate_kv_api::extended::ReceiptKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
+use super::owned::OwnedTransaction;
+use super::result_slot::ResultSlot;
 use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
-use crate::client::computed::put_with_ttl;
+use crate::client::Client;
 use crate::client::error::Error;
-use crate::client::features::Feature;
 use crate::client::lazy_call::LazyCall;
 use crate::client::txn::IdempotencyKey;
 use crate::client::typed::{canonical_json, malformed};
-use crate::client::{Client, IN_KIND};
+#[cfg(doc)]
+use crate::error::KvError;
 
 impl Client {
     /// Runs a transaction as [`Self::transact`] does, at most once for `key`. A repetition from any
@@ -74,27 +70,31 @@ where
     E: From<Error>,
     F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
 {
-    let mut tx = AsyncTransaction::new(client, ATTEMPTS_MAX);
+    let mut tx = OwnedTransaction::new(client, ATTEMPTS_MAX);
     LazyCall::new(client, async move {
-        let mut slot = ResultSlot::new(&tx.client, receipt?).await?;
-        if let Some(first) = slot.ask(&tx.client).await? {
-            return Ok(first);
+        let client = tx.get().client.clone();
+        let mut slot = ResultSlot::new(receipt?);
+        if !client.backend.caller().is_application()
+            && let Some(kept) = slot.find_owned(&client).await?
+        {
+            return Ok(kept.decoded()?);
         }
         let error = loop {
-            tx.begin().await?;
             let mut first = None;
-            let Some(kept) = nesting::run(tx.interruption(), slot.read(&mut tx)).await else {
-                continue;
-            };
-            let result = match kept {
-                Ok(Some(Transacted { value, revision })) => {
-                    first = Some(revision);
-                    Ok(value)
+            let result = match slot.begin_attempt(tx.get_mut()).await? {
+                Ok(Some(kept)) => {
+                    first = Some(kept.revision);
+                    kept.value().map_err(E::from)
                 }
-                Ok(None) => match nesting::run(tx.interruption(), body.clone()(&mut tx)).await {
-                    Some(result) => result.and_then(|value| Ok(slot.keep(&mut tx, value)?)),
-                    None => continue,
-                },
+                Ok(None) => {
+                    let interruption = tx.get().interruption();
+                    match nesting::run(interruption, body.clone()(tx.get_mut())).await {
+                        Some(result) => {
+                            result.and_then(|value| Ok(slot.keep(tx.get_mut(), value)?))
+                        }
+                        None => continue,
+                    }
+                }
                 Err(error) => Err(error.into()),
             };
             match (tx.end(result.is_ok()).await, result) {
@@ -107,121 +107,13 @@ where
                 (Err(error), _) => return Err(error.into()),
             }
         };
-        let client = tx.client.clone();
         drop(tx);
         // A repetition may have overtaken this call, and caused its error.
-        slot.ask(&client).await?.ok_or(error)
+        match slot.ask(&client).await? {
+            Some(kept) => Ok(kept.decoded()?),
+            None => Err(error),
+        }
     })
-}
-
-/// Where the result of a call is kept.
-struct ResultSlot {
-    receipt: ReceiptKey,
-    /// Whether the state machine finds and keeps the result.
-    is_owned: bool,
-}
-
-impl ResultSlot {
-    async fn new(client: &Client, receipt: ReceiptKey) -> Result<Self, Error> {
-        let is_owned = !client.backend.caller().is_application()
-            && client.features().await?.has(Feature::OwnedResults);
-        Ok(Self { receipt, is_owned })
-    }
-
-    /// Asks the state machine for an owned result.
-    async fn ask<T: DeserializeOwned>(
-        &mut self,
-        client: &Client,
-    ) -> Result<Option<Transacted<T>>, Error> {
-        if !self.is_owned {
-            return Ok(None);
-        }
-        let receipt = ReceiptKey { only_repeats: true, ..self.with_value(Bytes::new()) };
-        let request = ExtendedRequest { receipt: Some(Box::new(receipt)), ..Default::default() };
-        match client.write(request).await {
-            Ok(CommandResponse::Extended(response)) => {
-                let kept = response.txn.kv(0).expect(IN_KIND);
-                self.recall(&kept.value, kept.mod_revision).map(Some)
-            }
-            Ok(_) => unreachable!("{IN_KIND}"),
-            Err(Error::Refused(KvError::KeyNotFound)) => Ok(None),
-            Err(Error::Refused(KvError::NotKnownToAll)) => {
-                self.is_owned = false;
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Reads a result that is not owned, unless the cluster has begun to own them meanwhile.
-    async fn read<T: DeserializeOwned>(
-        &mut self,
-        tx: &mut AsyncTransaction,
-    ) -> Result<Option<Transacted<T>>, Error> {
-        if self.is_owned {
-            return Ok(None);
-        }
-        let mut kept = tx.read_uncounted(self.receipt.key.clone()).await;
-        let is_elsewhere = match &kept {
-            Ok(kept) => kept.as_deref().is_some_and(is_stand_in),
-            Err(error) => error.is_permission_denied(),
-        };
-        let client = &tx.client;
-        if client.backend.caller().is_application() {
-            kept = kept.map(|kept| kept.filter(|_| !is_elsewhere));
-        } else if client.features().await?.has(Feature::OwnedResults)
-            || (is_elsewhere && client.gains(Feature::OwnedResults).await?)
-        {
-            self.is_owned = true;
-            let first = self.ask(client).await;
-            if self.is_owned {
-                return first;
-            }
-        }
-        kept?.map(|kept| self.recall(&kept, tx.revision_of(&self.receipt.key))).transpose()
-    }
-
-    /// Keeps a value, and returns it as a repetition will get it.
-    fn keep<T: Serialize + DeserializeOwned>(
-        &self,
-        tx: &mut AsyncTransaction,
-        value: T,
-    ) -> Result<T, Error> {
-        let ReceiptKey { key, ttl_ms, .. } = &self.receipt;
-        // The blank is for `kept::is_of_application`.
-        let has_user = tx.client.backend.caller().user().is_some();
-        let mut json = Vec::from_iter((!has_user).then_some(b' '));
-        let written = serde_json::to_writer(&mut json, &value);
-        written.map_err(|it| malformed(key.clone(), 0, it.into()))?;
-        let kept = bookkeeping::marked([&self.receipt.stamp(!has_user)[..], &json].concat());
-        if self.is_owned {
-            tx.writing().receipt = Some(Box::new(self.with_value(json.into())));
-        } else {
-            tx.writing().write(put_with_ttl(
-                key.clone(),
-                kept.clone(),
-                Duration::from_millis(*ttl_ms),
-            ));
-        }
-        Ok(self.recall(&kept, 0)?.value)
-    }
-
-    fn with_value(&self, value: Bytes) -> ReceiptKey {
-        ReceiptKey { value: Some(value), ..self.receipt.clone() }
-    }
-
-    fn recall<T: DeserializeOwned>(
-        &self,
-        kept: &[u8],
-        revision: i64,
-    ) -> Result<Transacted<T>, Error> {
-        let key = &self.receipt.key;
-        let json = self.receipt.result_in(kept, true);
-        let json = json.ok_or_else(|| KvError::IdempotencyKeyReused { key: key.to_vec() })?;
-        let value = serde_json::from_slice(json);
-        let value = value.map_err(|cause| malformed(key.clone(), revision, cause.into()))?;
-        Ok(Transacted { value, revision })
-    }
 }
 
 fn receipt_of(
@@ -229,20 +121,33 @@ fn receipt_of(
     key: &IdempotencyKey,
     request: &impl Serialize,
 ) -> Result<ReceiptKey, Error> {
-    let value = serde_json::to_value(request);
-    let is_sorted = value.is_ok();
-    let text = match value {
-        // The first digest is that of release 0.1.2.
-        Ok(mut request) => {
-            request.sort_all_objects();
-            serde_json::to_string(&request)
-        }
-        Err(_) => serde_json::to_string(request),
-    };
+    match serde_json::to_value(request) {
+        Ok(value) => receipt_of_value(client, key, value),
+        // A `Value` cannot hold a number of 128 bits, for example.
+        Err(_) => receipt_of_text(client, key, serde_json::to_string(request)),
+    }
+}
+
+fn receipt_of_value(
+    client: &Client,
+    key: &IdempotencyKey,
+    mut request: Value,
+) -> Result<ReceiptKey, Error> {
+    // The first digest is that of release 0.1.2.
+    request.sort_all_objects();
+    match serde_json::to_string(&request) {
+        Ok(text) if !text.contains(":null") => Ok(key.receipt(client, text.as_bytes(), None)?),
+        text => receipt_of_text(client, key, text),
+    }
+}
+
+/// Returns the receipt of a request whose text may differ from its canonical form.
+fn receipt_of_text(
+    client: &Client,
+    key: &IdempotencyKey,
+    text: serde_json::Result<String>,
+) -> Result<ReceiptKey, Error> {
     match text {
-        Ok(text) if is_sorted && !text.contains(":null") => {
-            Ok(key.receipt(client, text.as_bytes(), None)?)
-        }
         Ok(text) => Ok(key.receipt(client, text.as_bytes(), canonical_json(text.as_bytes()))?),
         Err(cause) => Err(malformed(key.receipt(client, b"", None)?.key, 0, cause.into())),
     }
