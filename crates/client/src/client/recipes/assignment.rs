@@ -104,11 +104,15 @@ impl Assignment {
     /// [`RecipeError::InvalidSetting`] or [`RecipeError::CountsDiffer`] for the count, and the
     /// errors of [`Client::put`].
     pub fn join(&self, replica: impl Into<String>) -> LazyRequest<Shards> {
+        self.join_as(replica.into())
+    }
+
+    fn join_as(&self, replica: String) -> LazyRequest<Shards> {
         if !(1..=SHARDS_MAX).contains(&self.count) {
             let reason = format!("it is {}, expected 1 to {SHARDS_MAX}", self.count);
             return LazyRequest::ready(Err(RecipeError::invalid("number of shards", reason)));
         }
-        let joined = Participant::join(self.clone(), replica.into());
+        let joined = Participant::join(self.clone(), replica);
         LazyRequest::new(self.client.runtime(), async {
             Ok(Shards(Arc::new(LeaveOnDrop(joined.await?))))
         })

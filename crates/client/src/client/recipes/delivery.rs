@@ -19,7 +19,7 @@ use quorate_kv_api::delivery::{
 use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
 use quorate_kv_api::{Event, KvError};
 
-use self::consumer::Consumer;
+use self::consumer::{Consumer, EventHandler};
 pub use self::records::{FailedChange, Lag};
 use super::RecipeError;
 use crate::client::Client;
@@ -222,11 +222,11 @@ impl Delivery {
         &self,
         mut handler: impl FnMut(Event) -> F + Send + 'static,
     ) -> LazyRequest<()> {
-        let handler = move |event| {
+        let handler: EventHandler = Box::new(move |event| {
             let handled = handler(event);
-            async move { handled.await.map_err(|error| format!("{error:#}")) }
-        };
-        LazyRequest::new(self.client.runtime(), Consumer::run(self.clone(), handler))
+            Box::pin(async move { handled.await.map_err(|error| format!("{error:#}")) })
+        });
+        Consumer::request(self, handler)
     }
 
     /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of

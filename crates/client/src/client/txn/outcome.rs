@@ -79,9 +79,13 @@ impl Txn {
     /// [`KvError::ResponseTooLarge`] for a result of more than 1 MiB, and the errors of
     /// [`Self::commit`].
     pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
+        self.run_with_key(key.into())
+    }
+
+    fn run_with_key(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
         let at_least = self.at_least;
         let (client, mut request) = self.into_extended();
-        match key.into().receipt(&client, &request.encode_to_vec(), canonical(&request)) {
+        match key.receipt(&client, &request.encode_to_vec(), canonical(&request)) {
             Ok(receipt) => request.receipt = Some(Box::new(receipt)),
             Err(refused) => return Pending::ready(Err(refused.into())),
         }

@@ -1,11 +1,12 @@
 //! The loop that waits for its turn and hands changes to the handler.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quorate_kv_api::delivery::{FAILED, Position};
 use quorate_kv_api::{Event, KvError};
 use quorate_types::ByteSize;
@@ -17,6 +18,7 @@ use super::{Delivery, is_temporary};
 use crate::client::backend::TaskKind;
 use crate::client::background::RETRY_INTERVAL;
 use crate::client::error::Error;
+use crate::client::lazy_request::LazyRequest;
 use crate::client::recipes::limit::TimeLimit;
 use crate::client::recipes::runner::MONITOR_INTERVAL;
 use crate::client::recipes::runner::failure::{WorkFailure, failure_of};
@@ -24,17 +26,21 @@ use crate::client::request::Range;
 use crate::client::watch::Watch;
 use crate::client::work_report::{AttemptOutcome, WorkEntry, WorkFault};
 
-pub(super) struct Consumer<H> {
-    handler: H,
+/// The application's handler. It is a trait object, so that the loop is compiled only once.
+pub(super) type EventHandler =
+    Box<dyn FnMut(Event) -> BoxFuture<'static, Result<(), String>> + Send>;
+
+pub(super) struct Consumer {
+    handler: EventHandler,
     entry: Arc<WorkEntry>,
 }
 
-impl<H, F> Consumer<H>
-where
-    H: FnMut(Event) -> F,
-    F: Future<Output = Result<(), String>>,
-{
-    pub(super) async fn run(delivery: Delivery, handler: H) -> Result<(), Error> {
+impl Consumer {
+    pub(super) fn request(delivery: &Delivery, handler: EventHandler) -> LazyRequest<()> {
+        LazyRequest::new(delivery.client.runtime(), Self::run(delivery.clone(), handler))
+    }
+
+    async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
         let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
         let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
         let _monitor = delivery.client.runtime.spawn(TaskKind::Foreign, monitor);
