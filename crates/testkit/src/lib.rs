@@ -22,6 +22,10 @@
 //! tests whole services.
 
 #![warn(missing_debug_implementations)]
+#![cfg_attr(
+    not(feature = "scenarios"),
+    expect(dead_code, reason = "only Quorate's own scenarios read some facts of a run")
+)]
 
 mod actors;
 pub mod check;
@@ -34,13 +38,10 @@ pub mod exemptions;
 pub mod export;
 mod live;
 mod member;
-#[cfg(feature = "mutants")]
-pub mod mutants;
 mod network;
 mod oracle;
 mod panics;
 pub mod plan;
-pub mod recipes;
 mod report;
 mod response;
 pub mod rng;
@@ -49,6 +50,7 @@ mod sabotage;
 #[cfg(test)]
 #[path = "../../../tests/common/sampling.rs"]
 mod sampling;
+mod scenarios;
 #[cfg(feature = "tokio")]
 pub mod service;
 pub mod shrink;
@@ -70,9 +72,12 @@ pub use quorate_linear::{self as linear, record};
 pub use report::{Failure, Report};
 pub use runner::{Options, run_plan, run_seed};
 pub use sabotage::Sabotage;
-#[cfg(feature = "tokio")]
+#[cfg(feature = "mutants")]
+pub use scenarios::mutants;
+#[cfg(feature = "scenarios")]
 #[doc(hidden)]
-pub use service::deployment as platform;
+pub use scenarios::platform;
+pub use scenarios::recipes;
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;
 pub use violation::Violation;

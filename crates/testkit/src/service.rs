@@ -66,40 +66,38 @@
 //! and with any level for `Rollouts`.
 
 mod aim;
-mod bucket;
-mod builder;
+pub(crate) mod bucket;
+pub(crate) mod builder;
 mod bulk;
 mod causes;
 mod connection;
-#[doc(hidden)]
-pub mod deployment;
-mod devices;
-mod disk;
-mod env;
+pub(crate) mod devices;
+pub(crate) mod disk;
+pub(crate) mod env;
 #[cfg(feature = "etcd")]
 mod etcd;
-mod executor;
+pub(crate) mod executor;
 mod finding;
 mod folders;
 mod history;
 mod http;
 mod http_calls;
-mod journal;
-mod links;
+pub(crate) mod journal;
+pub(crate) mod links;
 mod listener;
 mod local;
-mod machines;
+pub(crate) mod machines;
 mod mishaps;
 mod names;
-mod nemesis;
+pub(crate) mod nemesis;
 mod phases;
-mod plan;
-mod planning;
-mod platform;
+pub(crate) mod plan;
+pub(crate) mod planning;
+pub(crate) mod platform;
 mod progress;
 mod remote_client;
 mod remote_server;
-mod run;
+pub(crate) mod run;
 mod runtime;
 mod search;
 mod shared_ports;
@@ -110,7 +108,7 @@ mod store_calls;
 mod store_events;
 mod summary;
 mod system;
-mod threads;
+pub(crate) mod threads;
 mod transport;
 
 pub use self::builder::ServiceSim;

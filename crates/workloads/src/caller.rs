@@ -12,28 +12,22 @@ use quorate::{Client, Error};
 use quorate_kv_api::KvError;
 use tokio::time::{sleep, timeout};
 
-use super::conditions::{CALM_SINCE, IDLE_UNTIL, IS_COMPACTED, is_calm_since};
-use super::pods::{chance, pick, random, up_to};
-use super::unreliable::WITH_GAPS;
-use crate::exemptions::Exemption;
-use crate::service::Env;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::conditions::{CALM_SINCE, IDLE_UNTIL, IS_COMPACTED, is_calm_since};
+use crate::platform::{Exemption, chance, ensure, millis, now, pick, random, secs, up_to};
+use crate::unreliable::WITH_GAPS;
 
-pub(super) type Tried<T = ()> = Result<T, Error>;
+pub type Tried<T = ()> = Result<T, Error>;
 
-pub(super) struct Caller {
-    pub(super) env: Env,
+pub struct Caller {
     /// In the namespace of all callers of the workload.
-    pub(super) db: Client,
+    pub(crate) db: Client,
     /// In a namespace of this round alone.
-    pub(super) own: Client,
+    pub(crate) own: Client,
     begun: Duration,
 }
 
 impl Caller {
-    pub(super) fn new(env: Env, db: &Client, workload: &str, round: &str) -> Self {
+    pub fn new(db: &Client, workload: &str, round: &str) -> Self {
         let needs_events = ["deliveries", "indexes", "::elect", "::register", "::resume"]
             .iter()
             .any(|it| round.contains(it));
@@ -43,28 +37,28 @@ impl Caller {
         // Recipes take other paths for a handle with fewer rights. Tenants need all of them.
         let is_restricted = workload != "tenants" && chance(30);
         let own = if is_restricted { own.restricted_to("", Access::ReadWrite) } else { own };
-        Self { env, db: shared, own, begun: now() }
+        Self { db: shared, own, begun: now() }
     }
 
     /// Returns a new namespace whose watches only real compactions overtake.
-    pub(super) fn without_gaps(&self) -> Client {
+    pub(crate) fn without_gaps(&self) -> Client {
         self.db.namespaced(format!("{}/", unique()))
     }
 
     /// Returns whether no fault has happened during this round.
-    pub(super) fn is_calm(&self) -> bool {
+    pub(crate) fn is_calm(&self) -> bool {
         is_calm_since(self.begun)
     }
 
     /// Checks a promise that holds only without faults.
-    pub(super) fn expect(&self, holds: bool, promise: &'static str, found: impl Debug) {
+    pub(crate) fn expect(&self, holds: bool, promise: &'static str, found: impl Debug) {
         if holds || !Exemption::Disturbed.applies(!self.is_calm()) {
             ensure(holds, promise, found);
         }
     }
 
     /// Awaits what must happen within `limit`, or else some time after the faults.
-    pub(super) async fn within<T>(
+    pub(crate) async fn within<T>(
         &self,
         limit: Duration,
         promise: &'static str,
@@ -88,7 +82,7 @@ impl Caller {
     }
 
     /// Does the same for a condition, which it checks at intervals.
-    pub(super) async fn until(
+    pub(crate) async fn until(
         &self,
         limit: Duration,
         promise: &'static str,
@@ -106,7 +100,7 @@ impl Caller {
 }
 
 /// Returns `None` after `limit`. A last poll, as that of `timeout`, would hide a missing wake-up.
-pub(super) async fn woken_within<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn woken_within<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
         () = sleep(limit) => None,
@@ -115,7 +109,7 @@ pub(super) async fn woken_within<T>(limit: Duration, future: impl Future<Output 
 }
 
 /// Returns `None` after an error, which must have a cause.
-pub(super) async fn tolerate<T>(calls: impl Future<Output = Tried<T>>) -> Option<T> {
+pub async fn tolerate<T>(calls: impl Future<Output = Tried<T>>) -> Option<T> {
     use RecipeError::{
         ClaimLost, NotLeader, RequirementFailed, SessionLost, TakenOver, TooManyConflicts,
     };
@@ -142,13 +136,12 @@ pub(super) async fn tolerate<T>(calls: impl Future<Output = Tried<T>>) -> Option
 }
 
 /// In `percent` of the cases, drops a future instead of one of its first polls.
-pub(super) async fn perhaps_dropped<T>(
+pub async fn perhaps_dropped<T>(
     percent: u64,
     polls_max: u64,
     future: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut polls =
-        0..if chance(percent) { random(|it| it.between(1, polls_max)) } else { u64::MAX };
+    let mut polls = 0..if chance(percent) { random(1..polls_max + 1) } else { u64::MAX };
     let mut future = pin!(future);
     poll_fn(|context| {
         polls.next().map_or(Poll::Ready(None), |_| future.as_mut().poll(context).map(Some))
@@ -157,34 +150,34 @@ pub(super) async fn perhaps_dropped<T>(
 }
 
 /// Drops a call while its first requests are in flight.
-pub(super) async fn abandon<T>(call: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn abandon<T>(call: impl Future<Output = T>) -> Option<T> {
     timeout(up_to(millis(150)), perhaps_dropped(70, 4, call)).await.ok().flatten()
 }
 
 /// Returns whether a call was refused in the expected way.
-pub(super) fn is_refused<T>(result: Tried<T>, is_expected: fn(&Error) -> bool) -> Tried<bool> {
+pub(crate) fn is_refused<T>(result: Tried<T>, is_expected: fn(&Error) -> bool) -> Tried<bool> {
     result.map(|_| false).or_else(|error| if is_expected(&error) { Ok(true) } else { Err(error) })
 }
 
 /// Returns a time to live, or a time for which a handle is kept. It is long in a run of hours.
-pub(super) fn some_time() -> Duration {
+pub(crate) fn some_time() -> Duration {
     secs(pick(&[3, 3, 5, 10]) + up_to(IDLE_UNTIL.get().saturating_sub(now()) / 12).as_secs())
 }
 
 /// Waits mostly for a moment, and sometimes for long.
-pub(super) async fn linger() {
+pub(crate) async fn linger() {
     sleep(up_to(if chance(10) { some_time() } else { millis(500) })).await;
 }
 
-pub(super) fn unique() -> i64 {
-    random(|it| it.below(1 << 50)) as i64
+pub fn unique() -> i64 {
+    random(0..1 << 50) as i64
 }
 
 /// No time beyond that of a few requests.
-pub(super) const AT_ONCE: Duration = Duration::ZERO;
+pub(crate) const AT_ONCE: Duration = Duration::ZERO;
 
 /// The time of those requests, with a transfer of the leadership among them.
-pub(super) const SLACK: Duration = millis(1_500);
+pub const SLACK: Duration = millis(1_500);
 
 /// Twice the default time of a claim.
 const RECOVERY_TIME: Duration = secs(60);

@@ -10,9 +10,9 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
 
 /// The backend with the rights of the caller.
-pub(super) type InnerBackend = Arc<dyn Backend>;
+pub(crate) type InnerBackend = Arc<dyn Backend>;
 
-pub(super) trait Interceptor: Clone + Send + Sync + 'static {
+pub(crate) trait Interceptor: Clone + Send + Sync + 'static {
     fn submit(&self, to: &InnerBackend, command: Command, timeout: Duration) -> Pending<Response> {
         to.submit(command, timeout)
     }

@@ -1,4 +1,4 @@
-//! Applications that check the promises of the guide at the public API.
+//! The workloads, each with its rounds.
 //!
 //! A *round* is one use of a feature, and may be dropped at any poll. It either contends with all
 //! processes, or plays several parties in a namespace of its own, where it knows each right result.
@@ -14,7 +14,7 @@ mod locks;
 mod queues;
 mod registries;
 mod routes;
-pub(super) mod runners;
+pub mod runners;
 mod schedules;
 mod shards;
 mod staged_member;
@@ -26,22 +26,25 @@ mod waiters;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::caller::{AT_ONCE, Caller, SLACK, Tried};
-use super::unreliable::UnreliableBackend;
-use crate::service::executor::LocalFuture;
+use quorate_types::SplitMix64;
 
-type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried};
+use crate::platform::LocalFuture;
+use crate::unreliable::UnreliableBackend;
 
-pub(super) struct Workload {
-    pub(super) name: &'static str,
-    pub(super) rounds: &'static [(&'static str, Round)],
+pub type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
+
+pub struct Workload {
+    pub name: &'static str,
+    pub rounds: &'static [(&'static str, Round)],
     /// Runs alone after all rounds.
-    pub(super) audit: Round,
+    pub audit: Round,
 }
 
 macro_rules! workloads {
     ($($name:ident: $($round:ident),+ $(=> $audit:ident)?;)*) => {
-        const WORKLOADS: &[Workload] = &[$(Workload {
+        // A constant would be compiled again by each crate that reaches it, with all its rounds.
+        static WORKLOADS: &[Workload] = &[$(Workload {
             name: stringify!($name),
             rounds: &[$((
                 concat!(stringify!($name), "::", stringify!($round)),
@@ -76,12 +79,16 @@ workloads! {
     tenants: restrict, limit, count_calls, work_at_the_limit, go_back, revisit, confine;
 }
 
-/// Returns the workloads of a seed. A few seeds in a row have all, each time in other company.
-pub(super) fn of(seed: u64) -> impl Iterator<Item = &'static Workload> {
-    let turn = seed / super::shape::WORKLOADS_EVERY;
+/// Returns the workloads of a turn. Three turns in a row have all, each time in other company.
+pub fn of(turn: u64) -> Vec<&'static Workload> {
     let mut order = Vec::from_iter(0..WORKLOADS.len());
-    order.sort_by_key(|it| crate::rng::split_mix((turn / 3) << 8 | *it as u64));
-    order.into_iter().skip((turn % 3) as usize).step_by(3).map(|it| &WORKLOADS[it])
+    order.sort_by_key(|number| SplitMix64::new((turn / 3) << 8 | *number as u64).draw());
+    order
+        .into_iter()
+        .skip((turn % 3) as usize)
+        .step_by(3)
+        .map(|number| &WORKLOADS[number])
+        .collect()
 }
 
 /// Returns the number in a key; 0 without one.

@@ -10,18 +10,16 @@ use quorate::{Client, Error, Pending};
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{KeySpan, KvError};
 
-use super::intercept::{InnerBackend, Interceptor};
-use super::pods::{chance, pick, random, up_to};
-use crate::service::executor::{self, now};
-use crate::sim::{millis, secs};
+use crate::intercept::{InnerBackend, Interceptor};
+use crate::platform::{chance, millis, now, pick, platform, position, secs, up_to};
 
 thread_local! {
     /// The share of the requests of all such clients that go wrong.
-    pub(super) static FAULTY_PERCENT: Cell<u64> = const { Cell::new(0) };
+    pub static FAULTY_PERCENT: Cell<u64> = const { Cell::new(0) };
 }
 
 #[derive(Clone)]
-pub(super) struct UnreliableBackend {
+pub struct UnreliableBackend {
     clock: Client,
     cut_until: Arc<Mutex<Duration>>,
     latency: Duration,
@@ -30,13 +28,13 @@ pub(super) struct UnreliableBackend {
 
 impl UnreliableBackend {
     /// Returns a client that shares nothing but the backend with `db`, as that of another process.
-    pub(super) fn wrap(db: &Client) -> (Client, Self) {
+    pub fn wrap(db: &Client) -> (Client, Self) {
         Self::at_distance(db, Duration::ZERO)
     }
 
     /// Does the same for a client whose writes arrive late, but in their order, and whose reads
     /// are outdated when they return.
-    pub(super) fn at_distance(db: &Client, latency: Duration) -> (Client, Self) {
+    pub(crate) fn at_distance(db: &Client, latency: Duration) -> (Client, Self) {
         let own = Self {
             clock: db.clone(),
             cut_until: Arc::default(),
@@ -47,7 +45,7 @@ impl UnreliableBackend {
     }
 
     /// Returns whether a write from a distance is in flight.
-    pub(super) fn has_writes(&self) -> bool {
+    pub(crate) fn has_writes(&self) -> bool {
         *self.write_count.lock() > 0
     }
 
@@ -61,16 +59,18 @@ impl UnreliableBackend {
         let own = self.clone();
         let to = to.clone();
         *own.write_count.lock() += 1;
-        executor::spawn(executor::current(), async move {
-            executor::sleep(own.latency).await;
-            promise(to.submit(command, timeout).await);
-            *own.write_count.lock() -= 1;
-        });
+        platform().spawn_after(
+            self.latency,
+            Box::pin(async move {
+                promise(to.submit(command, timeout).await);
+                *own.write_count.lock() -= 1;
+            }),
+        );
         pending
     }
 
     /// Fails all new requests for some time.
-    pub(super) fn cut(&self, lasting: Duration) {
+    pub(crate) fn cut(&self, lasting: Duration) {
         *self.cut_until.lock() = now() + lasting;
     }
 
@@ -85,7 +85,7 @@ impl UnreliableBackend {
         if cut_for.is_zero() && !chance(FAULTY_PERCENT.get()) {
             return send();
         }
-        let (result, error) = match random(|it| it.index(100)) {
+        let (result, error) = match position(100) {
             _ if !cut_for.is_zero() => (Pending::ready(Err(Error::TimedOut)), None),
             0 => {
                 self.cut(up_to(CUT_TIME_MAX));
@@ -144,6 +144,6 @@ impl Interceptor for UnreliableBackend {
 }
 
 /// Longer than most sessions and claims of the workloads.
-pub(super) const CUT_TIME_MAX: Duration = secs(7);
+pub const CUT_TIME_MAX: Duration = secs(7);
 /// Watches below this prefix often miss their events, as if a compaction had overtaken them.
-pub(super) const WITH_GAPS: &str = "gaps/";
+pub(crate) const WITH_GAPS: &str = "gaps/";

@@ -13,14 +13,14 @@ use super::tokens::{Pattern, Token};
 /// Test code may use them.
 #[must_use]
 pub fn pure_core_calls(project: &Project) -> Vec<Violation> {
-    let (files, mut violations) = project.parsed();
+    let (files, mut violations) = project.parsed_below(&PURE_PATHS);
     let patterns: Vec<(Pattern, String)> = IMPURE
         .iter()
         .map(|(code, effect)| {
             (Pattern::new(code), format!("`{code}` ({effect}) is banned in the core and in mvcc"))
         })
         .collect();
-    for file in files.iter().filter(|file| file.is_below(&PURE_PATHS)) {
+    for file in &files {
         let mut found = Vec::new();
         for (pattern, rule) in &patterns {
             let lines = lines_with(pattern, file);
@@ -186,10 +186,15 @@ const IMPURE: [(&str, &str); 26] = [
 
 const EVERYWHERE: &[&str] = &["crates/", "examples/", "tests/", "benches/"];
 const LIBRARY: &[&str] = &["crates/"];
+const KIT: &[&str] = &["crates/testkit/"];
+const ASSERT_IT: &str = "the tests build this crate without debug assertions, so use `assert!`";
 const RETURN_IT: &str = "a library does not print; return or record it";
 const FINISH_IT: &str = "unfinished code is not committed";
 
-const FORBIDDEN: [ForbiddenCode; 9] = [
+const FORBIDDEN: [ForbiddenCode; 12] = [
+    ForbiddenCode { code: "debug_assert!", folders: KIT, in_tests: true, instead: ASSERT_IT },
+    ForbiddenCode { code: "debug_assert_eq!", folders: KIT, in_tests: true, instead: ASSERT_IT },
+    ForbiddenCode { code: "debug_assert_ne!", folders: KIT, in_tests: true, instead: ASSERT_IT },
     ForbiddenCode {
         code: "client.backend.cluster_version()",
         folders: &["crates/client/src/client/"],

@@ -168,7 +168,7 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 19] = [
+const LAYERS: [Layer; 20] = [
     Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
     Layer { folder: "pki", package: "quorate-pki", may_import: &["quorate-streams"] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
@@ -227,6 +227,11 @@ const LAYERS: [Layer; 19] = [
         may_import: &["quorate-types", "quorate-pki", "quorate-kv-api", "quorate"],
     },
     Layer {
+        folder: "workloads",
+        package: "quorate-workloads",
+        may_import: &["quorate-types", "quorate-kv-api", "quorate"],
+    },
+    Layer {
         folder: "testkit",
         package: "quorate-testkit",
         may_import: &[
@@ -239,6 +244,7 @@ const LAYERS: [Layer; 19] = [
             "quorate-linear",
             "quorate",
             "quorate-gateway",
+            "quorate-workloads",
         ],
     },
     Layer {

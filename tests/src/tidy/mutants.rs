@@ -2,7 +2,7 @@
 
 use super::project::{Project, SourceFile, Violation};
 
-const TABLE: &str = "crates/testkit/src/mutants/table.rs";
+const TABLE: &str = "crates/testkit/src/scenarios/mutants/table.rs";
 const MACRO: &str = "seeded(";
 
 /// Finds seeded bugs that stand in production code, and bugs whose function is not in the file that

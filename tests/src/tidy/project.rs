@@ -72,9 +72,15 @@ impl Project {
     /// Returns the parsed Rust files of the workspace members, with a violation for each that
     /// cannot be parsed.
     pub(super) fn parsed(&self) -> (Vec<RustFile<'_>>, Vec<Violation>) {
+        self.parsed_below(&MEMBER_FOLDERS)
+    }
+
+    /// Does the same for the files whose paths begin with one of these.
+    pub(super) fn parsed_below(&self, paths: &[&str]) -> (Vec<RustFile<'_>>, Vec<Violation>) {
+        let is_wanted = |file: &&SourceFile| paths.iter().any(|path| file.path.starts_with(path));
         let mut parsed = Vec::new();
         let mut violations = Vec::new();
-        for file in self.rust_sources() {
+        for file in self.rust_sources().filter(is_wanted) {
             match RustFile::parse(file) {
                 Ok(rust_file) => parsed.push(rust_file),
                 Err(violation) => violations.push(violation),

@@ -1,8 +1,8 @@
 //! Tests of child processes with limits: on the size of files, on open files, threads and memory.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::ops;
+use std::path::Path;
 use std::time::Duration;
 
 use quorate::{Config, Node, Range};
@@ -92,28 +92,55 @@ fn check_limits(name: &str) {
     if is_child(name) {
         return solo::live();
     }
+    let files = (8..80).step_by(6).map(|count| Limit::Shell(format!("ulimit -n {count}")));
+    let memory = (1..16).map(|part| Limit::Shell(format!("ulimit -v {}", part * MEMORY_STEP_KIB)));
+    let limits = Vec::from_iter(files.chain(memory).chain((2..24).step_by(2).map(Limit::Threads)));
+    // A member waits half a minute for descriptors, so several members share the limits.
+    std::thread::scope(|scope| {
+        for first in 0..LIMITED_MEMBERS {
+            let own = limits.iter().skip(first).step_by(LIMITED_MEMBERS);
+            scope.spawn(move || live_through(name, own));
+        }
+    });
+}
+
+#[derive(Debug)]
+enum Limit {
+    Shell(String),
+    /// No thread starts while so many others run.
+    Threads(u64),
+}
+
+impl Limit {
+    fn conditions(&self, folder: &Path) -> Conditions {
+        match *self {
+            Self::Shell(ref command) => Conditions::limited(command),
+            Self::Threads(first) => {
+                let failure = Failure {
+                    call: "thread",
+                    part: "thread",
+                    first,
+                    count: 1 << 40,
+                    error: EAGAIN,
+                };
+                conditions(folder, None, Some(&failure))
+            }
+        }
+    }
+}
+
+/// Runs one member under each of the limits, and checks its data after each.
+fn live_through<'a>(name: &str, limits: impl Iterator<Item = &'a Limit>) {
     let folder = folder_in_memory();
     let mut known = KnownState::default();
-    let mut ends = BTreeMap::new();
-    let files = (8..80).step_by(6).map(|count| format!("ulimit -n {count}"));
-    let memory = (1..16).map(|part| format!("ulimit -v {}", part * MEMORY_STEP_KIB));
-    let limits = files.chain(memory).map(|limit| (limit.clone(), Conditions::limited(limit)));
-    let threads = (2..24).step_by(2).map(|first| {
-        let call = "thread";
-        let part = "thread";
-        let count = 1 << 40;
-        let error = EAGAIN;
-        let failure = Failure { call, part, first, count, error };
-        let conditions = conditions(folder.path(), None, Some(&failure));
-        (format!("{first} threads"), conditions)
-    });
-    for (limit, conditions) in limits.chain(threads) {
+    for limit in limits {
+        let conditions = limit.conditions(folder.path());
         let mut plan = vec![("FOLDER", folder.path().display().to_string())];
         plan.extend(solo::plan(known));
         let mut child = Child::start(name, &plan, &conditions.quiet());
         let lines: Vec<String> = std::iter::from_fn(|| child.line()).collect();
         let accepted = lines.iter().find(|line| line.starts_with("accepted"));
-        assert_eq!(accepted, None, "{limit}");
+        assert_eq!(accepted, None, "{limit:?}");
         let is_reported =
             |line: &&String| line.starts_with("not opened") || line.starts_with("failed");
         let error = lines.iter().find(is_reported);
@@ -123,13 +150,11 @@ fn check_limits(name: &str) {
             // RocksDB and the allocators abort when there is no memory.
             None => "the process ended",
         };
-        assert!(!end.contains("Corrupt"), "{limit}: {end}");
-        println!("{limit}: {end}");
-        *ends.entry(end.split(' ').next().unwrap_or_default().to_owned()).or_insert(0) += 1;
+        assert!(!end.contains("Corrupt"), "{limit:?}: {end}");
+        println!("{limit:?}: {end}");
         known = known.note(lines.iter().map(String::as_str));
-        known = known.judge(folder.path()).unwrap_or_else(|finding| panic!("{limit}: {finding}"));
+        known = known.judge(folder.path()).unwrap_or_else(|finding| panic!("{limit:?}: {finding}"));
     }
-    println!("{ends:?}");
 }
 
 /// Connections of the application can use up all descriptors for a moment. The disk is healthy.
@@ -226,6 +251,7 @@ const CROWDED_PUTS: i64 = 50;
 const MEMBER: &str = "storage_tier::limits::a_member_under_limits_loses_nothing_acknowledged";
 const MEMBER_WITH_CHECKPOINTS: &str =
     "storage_tier::limits::a_member_with_checkpoints_under_limits_loses_nothing_acknowledged";
+const LIMITED_MEMBERS: usize = 4;
 const MEMORY_STEP_KIB: u64 = 50_000;
 const EAGAIN: i32 = 11;
 const SEED: u64 = 0x5ace;

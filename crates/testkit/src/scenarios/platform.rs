@@ -2,12 +2,11 @@
 //! scales, rolls, kills, wipes, clones and moves them. Applications must not use this module.
 
 mod at_work;
-mod caller;
 mod conditions;
 mod early_loss;
 mod episodes;
 mod handles;
-mod intercept;
+mod host;
 mod invariants;
 mod ledger;
 mod pods;
@@ -16,8 +15,6 @@ mod roles;
 mod script;
 mod shape;
 mod stateless;
-mod unreliable;
-mod workloads;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +22,10 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use self::episodes::EPISODES;
-use super::ServiceSim;
-use super::plan::ServicePlan;
 use crate::report::{Failure, Report};
 use crate::rng::split_mix;
+use crate::service::ServiceSim;
+use crate::service::plan::ServicePlan;
 use crate::sim::Sim;
 use crate::trace::Trace;
 
@@ -62,6 +59,7 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
 
 /// Returns the simulation, with `only` one [`episode`] if that is given.
 pub fn simulation(only: Option<usize>) -> ServiceSim {
+    quorate_workloads::platform::install(&host::SimulatedPlatform);
     let sim = Sim::new("platform").replicas(1..=shape::PODS_MAX, processes::replica);
     let mut sim = sim.workers(1, processes::worker).check_end(processes::audit);
     sim.scenario.script = Some(Arc::new(script::Deployments(only.map(|it| EPISODES[it].0))));
@@ -78,7 +76,7 @@ pub fn run(seed: u64, only: Option<usize>, lines_max: usize) -> Result<Report, B
     let sim = simulation(only);
     sim.validate();
     let plan = ServicePlan::draw(seed, &sim.scenario, &sim.common.faults, sim.common.run_for);
-    let journal = super::run::run(&sim.scenario, &plan, false);
+    let journal = crate::service::run::run(&sim.scenario, &plan, false);
     let timeline = &journal.timeline;
     let text = if lines_max > 0 { timeline.to_full_text() } else { String::new() };
     let skipped = text.lines().count().saturating_sub(lines_max);

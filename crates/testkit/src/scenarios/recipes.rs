@@ -20,8 +20,10 @@ mod reading;
 mod semaphores;
 mod services;
 mod sessions;
+#[cfg(feature = "scenarios")]
 #[doc(hidden)]
 pub mod steady;
+#[cfg(feature = "scenarios")]
 #[doc(hidden)]
 pub mod together;
 mod undo;

@@ -14,29 +14,29 @@ use super::{journal, machines};
 use crate::sim::{millis, secs};
 
 #[derive(Default)]
-pub(super) struct Bucket {
-    pub(super) objects: BTreeMap<String, Vec<u8>>,
-    pub(super) is_down: bool,
+pub(crate) struct Bucket {
+    pub(crate) objects: BTreeMap<String, Vec<u8>>,
+    pub(crate) is_down: bool,
     /// Whether it refuses backups.
-    pub(super) is_full: bool,
+    pub(crate) is_full: bool,
     /// The machines whose requests all fail.
-    pub(super) denied: Vec<usize>,
+    pub(crate) denied: Vec<usize>,
     /// The chance that a request or its response is lost.
-    pub(super) failure_ppm: u64,
+    pub(crate) failure_ppm: u64,
     /// The further time of a backup, in each direction.
-    pub(super) transfer_time: Duration,
-    pub(super) ignores_condition: bool,
+    pub(crate) transfer_time: Duration,
+    pub(crate) ignores_condition: bool,
     /// How many of the next downloads of a backup fail, at their start or half-way.
-    pub(super) broken_downloads: u32,
+    pub(crate) broken_downloads: u32,
     /// The machine of each request and each response so far.
-    pub(super) callers: Vec<usize>,
+    pub(crate) callers: Vec<usize>,
 }
 
 run_local! {
     static BUCKET: RefCell<Bucket>;
 }
 
-pub(super) fn bucket<T>(work: impl FnOnce(&mut Bucket) -> T) -> T {
+pub(crate) fn bucket<T>(work: impl FnOnce(&mut Bucket) -> T) -> T {
     BUCKET.with_borrow_mut(work)
 }
 

@@ -21,15 +21,15 @@ use crate::sim::{Nodes, Sim, secs};
 #[must_use = "a simulation does nothing until it is run"]
 pub struct ServiceSim {
     /// The settings that all simulations have.
-    pub(super) common: Sim,
-    pub(super) scenario: Scenario,
+    pub(crate) common: Sim,
+    pub(crate) scenario: Scenario,
     pub(super) conditions: Vec<String>,
 }
 
 /// What all runs of a test have in common.
 #[derive(Clone)]
-pub(super) struct Scenario {
-    pub(super) name: String,
+pub(crate) struct Scenario {
+    pub(crate) name: String,
     pub(super) replica_counts: RangeInclusive<usize>,
     replica: Program,
     /// Whether the replicas stand for etcd.
@@ -45,14 +45,14 @@ pub(super) struct Scenario {
     pub(super) start_time: Duration,
     pub(super) log_level: Level,
     /// Replaces the usual plans and phases.
-    pub(super) script: Option<Arc<dyn Script>>,
+    pub(crate) script: Option<Arc<dyn Script>>,
     /// The seeded bug of the thread that has created the simulation.
     #[cfg(feature = "mutants")]
     pub(super) bug: Option<quorate_types::mutants::SelectionCopy>,
 }
 
 /// One of Quorate's own tests. It makes no choice that tokio would have to seed.
-pub(super) trait Script: Send + Sync {
+pub(crate) trait Script: Send + Sync {
     fn draw(&self, seed: u64, scenario: &Scenario) -> ServicePlan;
 
     fn play<'a>(&self, scenario: &'a Scenario, plan: &'a ServicePlan) -> LocalFuture<'a, ()>;
@@ -222,7 +222,7 @@ impl ServiceSim {
 
 impl Scenario {
     /// Returns all machines with their names, the replicas first.
-    pub(super) fn machines(&self) -> impl Iterator<Item = (String, MachineKind, Program)> {
+    pub(crate) fn machines(&self) -> impl Iterator<Item = (String, MachineKind, Program)> {
         let numbered = |name: &'static str, kind: MachineKind, programs: Vec<Program>| {
             (0..).zip(programs).map(move |(number, main)| (format!("{name}-{number}"), kind, main))
         };

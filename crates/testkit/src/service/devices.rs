@@ -28,11 +28,11 @@ use super::transport::LinkTransport;
 use super::{remote_server, shared_ports};
 
 /// The machine of the present process.
-pub(super) struct CurrentMachine;
+pub(crate) struct CurrentMachine;
 
 /// What a replica has decided.
 #[derive(Clone)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     PutAside {
         data: MemoryData,
         is_kept: bool,
@@ -46,11 +46,11 @@ pub(super) enum Decision {
 
 run_local! {
     /// By machine; `None` unless a checker takes them.
-    pub(super) static DECISIONS: RefCell<Option<Vec<(usize, Decision)>>>;
-    pub(super) static SOURCE: Cell<fn() -> Listing> = Cell::new(wanted_replicas);
+    pub(crate) static DECISIONS: RefCell<Option<Vec<(usize, Decision)>>>;
+    pub(crate) static SOURCE: Cell<fn() -> Listing> = Cell::new(wanted_replicas);
     /// Whether the first leader registers the members, which that of the earliest versions does
     /// not.
-    pub(super) static REGISTERS: Cell<bool> = Cell::new(true);
+    pub(crate) static REGISTERS: Cell<bool> = Cell::new(true);
 }
 
 fn wanted_replicas() -> Listing {
@@ -166,7 +166,7 @@ fn note_decision(decision: Decision) {
     }
 }
 
-pub(super) fn address(machine: usize) -> String {
+pub(crate) fn address(machine: usize) -> String {
     machines::with(machine, |it| {
         format!("{}:{MEMBER_PORT}", it.pool_address.as_ref().unwrap_or(&it.name))
     })

@@ -27,18 +27,18 @@ pub(super) struct MachineDisk(pub(super) usize);
 
 /// What the members of a run have written.
 #[derive(Default)]
-pub(super) struct Written {
+pub(crate) struct Written {
     entries: BTreeMap<(ClusterId, Term, LogIndex), LogEntry>,
     committed: BTreeMap<(ClusterId, LogIndex), Term>,
     votes: BTreeMap<((ClusterId, MemberId), Term), u64>,
     /// The clusters that have had a leader, until a checker takes them.
-    pub(super) led: BTreeSet<ClusterId>,
+    pub(crate) led: BTreeSet<ClusterId>,
     /// The clusters in which the platform has made a quorum forget.
-    pub(super) set_back: Vec<ClusterId>,
+    pub(crate) set_back: Vec<ClusterId>,
 }
 
 run_local! {
-    pub(super) static WRITTEN: RefCell<Written>;
+    pub(crate) static WRITTEN: RefCell<Written>;
 }
 
 impl TimedLog {

@@ -185,19 +185,23 @@ impl Env {
     ///
     /// If `work` asks for the same type.
     pub fn shared<T: Default + 'static, R>(self, work: impl FnOnce(&mut T) -> R) -> R {
-        // A real crash runs no destructors, so those of an ended process must leave no trace.
-        if !machines::is_running(executor::current()) {
-            return work(&mut T::default());
-        }
-        on_run_thread(|| {
-            let found =
-                SHARED.with_borrow(|all| all.iter().find_map(|it| it.clone().downcast().ok()));
-            let value: Rc<RefCell<T>> = found.unwrap_or_else(|| {
-                let value = Rc::<RefCell<T>>::default();
-                SHARED.with_borrow_mut(|all| all.push(value.clone()));
-                value
-            });
-            work(&mut value.borrow_mut())
-        })
+        with_shared(work)
     }
+}
+
+/// Calls `work` with the value of its type that all processes share.
+pub(crate) fn with_shared<T: Default + 'static, R>(work: impl FnOnce(&mut T) -> R) -> R {
+    // A real crash runs no destructors, so those of an ended process must leave no trace.
+    if !machines::is_running(executor::current()) {
+        return work(&mut T::default());
+    }
+    on_run_thread(|| {
+        let found = SHARED.with_borrow(|all| all.iter().find_map(|it| it.clone().downcast().ok()));
+        let value: Rc<RefCell<T>> = found.unwrap_or_else(|| {
+            let value = Rc::<RefCell<T>>::default();
+            SHARED.with_borrow_mut(|all| all.push(value.clone()));
+            value
+        });
+        work(&mut value.borrow_mut())
+    })
 }

@@ -18,14 +18,14 @@ use crate::rng::{Purpose, Stream, nanos};
 
 /// One start of a machine, or the simulation itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub(super) struct ProcessId {
-    pub(super) machine: usize,
+pub(crate) struct ProcessId {
+    pub(crate) machine: usize,
     /// From 1.
     pub(super) start: u64,
 }
 
 /// The owner of the tasks that no fault affects.
-pub(super) const SIMULATION: ProcessId = ProcessId { machine: usize::MAX, start: 0 };
+pub(crate) const SIMULATION: ProcessId = ProcessId { machine: usize::MAX, start: 0 };
 
 #[derive(Default)]
 struct Executor {
@@ -39,7 +39,7 @@ struct Executor {
     epoch: Duration,
 }
 
-pub(super) type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+pub(crate) type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 struct Task {
     process: ProcessId,
@@ -50,13 +50,13 @@ struct Task {
 }
 
 /// What the tasks of a process share.
-pub(super) struct ProcessState {
-    pub(super) paused_until: Duration,
+pub(crate) struct ProcessState {
+    pub(crate) paused_until: Duration,
     /// How far its clocks have gone ahead within the present step.
     lead: Duration,
     /// How far its time of day is ahead.
     pub(super) clock_offset_ms: i64,
-    pub(super) random: Stream,
+    pub(crate) random: Stream,
 }
 
 run_local! {
@@ -73,12 +73,12 @@ pub(super) fn begin(seed: u64, epoch: Duration) {
 }
 
 /// Returns the time since the start of the run.
-pub(super) fn now() -> Duration {
+pub(crate) fn now() -> Duration {
     NOW.get()
 }
 
 /// Returns the process of the task that runs.
-pub(super) fn current() -> ProcessId {
+pub(crate) fn current() -> ProcessId {
     CURRENT.get()
 }
 
@@ -105,7 +105,7 @@ pub(super) fn catch_up() {
     }
 }
 
-pub(super) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut ProcessState) -> T) -> T {
+pub(crate) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut ProcessState) -> T) -> T {
     EXECUTOR.with_borrow_mut(|executor| work(executor.process(id)))
 }
 
@@ -113,7 +113,7 @@ pub(super) fn is_paused(id: ProcessId) -> bool {
     with_process(id, |process| process.paused_until > now())
 }
 
-pub(super) fn spawn(process: ProcessId, future: impl Future<Output = ()> + 'static) {
+pub(crate) fn spawn(process: ProcessId, future: impl Future<Output = ()> + 'static) {
     add_task(process, Box::pin(future));
 }
 
@@ -136,11 +136,11 @@ pub(super) fn wake_after(duration: Duration) {
 }
 
 /// Waits in a task of this executor, not in one of tokio.
-pub(super) async fn sleep(duration: Duration) {
+pub(crate) async fn sleep(duration: Duration) {
     timeout(duration, std::future::pending::<()>()).await;
 }
 
-pub(super) async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> Option<T> {
     let until = now().saturating_add(duration);
     let mut future = pin!(future);
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -155,7 +155,7 @@ pub(super) async fn timeout<T>(duration: Duration, future: impl Future<Output = 
 }
 
 /// Waits until a condition holds, which is checked at intervals.
-pub(super) async fn until(mut holds: impl FnMut() -> bool) {
+pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
     while !holds() {
         sleep(CHECK_INTERVAL).await;
     }

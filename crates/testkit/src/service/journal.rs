@@ -20,13 +20,13 @@ use crate::timeline::{CallSpan, LogLine, Mark, MarkKind, Outcome, StateKind, Sta
 use crate::violation::Violation;
 
 #[derive(Default)]
-pub(super) struct Journal {
-    pub(super) timeline: Timeline,
+pub(crate) struct Journal {
+    pub(crate) timeline: Timeline,
     pub(super) operations: Vec<RecordedOperation>,
     /// What a test is pointless without, and whether it has happened.
     pub(super) attempts: BTreeMap<String, bool>,
     /// How often each promise of Quorate was checked.
-    pub(super) checked: BTreeMap<&'static str, u64>,
+    pub(crate) checked: BTreeMap<&'static str, u64>,
     /// The errors that processes have returned.
     pub(super) errors: Vec<String>,
     pub(super) last_stamp: u64,
@@ -36,7 +36,7 @@ pub(super) struct Journal {
     pub(super) interrupted: Vec<String>,
     /// Whether a thread outside the run has woken one of its threads.
     pub(super) is_disturbed: bool,
-    pub(super) violation: Option<Violation>,
+    pub(crate) violation: Option<Violation>,
     /// The HTTP calls that a process has left without a response at an orderly stop.
     pub(super) dropped_calls: Vec<usize>,
     /// All that two runs of a plan must agree on, if they are compared.
@@ -44,7 +44,7 @@ pub(super) struct Journal {
 }
 
 run_local! {
-    pub(super) static JOURNAL: RefCell<Journal>;
+    pub(crate) static JOURNAL: RefCell<Journal>;
 }
 
 pub(super) fn fail(mut violation: Violation) {
@@ -53,7 +53,12 @@ pub(super) fn fail(mut violation: Violation) {
 }
 
 /// Checks a promise of Quorate, unless the present process has ended.
-pub(super) fn ensure(holds: bool, promise: &'static str, found: impl Debug) {
+pub(crate) fn ensure(holds: bool, promise: &'static str, found: impl Debug) {
+    check_promise(holds, promise, &found);
+}
+
+/// Does that once for all types of `found`.
+fn check_promise(holds: bool, promise: &'static str, found: &dyn Debug) {
     JOURNAL.with_borrow_mut(|journal| *journal.checked.entry(promise).or_default() += 1);
     if !holds && let Some(name) = machines::current_name() {
         fail(Violation::new(
@@ -102,7 +107,7 @@ pub(super) fn trace(machine: usize, text: impl FnOnce() -> String) {
     });
 }
 
-pub(super) fn log(machine: usize, text: String) {
+pub(crate) fn log(machine: usize, text: String) {
     let text = folders::without_root(text);
     trace(machine, || text.clone());
     let line = LogLine { member: machine as u64 + 1, at: nanos(now()), text };

@@ -10,27 +10,27 @@ use crate::rng::{Purpose, Stream};
 use crate::sim::millis;
 
 #[derive(Default)]
-pub(super) struct Links {
+pub(crate) struct Links {
     pub(super) seed: u64,
     /// The longest time of a packet, without faults and with them.
-    pub(super) delay_max: Duration,
-    pub(super) lost_ppm: u64,
-    pub(super) last_loss: Duration,
+    pub(crate) delay_max: Duration,
+    pub(crate) lost_ppm: u64,
+    pub(crate) last_loss: Duration,
     /// The chance that a connection breaks instead of delivering its next bytes.
     pub(super) reset_ppm: u64,
     /// The time of each KiB of a snapshot. It stands for a state that is far larger.
-    pub(super) bulk_time: Duration,
+    pub(crate) bulk_time: Duration,
     /// Until then replicas exchange no reports, and only their members reach each other.
-    pub(super) contacts_cut_until: Duration,
+    pub(crate) contacts_cut_until: Duration,
     /// Until then only the replicas reach each other, and not their members.
-    pub(super) messages_cut_until: Duration,
+    pub(crate) messages_cut_until: Duration,
     /// The further time of the messages of these members. Their clients are then ahead of them.
-    pub(super) lag: Duration,
-    pub(super) lagging: Vec<usize>,
+    pub(crate) lag: Duration,
+    pub(crate) lagging: Vec<usize>,
     /// Whether the name that stands for all replicas fails to resolve.
-    pub(super) is_dns_down: bool,
+    pub(crate) is_dns_down: bool,
     /// Whether the source of the replicas fails.
-    pub(super) is_source_down: bool,
+    pub(crate) is_source_down: bool,
     links: BTreeMap<(usize, usize), Link>,
 }
 
@@ -44,7 +44,7 @@ struct Link {
 }
 
 run_local! {
-    pub(super) static LINKS: RefCell<Links>;
+    pub(crate) static LINKS: RefCell<Links>;
 }
 
 impl Links {
@@ -66,7 +66,7 @@ pub(super) fn cut(from: usize, to: usize, lasting: Duration) {
 }
 
 /// Ends all cuts and losses.
-pub(super) fn heal() {
+pub(crate) fn heal() {
     LINKS.with_borrow_mut(|links| {
         links.lost_ppm = 0;
         links.links.values_mut().for_each(|link| link.cut_until = Duration::ZERO);

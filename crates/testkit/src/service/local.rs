@@ -19,7 +19,7 @@ macro_rules! run_local {
 }
 pub(super) use run_local;
 
-pub(super) struct RunLocal<T: 'static>(pub(super) &'static LocalKey<T>);
+pub(crate) struct RunLocal<T: 'static>(pub(crate) &'static LocalKey<T>);
 
 impl<T> RunLocal<T> {
     pub(super) fn try_with<R>(&self, work: impl FnOnce(&T) -> R) -> Result<R, AccessError> {
@@ -28,29 +28,29 @@ impl<T> RunLocal<T> {
 }
 
 impl<T: Copy> RunLocal<Cell<T>> {
-    pub(super) fn get(&self) -> T {
+    pub(crate) fn get(&self) -> T {
         on_run_thread(|| self.0.get())
     }
 
-    pub(super) fn set(&self, value: T) {
+    pub(crate) fn set(&self, value: T) {
         on_run_thread(|| self.0.set(value));
     }
 }
 
 impl<T: Default> RunLocal<RefCell<T>> {
-    pub(super) fn with_borrow<R>(&self, work: impl FnOnce(&T) -> R) -> R {
+    pub(crate) fn with_borrow<R>(&self, work: impl FnOnce(&T) -> R) -> R {
         on_run_thread(|| self.0.with_borrow(work))
     }
 
-    pub(super) fn with_borrow_mut<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
+    pub(crate) fn with_borrow_mut<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
         on_run_thread(|| self.0.with_borrow_mut(work))
     }
 
-    pub(super) fn set(&self, value: T) {
+    pub(crate) fn set(&self, value: T) {
         on_run_thread(|| self.0.set(value));
     }
 
-    pub(super) fn take(&self) -> T {
+    pub(crate) fn take(&self) -> T {
         on_run_thread(|| self.0.take())
     }
 }

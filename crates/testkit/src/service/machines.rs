@@ -26,7 +26,7 @@ use crate::violation::Violation;
 pub(super) type Program = Arc<dyn Fn(Env) -> MainFuture + Send + Sync>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum MachineKind {
+pub(crate) enum MachineKind {
     Replica,
     Worker,
     Server,
@@ -35,26 +35,26 @@ pub(super) enum MachineKind {
     Checker,
 }
 
-pub(super) struct Machine {
+pub(crate) struct Machine {
     pub(super) name: String,
-    pub(super) kind: MachineKind,
+    pub(crate) kind: MachineKind,
     /// Its number among those of its kind.
-    pub(super) number: usize,
-    pub(super) program: Program,
+    pub(crate) number: usize,
+    pub(crate) program: Program,
     /// Whether its next process is of the new version.
     pub(super) is_updated: bool,
     /// Whether the platform restarts its process.
-    pub(super) is_wanted: bool,
-    pub(super) process: Option<Process>,
+    pub(crate) is_wanted: bool,
+    pub(crate) process: Option<Process>,
     /// Whether its process stays down until [`start`] is called.
-    pub(super) is_held: bool,
+    pub(crate) is_held: bool,
     pub(super) has_power: bool,
     /// The host of its replica's address, if that is not its name.
-    pub(super) pool_address: Option<String>,
+    pub(crate) pool_address: Option<String>,
     /// The name of its replica, if that is not its own.
-    pub(super) pod_name: Option<String>,
-    pub(super) volume: Volume,
-    pub(super) disk: DiskState,
+    pub(crate) pod_name: Option<String>,
+    pub(crate) volume: Volume,
+    pub(crate) disk: DiskState,
     /// How its last process has ended.
     pub(super) last_end: String,
     /// The last of its processes that has returned an error.
@@ -67,29 +67,29 @@ pub(super) struct Machine {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Volume {
-    pub(super) data: MemoryData,
-    pub(super) note: ReplicaNote,
+pub(crate) struct Volume {
+    pub(crate) data: MemoryData,
+    pub(crate) note: ReplicaNote,
     /// Whether the operator has asked to continue from it.
-    pub(super) has_order: bool,
+    pub(crate) has_order: bool,
     /// The folder of its last process, until the next one asks for it.
-    pub(super) files: Option<PathBuf>,
+    pub(crate) files: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct DiskState {
+pub(crate) struct DiskState {
     /// The time of an fsync beyond the usual one.
-    pub(super) delay: Duration,
-    pub(super) is_full: bool,
-    pub(super) is_stuck: bool,
+    pub(crate) delay: Duration,
+    pub(crate) is_full: bool,
+    pub(crate) is_stuck: bool,
 }
 
-pub(super) struct Process {
+pub(crate) struct Process {
     pub(super) id: ProcessId,
     pub(super) replica: Option<ReplicaControl>,
     pub(super) port: Option<Arc<MemberPort>>,
     /// Whether the load balancer sends connections to it.
-    pub(super) is_ready: bool,
+    pub(crate) is_ready: bool,
     /// When it got the signal to stop.
     pub(super) signal: watch::Sender<Option<Duration>>,
     /// Whether it has asked for that signal. If not, the signal ends it.
@@ -98,7 +98,7 @@ pub(super) struct Process {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EndCause {
+pub(crate) enum EndCause {
     /// It has ended after the signal to stop, and nothing has hindered its shutdown.
     Shutdown,
     Exit,
@@ -112,7 +112,7 @@ run_local! {
 }
 
 /// Adds a machine that does not run yet.
-pub(super) fn add(name: String, kind: MachineKind, program: Program) {
+pub(crate) fn add(name: String, kind: MachineKind, program: Program) {
     journal::JOURNAL.with_borrow_mut(|journal| {
         journal.timeline.names.push(name.clone());
         journal.timeline.members += 1;
@@ -140,12 +140,12 @@ pub(super) fn add(name: String, kind: MachineKind, program: Program) {
     MACHINES.with_borrow_mut(|all| all.push(machine));
 }
 
-pub(super) fn with<T>(machine: usize, work: impl FnOnce(&mut Machine) -> T) -> T {
+pub(crate) fn with<T>(machine: usize, work: impl FnOnce(&mut Machine) -> T) -> T {
     MACHINES.with_borrow_mut(|all| work(&mut all[machine]))
 }
 
 /// Returns `None` if the process has ended.
-pub(super) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut Process) -> T) -> Option<T> {
+pub(crate) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut Process) -> T) -> Option<T> {
     let found = MACHINES.try_with(|all| {
         let mut all = all.try_borrow_mut().ok()?;
         all.get_mut(id.machine)?.process.as_mut().filter(|it| it.id == id).map(work)
@@ -153,20 +153,20 @@ pub(super) fn with_process<T>(id: ProcessId, work: impl FnOnce(&mut Process) -> 
     found.ok().flatten()
 }
 
-pub(super) fn select(is_meant: impl Fn(&Machine) -> bool) -> Vec<usize> {
+pub(crate) fn select(is_meant: impl Fn(&Machine) -> bool) -> Vec<usize> {
     MACHINES.with_borrow(|all| (0..all.len()).filter(|it| is_meant(&all[*it])).collect())
 }
 
-pub(super) fn of_kind(kind: MachineKind) -> Vec<usize> {
+pub(crate) fn of_kind(kind: MachineKind) -> Vec<usize> {
     select(|machine| machine.kind == kind)
 }
 
-pub(super) fn wanted(kind: MachineKind) -> Vec<usize> {
+pub(crate) fn wanted(kind: MachineKind) -> Vec<usize> {
     select(|machine| machine.kind == kind && machine.is_wanted)
 }
 
 /// Returns the machine of `name` or `name:port`.
-pub(super) fn find(address: &str) -> Option<usize> {
+pub(crate) fn find(address: &str) -> Option<usize> {
     let host = address.split(':').next()?;
     let is_at = |it: &Machine| match &it.pool_address {
         Some(own) => own == host && it.process.is_some(),
@@ -175,19 +175,26 @@ pub(super) fn find(address: &str) -> Option<usize> {
     MACHINES.with_borrow(|all| all.iter().position(is_at))
 }
 
-pub(super) fn volume(machine: usize) -> Volume {
+pub(crate) fn volume(machine: usize) -> Volume {
     with(machine, |machine| machine.volume.clone())
 }
 
-pub(super) fn name(machine: usize) -> String {
+pub(crate) fn name(machine: usize) -> String {
     with(machine, |machine| machine.name.clone())
 }
 
-pub(super) fn process(machine: usize) -> Option<ProcessId> {
+/// Returns the environment of the present process.
+#[cfg(feature = "scenarios")]
+pub(crate) fn current_env() -> Env {
+    let id = executor::current();
+    with(id.machine, |machine| Env::new(id, machine))
+}
+
+pub(crate) fn process(machine: usize) -> Option<ProcessId> {
     with(machine, |machine| machine.process.as_ref().map(|process| process.id))
 }
 
-pub(super) fn replica(machine: usize) -> Option<ReplicaControl> {
+pub(crate) fn replica(machine: usize) -> Option<ReplicaControl> {
     with(machine, |machine| machine.process.as_ref()?.replica.clone())
 }
 
@@ -205,7 +212,7 @@ pub(super) fn is_of_service(machine: usize) -> bool {
     [MachineKind::Worker, names::serving_kind()].contains(&with(machine, |machine| machine.kind))
 }
 
-pub(super) fn is_running(id: ProcessId) -> bool {
+pub(crate) fn is_running(id: ProcessId) -> bool {
     with_process(id, |_| ()).is_some()
 }
 
@@ -230,7 +237,7 @@ impl Machine {
 }
 
 /// Starts the process of a machine, unless one runs.
-pub(super) fn start(index: usize) {
+pub(crate) fn start(index: usize) {
     let started = with(index, |machine| {
         machine.is_wanted = true;
         machine.is_held = false;
@@ -318,7 +325,7 @@ pub(super) fn handle_signal(id: ProcessId) -> watch::Receiver<Option<Duration>> 
 }
 
 /// Sends the signal to stop, and waits until the process has ended or is killed.
-pub(super) async fn stop(machine: usize) {
+pub(crate) async fn stop(machine: usize) {
     let Some(id) = process(machine) else { return };
     journal::log(machine, "gets the signal to stop".to_owned());
     let is_handled = with_process(id, |process| {
@@ -345,7 +352,7 @@ pub(super) async fn stop(machine: usize) {
 ///
 /// Its tasks are dropped, and the threads of its member run to their end. Neither has an effect,
 /// because the process has lost its volume and its network.
-pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
+pub(crate) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let Some(process) = with(index, |machine| machine.process.take()) else { return };
     let is_wanted = with(index, |machine| {
         machine.volume.data = machine.volume.data.after_crash();
@@ -377,7 +384,7 @@ pub(super) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
 }
 
 /// How the addresses begin that the platform gives to one machine after the other.
-pub(super) const POOL: &str = "10.0.0.";
+pub(crate) const POOL: &str = "10.0.0.";
 
 const ENDS_IN_TIME: &str = "a process that ended in time after `env.shutdown()`";
 

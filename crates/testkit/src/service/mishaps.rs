@@ -15,7 +15,7 @@ use crate::sim::secs;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum MishapKind {
+pub(crate) enum MishapKind {
     /// A server refuses and resets connections.
     Down,
     /// A server gets a request late, also if its caller has given up.

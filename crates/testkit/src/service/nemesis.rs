@@ -31,7 +31,7 @@ run_local! {
     static STATE: RefCell<FaultState>;
 }
 
-pub(super) fn schedule(fault: PlannedFault) {
+pub(crate) fn schedule(fault: PlannedFault) {
     STATE.with_borrow_mut(|state| state.unfinished += 1);
     executor::spawn(SIMULATION, async move {
         sleep(millis(fault.at_ms.into())).await;
@@ -40,7 +40,7 @@ pub(super) fn schedule(fault: PlannedFault) {
     });
 }
 
-pub(super) fn has_finished() -> bool {
+pub(crate) fn has_finished() -> bool {
     STATE.with_borrow(|state| state.unfinished == 0)
 }
 
@@ -71,7 +71,7 @@ pub(super) fn springs_trap(machine: usize) -> bool {
 }
 
 /// Shows a fault in the timeline while `work` runs.
-pub(super) async fn during(text: String, work: impl Future<Output = ()>) {
+pub(crate) async fn during(text: String, work: impl Future<Output = ()>) {
     STATE.with_borrow_mut(|state| state.has_begun = true);
     let position = JOURNAL.with_borrow_mut(|journal| {
         journal.timeline.faults.push(FaultSpan { from: nanos(now()), to: None, text });
@@ -81,7 +81,7 @@ pub(super) async fn during(text: String, work: impl Future<Output = ()>) {
     JOURNAL.with_borrow_mut(|journal| journal.timeline.faults[position].to = Some(nanos(now())));
 }
 
-pub(super) async fn carry_out(action: FaultAction, lasting: Duration) {
+pub(crate) async fn carry_out(action: FaultAction, lasting: Duration) {
     let last = |text: String| during(format!("{text} for {lasting:?}"), sleep(lasting));
     match action {
         FaultAction::Kill(victim) => {
@@ -259,7 +259,7 @@ fn partition(sides: u32, is_one_way: bool, lasting: Duration) -> String {
     format!("links are cut: [{from}] {} [{to}]", if is_one_way { "->" } else { "<->" })
 }
 
-pub(super) fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {
+pub(crate) fn cut(from: &[usize], to: &[usize], is_one_way: bool, lasting: Duration) {
     for (&from, &to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
         links::cut(from, to, lasting);
         if !is_one_way {

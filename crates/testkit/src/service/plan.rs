@@ -7,34 +7,34 @@ use super::mishaps::MishapKind;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ServicePlan {
+pub(crate) struct ServicePlan {
     /// That of its simulation.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The seed that it was made from.
-    pub(super) seed: u64,
+    pub(crate) seed: u64,
     /// Selects all that the plan leaves open.
-    pub(super) noise: u64,
-    pub(super) replicas: usize,
-    pub(super) clients: usize,
+    pub(crate) noise: u64,
+    pub(crate) replicas: usize,
+    pub(crate) clients: usize,
     /// The longest time of a packet without faults.
-    pub(super) delay_us: u32,
+    pub(crate) delay_us: u32,
     /// For how long the clients run at least.
-    pub(super) duration_ms: u32,
-    pub(super) faults: Vec<PlannedFault>,
+    pub(crate) duration_ms: u32,
+    pub(crate) faults: Vec<PlannedFault>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PlannedFault {
+pub(crate) struct PlannedFault {
     /// Since the start of the clients.
-    pub(super) at_ms: u32,
-    pub(super) lasting_ms: u32,
-    pub(super) action: FaultAction,
+    pub(crate) at_ms: u32,
+    pub(crate) lasting_ms: u32,
+    pub(crate) action: FaultAction,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum FaultAction {
+pub(crate) enum FaultAction {
     Kill(Victim),
     PowerLoss(Victim),
     PowerLossOfAll,
@@ -94,10 +94,10 @@ pub(super) enum FaultAction {
     },
 }
 
-/// A sequence of faults with checks of its own; see `deployment/episodes.rs`.
+/// A sequence of faults with checks of its own; see `scenarios/platform/episodes.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Episode {
+pub(crate) enum Episode {
     Scale,
     Roll,
     RollOntoNewVolumes,
@@ -139,7 +139,7 @@ pub(super) enum Episode {
 /// A replica or a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Victim {
+pub(crate) enum Victim {
     Leader,
     /// The one at this position, modulo their count.
     Nth(u8),

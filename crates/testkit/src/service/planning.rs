@@ -10,7 +10,7 @@ use crate::plan::{FaultClass, Faults, Level};
 use crate::rng::{Purpose, Stream};
 
 impl ServicePlan {
-    pub(super) fn draw(
+    pub(crate) fn draw(
         seed: u64,
         scenario: &Scenario,
         faults: &Faults,
@@ -120,7 +120,7 @@ pub(super) fn draw_for_service(
 }
 
 /// Returns `None` unless the class has faults of machines and links.
-pub(super) fn draw_action(
+pub(crate) fn draw_action(
     class: FaultClass,
     scenario: &Scenario,
     random: &mut Stream,
@@ -160,7 +160,7 @@ pub(super) fn draw_action(
     })
 }
 
-pub(super) fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
+pub(crate) fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
     use FaultAction::{Compact, Isolate, Kill, Mishap, Pause, PowerLoss, Restart, Rollout, Scale};
     let (first, last) = match (action, random.below(20)) {
         (Restart(_) | Rollout | Scale { .. }, _) => (0, 0),

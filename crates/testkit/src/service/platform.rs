@@ -60,7 +60,7 @@ pub(super) async fn ask(id: ProcessId, (port, path): &ReadinessProbe) -> Option<
 }
 
 /// Shows the roles of the members in the timeline.
-pub(super) async fn observe_roles() {
+pub(crate) async fn observe_roles() {
     loop {
         for machine in
             machines::select(|it| it.kind == MachineKind::Replica && it.process.is_some())
@@ -100,7 +100,7 @@ pub(super) async fn observe_changes() {
     }
 }
 
-pub(super) fn leader() -> Option<usize> {
+pub(crate) fn leader() -> Option<usize> {
     let term = |machine| consensus(machine).filter(|it| it.role == Role::Leader).map(|it| it.term);
     let replicas = machines::wanted(MachineKind::Replica).into_iter();
     replicas.filter_map(|machine| Some((term(machine)?, machine))).max().map(|(_, machine)| machine)

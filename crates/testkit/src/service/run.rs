@@ -41,7 +41,7 @@ run_local! {
 }
 
 /// Runs a plan and its checks.
-pub(super) fn run(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> Journal {
+pub(crate) fn run(scenario: &Scenario, plan: &ServicePlan, is_traced: bool) -> Journal {
     // Runs in parallel share a few locks of libraries, and now and then meet at one.
     let mut attempts = (0..ATTEMPTS_MAX).map(|_| attempt(scenario, plan, is_traced));
     attempts.find(|journal| !journal.is_disturbed).unwrap_or_else(|| escaped(DISTURBED.to_owned()))

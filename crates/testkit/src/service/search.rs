@@ -81,7 +81,7 @@ impl ServiceSim {
         }
     }
 
-    pub(super) fn validate(&self) {
+    pub(crate) fn validate(&self) {
         system::assert_supported(self.scenario.script.is_none());
         let mut names = BTreeSet::from([self.scenario.name.to_lowercase()]);
         let etcd = self.scenario.has_etcd.then(|| ETCD.to_owned());

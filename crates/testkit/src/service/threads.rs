@@ -66,7 +66,7 @@ impl Scheduler for Coroutines {
 }
 
 /// Returns the number of its task.
-pub(super) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) -> u64 {
+pub(crate) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) -> u64 {
     // The panic hook reports a panic.
     let body = || _ = contain(body);
     let mut coroutine = Coroutine(Some(match SPARE.with_borrow_mut(Vec::pop) {

@@ -140,8 +140,9 @@ fn calls(code: &str, function: &Function, api: &[Function]) -> bool {
 fn unsimulated(api: &[Function]) -> Vec<String> {
     let exempt = EXEMPT.iter().chain(PLAYED_EXEMPT).map(|exempt| exempt.call);
     let known: BTreeSet<&str> = SURFACE.iter().map(|covered| covered.call).chain(exempt).collect();
-    let mut simulations: Vec<String> = sources("testkit/src/recipes").into_values().collect();
-    simulations.push(source("testkit/src/recipes.rs"));
+    let mut simulations: Vec<String> =
+        sources("testkit/src/scenarios/recipes").into_values().collect();
+    simulations.push(source("testkit/src/scenarios/recipes.rs"));
     simulations.push(source("testkit/src/actors/background_tests.rs"));
     let is_simulated = |function: &&Function| {
         known.contains(function.call.as_str())

@@ -50,8 +50,9 @@ fn promises_in(path: &Path) -> BTreeSet<String> {
 
 #[test]
 fn replicas_keep_their_promises() {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/service/deployment");
-    let mut unchecked = promises_in(&sources);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut unchecked = promises_in(&folder.join("src/scenarios/platform"));
+    unchecked.extend(promises_in(&folder.join("../workloads/src")));
     assert!(unchecked.len() > 100, "{unchecked:?}");
     let stateless =
         sampling::seeds(1..61).map(|seed| check(2 * seed, Some("deploy without volumes")));

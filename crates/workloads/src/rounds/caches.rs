@@ -10,11 +10,8 @@ use tokio::time::timeout;
 
 pub(super) use self::outages::catch_up;
 use super::number_in;
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::secs;
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};
+use crate::platform::{chance, ensure, now, pick, random, secs, with_shared};
 
 /// The time and the revision of each acknowledged write.
 #[derive(Default)]
@@ -31,7 +28,7 @@ pub(super) async fn follow(me: &Caller) -> Tried {
         let age = cache.age();
         me.expect(age < secs(1) + SLACK, "a cache is young on a healthy cluster", age);
         let due =
-            me.env.shared(|it: &mut Writes| it.0.iter().rfind(|it| it.0 + age < now()).copied());
+            with_shared(|it: &mut Writes| it.0.iter().rfind(|it| it.0 + age < now()).copied());
         ensure(
             due.is_none_or(|it| it.1 <= cache.revision()),
             "a cache has all writes before its age",
@@ -43,7 +40,7 @@ pub(super) async fn follow(me: &Caller) -> Tried {
             cache.failure(),
         );
         let step = async {
-            let revision = write(me, db).await?;
+            let revision = write(db).await?;
             let view = if chance(50) { cache.view() } else { cache.at_least(revision).await? };
             let stored = db.list(Range::prefix("values/").revision(view.revision())).await?;
             let (valid, invalid): (Vec<_>, Vec<_>) =
@@ -96,19 +93,19 @@ pub(super) async fn load(me: &Caller) -> Tried {
     Ok(())
 }
 
-async fn write(me: &Caller, db: &Client) -> Tried<i64> {
+async fn write(db: &Client) -> Tried<i64> {
     let mut txn = db.txn().then(put("other", ""));
     for key in
         (0..4).filter(|it| chance(if *it == 0 { 80 } else { 40 })).map(|it| format!("values/{it}"))
     {
-        txn = match me.env.random(0..4) {
+        txn = match random(0..4) {
             0 => txn.then(delete(key)),
             1 => txn.then(put(key, "invalid")),
             _ => txn.then(put(key, unique().to_string())),
         };
     }
     let revision = txn.commit().await?.header.revision;
-    me.env.shared(|it: &mut Writes| it.0.push((now(), revision)));
+    with_shared(|it: &mut Writes| it.0.push((now(), revision)));
     Ok(revision)
 }
 

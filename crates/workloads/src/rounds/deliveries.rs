@@ -10,14 +10,9 @@ use tokio::try_join;
 
 use super::number_in;
 use super::runners::{FOR_LONG, beside, expect_problem};
-use crate::service::deployment::caller::{
-    AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate,
-};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::{UnreliableBackend, WITH_GAPS};
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate};
+use crate::platform::{chance, ensure, millis, now, pick, secs, up_to, with_shared};
+use crate::unreliable::{UnreliableBackend, WITH_GAPS};
 
 /// The highest count that any consumer has handled.
 #[derive(Default)]
@@ -258,14 +253,13 @@ async fn lose_turn(me: &Caller) -> Tried {
 async fn consume_beside(me: &Caller, beside: impl Future<Output = Tried>) -> Tried {
     let delivery = Delivery::new(&me.db, "delivery", "count").session_seconds(pick(&[3, 10]));
     delivery.create().await?;
-    let env = me.env;
     let mut running = delivery.run_async(move |event: Event| async move {
         sleep(up_to(millis(100))).await;
         if chance(10) {
             return Err("the receiver is down");
         }
         let count = number_in(Some(&event.kv));
-        env.shared(|it: &mut Handled| {
+        with_shared(|it: &mut Handled| {
             ensure(count <= it.0 + 1, "a delivery skips no change", (count, it.0));
             it.0 = count.max(it.0);
         });
@@ -295,7 +289,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
 
 pub(super) async fn audit(me: &Caller) -> Tried {
     let count = number_in(me.db.get("count").await?.as_ref());
-    let is_done = async || Ok(me.env.shared(|it: &mut Handled| it.0 == count));
+    let is_done = async || Ok(with_shared(|it: &mut Handled| it.0 == count));
     consume_beside(me, me.until(secs(90), "a delivery catches up", is_done)).await
 }
 

@@ -10,12 +10,9 @@ use tokio::{join, try_join};
 
 use super::number_in;
 use super::staged_writes::WriteStage;
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, some_time, tolerate};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, Tried, is_refused, some_time, tolerate};
+use crate::platform::{chance, ensure, millis, now, pick, secs, up_to};
+use crate::unreliable::UnreliableBackend;
 
 async fn await_end(me: &Caller, key: &'static str, due: Duration, late_max: Duration) -> Tried {
     let is_gone = async || Ok(me.own.get(key).await?.is_none());

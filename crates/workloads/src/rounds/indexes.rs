@@ -18,10 +18,8 @@ pub(super) use self::model::{build, follow_model};
 pub(super) use self::upkeep::{change_form, make_permanent};
 pub(super) use self::values::keep_values;
 pub(super) use self::versions::{audit, fill_last_seat, roll};
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::journal::ensure;
-use crate::sim::millis;
+use crate::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time};
+use crate::platform::{chance, ensure, millis, pick, random, up_to};
 
 /// The term in an ordinary index, and perhaps one in a unique index.
 type Row = (String, Option<String>);
@@ -42,7 +40,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
             tx.put(&rows, name, &row).await?;
             tx.find(&rows, "group", &row.0).await
         });
-        let result = match me.env.random(0..4) {
+        let result = match random(0..4) {
             0 => rows.delete(name).await.map(drop),
             1 => moved.await.map(|it| {
                 ensure(

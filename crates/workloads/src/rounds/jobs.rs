@@ -12,14 +12,11 @@ use tokio::time::sleep;
 
 pub(super) use self::states::visit_states;
 use super::keeps_waiting;
-use crate::service::deployment::caller::{
+use crate::caller::{
     AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,
 };
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::platform::{chance, ensure, millis, now, pick, random, secs, with_shared};
+use crate::unreliable::UnreliableBackend;
 
 /// The payloads that were enqueued for certain.
 #[derive(Default)]
@@ -34,7 +31,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
     let jobs = if visibility == secs(30) { jobs } else { jobs.visibility_timeout(visibility) };
     let mut due = now() + secs(pick(&[0, 2]));
     let delay = due - now();
-    let mut id = match me.env.random(0..3) {
+    let mut id = match random(0..3) {
         0 => Some(jobs.enqueue_after(&7, delay).await?),
         1 => me.own.txn().then(jobs.enqueuing(&7, delay)?).commit().await.map(|_| None)?,
         _ => me.own.transact(async |tx| tx.enqueue_after(&jobs, &7, delay)).await.map(|_| None)?,
@@ -74,7 +71,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
         let begun = now();
         let backoff =
             if job.attempt() < attempts_max { secs(job.attempt().min(2).into()) } else { AT_ONCE };
-        (due, attempt) = match me.env.random(0..8) {
+        (due, attempt) = match random(0..8) {
             0 => job.release().await.map(|()| (begun, attempt))?,
             1 => job.postpone(secs(2)).await.map(|()| (begun + secs(2), attempt))?,
             2 => job.extend(secs(4)).await.map(|()| (begun + secs(4), attempt + 1))?,
@@ -104,7 +101,7 @@ async fn act_late(me: &Caller, job: &Job<i64>, next: Option<&Job<i64>>) -> Tried
             Error::Recipe(RecipeError::ClaimLost { .. } | RecipeError::RequirementFailed { .. })
         )
     };
-    let step = me.env.random(0..9);
+    let step = random(0..9);
     let is_fenced = match step {
         0 => is_refused(job.acknowledge().await, is_lost)?,
         1 => is_refused(job.extend(secs(9)).await, is_lost)?,
@@ -156,7 +153,7 @@ pub(super) async fn work(me: &Caller) -> Tried {
             "a worker extends its claim",
             job,
         );
-        match me.env.random(0..5) {
+        match random(0..5) {
             0 if job.attempt() < 3 => return Err(Error::NoLeader),
             1 if job.attempt() < 3 => std::panic::resume_unwind(Box::new("a bug of the handler")),
             2 if job.attempt() < 3 => {
@@ -245,7 +242,7 @@ fn shared(me: &Caller) -> Jobs<i64> {
 pub(super) async fn contend(me: &Caller) -> Tried {
     for payload in [(); 3].map(|()| unique()) {
         shared(me).enqueue(&payload).await?;
-        me.env.shared(|it: &mut Enqueued| it.0.push(payload));
+        with_shared(|it: &mut Enqueued| it.0.push(payload));
     }
     while let Some(job) = shared(me).claim_timeout(secs(1)).await? {
         linger().await;
@@ -262,7 +259,7 @@ pub(super) async fn audit(me: &Caller) -> Tried {
     }
     let done =
         BTreeSet::from_iter(me.db.list(Range::prefix("done/")).await?.into_iter().map(|it| it.key));
-    let lost = me.env.shared(|it: &mut Enqueued| {
+    let lost = with_shared(|it: &mut Enqueued| {
         it.0.iter().copied().find(|it| !done.contains(format!("done/{it}").as_bytes()))
     });
     ensure(lost.is_none(), "a job stays until it is acknowledged", lost);

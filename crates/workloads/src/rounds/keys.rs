@@ -12,13 +12,11 @@ use tokio::time::{sleep, timeout};
 
 pub(super) use self::options::{notify, read_cut_off, scan};
 use super::{number_in, rest_of};
-use crate::exemptions::Exemption;
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
-use crate::service::deployment::conditions::{IS_COMPACTED, WORKLOAD_TIMEOUT_MAX};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, Tried, linger, tolerate};
+use crate::conditions::{IS_COMPACTED, WORKLOAD_TIMEOUT_MAX};
+use crate::platform::{
+    Exemption, chance, ensure, millis, now, pick, random, secs, up_to, with_shared,
+};
 
 #[derive(Default)]
 struct Counter {
@@ -30,11 +28,11 @@ struct Counter {
 
 /// Changes two keys in one revision.
 async fn increment(me: &Caller) -> Tried {
-    me.env.shared(|it: &mut Counter| it.possible += 1);
+    with_shared(|it: &mut Counter| it.possible += 1);
     let db = me.db.with_timeout(pick(&[secs(2), secs(7), WORKLOAD_TIMEOUT_MAX]));
     let result = db.txn().then(add("n/count", 1)).then(put("n/other", "")).commit().await;
-    let highest = newest(me, Duration::MAX);
-    me.env.shared(|it: &mut Counter| {
+    let highest = newest(Duration::MAX);
+    with_shared(|it: &mut Counter| {
         let done =
             result.inspect_err(|error| it.possible -= i64::from(!error.is_outcome_unknown()))?;
         let count = number_in(done.kv(0));
@@ -44,8 +42,8 @@ async fn increment(me: &Caller) -> Tried {
     })
 }
 
-fn newest(me: &Caller, before: Duration) -> (i64, i64) {
-    me.env.shared(|it: &mut Counter| {
+fn newest(before: Duration) -> (i64, i64) {
+    with_shared(|it: &mut Counter| {
         it.acknowledged.iter().rfind(|it| it.0 < before).map_or((0, 0), |it| it.1)
     })
 }
@@ -56,10 +54,10 @@ pub(super) async fn read(me: &Caller) -> Tried {
         if chance(30) {
             let _abandoned = timeout(millis(300), tolerate(increment(me))).await;
         }
-        let (count, revision) = newest(me, Duration::MAX);
+        let (count, revision) = newest(Duration::MAX);
         let staleness = millis(pick(&[100, 2_000]));
         let key = Range::key("n/count");
-        let (key, least, promise) = match me.env.random(0..6) {
+        let (key, least, promise) = match random(0..6) {
             0 => (key, count, "a read has every acknowledged write"),
             1 => (key.lease_read(), count, "a lease read has every acknowledged write"),
             2 => {
@@ -67,7 +65,7 @@ pub(super) async fn read(me: &Caller) -> Tried {
             }
             3 => (
                 key.max_staleness(staleness),
-                newest(me, now().saturating_sub(staleness)).0,
+                newest(now().saturating_sub(staleness)).0,
                 "a read is no staler than it allows",
             ),
             _ => (key.local(), seen, "local reads never go back"),
@@ -158,7 +156,7 @@ pub(super) async fn resume(me: &Caller) -> Tried {
         let deleted = me.own.delete("a").await?.header.revision;
         expected.extend([(written, "a", true), (written, "b", true), (deleted, "a", false)]);
     }
-    let (keys, omitted) = match me.env.random(0..4) {
+    let (keys, omitted) = match random(0..4) {
         0 => (Watch::all().without_puts(), Some(true)),
         1 => (Watch::all().without_deletes(), Some(false)),
         _ => (Watch::all(), None),

@@ -7,9 +7,8 @@ use parking_lot::Mutex;
 use quorate::{Client, Pending};
 use quorate_kv_api::protocol::{Command, Query, Response};
 
-use crate::service::deployment::intercept::{InnerBackend, Interceptor};
-use crate::service::executor::now;
-use crate::sim::millis;
+use crate::intercept::{InnerBackend, Interceptor};
+use crate::platform::{millis, now};
 
 /// Serves local reads at the last revision that its client has seen.
 #[derive(Clone)]

@@ -11,13 +11,11 @@ use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
 use super::{drop_in_outage, keeps_waiting};
-use crate::service::deployment::caller::{
+use crate::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, perhaps_dropped, some_time, tolerate,
 };
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::platform::{chance, ensure, millis, pick, secs, up_to, with_shared};
+use crate::unreliable::UnreliableBackend;
 
 /// The token of each guard that a caller has got, with the share of its lock that it takes.
 #[derive(Default)]
@@ -93,7 +91,7 @@ async fn hold(me: &Caller, session: &Session, kind: &str) -> Tried {
         "write" => ("both/", 100),
         _ => ("permits/", 50),
     };
-    let holders = me.env.shared(|it: &mut Holders| {
+    let holders = with_shared(|it: &mut Holders| {
         *it.0.entry(guard.token()).or_default() += share;
         it.0.clone()
     });

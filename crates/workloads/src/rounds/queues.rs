@@ -17,13 +17,8 @@ use tokio::{join, try_join};
 use super::keeps_waiting;
 use super::lagging_member::LaggingMember;
 use super::staged_writes::{WriteStage, soon};
-use crate::service::deployment::caller::{
-    AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, tolerate, unique,
-};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::journal::ensure;
-use crate::service::links::LINKS;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, tolerate, unique};
+use crate::platform::{chance, ensure, millis, pick, platform, secs, up_to};
 
 pub(super) async fn take(me: &Caller) -> Tried {
     let sorted = PriorityQueue::new(&me.own, "sorted");
@@ -135,8 +130,8 @@ pub(super) async fn look_at_once(me: &Caller) -> Tried {
     let name = unique().to_string();
     let own = LaggingMember::wrap(&me.db.namespaced(name.clone()));
     // A new client knows no address but the name.
-    let resolves = || LINKS.with_borrow(|links| !links.is_dns_down);
-    let (has_resolved, other) = (resolves(), me.env.connect().await);
+    let resolves = || !platform().is_dns_down();
+    let (has_resolved, other) = (resolves(), platform().connect().await);
     if !(has_resolved && resolves()) {
         return Ok(());
     }

@@ -13,13 +13,9 @@ use tokio::try_join;
 use super::locks::session;
 use super::staged_writes::{WriteStage, soon};
 use super::{drop_in_outage, keeps_waiting};
-use crate::service::deployment::caller::{
-    AT_ONCE, Caller, SLACK, Tried, is_refused, linger, unique,
-};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::journal::ensure;
-use crate::sim::secs;
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused, linger, unique};
+use crate::platform::{chance, ensure, pick, secs, up_to};
+use crate::unreliable::UnreliableBackend;
 
 pub(super) async fn register(me: &Caller) -> Tried {
     let registry = ServiceRegistry::new("services");

@@ -17,11 +17,9 @@ use tokio::{join, try_join};
 pub(super) use self::remote::reconnect;
 use super::staged_member::{MemberStage, StagedBackend};
 use super::{number_in, rest_of};
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried, is_refused};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, Tried, is_refused};
+use crate::platform::{chance, ensure, millis, pick, random, secs, up_to};
+use crate::unreliable::UnreliableBackend;
 
 /// Ends its switch when the round is dropped.
 struct SwitchOwner(Arc<Switch>);
@@ -180,7 +178,7 @@ async fn lose_history(me: &Caller, owner: &SwitchOwner, near: &Client) -> Tried 
     owner.0.set_route(None);
     if chance(40) {
         owner.lead_to(near, MemberStage::SetBack);
-        let result = match me.env.random(0..3) {
+        let result = match random(0..3) {
             0 => db.put("k0", "").await.map(drop),
             1 => db.delete("k0").await.map(drop),
             _ => db.txn().then(put("k0", "")).commit().await.map(drop),

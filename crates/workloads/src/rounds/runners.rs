@@ -6,6 +6,7 @@ mod shutdowns;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,28 +15,30 @@ use quorate::{Client, Error, Range, put_next};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::handlers::treat_handlers;
-pub(in crate::service::deployment) use self::shutdowns::{WorkRelay, shut_down};
-use crate::exemptions::Exemption;
-use crate::service::Env;
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate};
-use crate::service::deployment::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::processes::DROPS_REPLICA;
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+pub(super) use self::shutdowns::shut_down;
+pub use self::shutdowns::{RelayKind, WorkRelay};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate};
+use crate::conditions::DROPS_REPLICA;
+use crate::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
+use crate::platform::{
+    Exemption, chance, ensure, millis, now, pick, platform, secs, up_to, with_shared,
+};
+use crate::unreliable::UnreliableBackend;
 
 /// The ids of the jobs of all replicas that have started, and their payloads.
 #[derive(Default)]
 struct Started(BTreeSet<(String, Duration)>);
 
 /// Runs in each replica until that has stopped. A payload is the time of its enqueue.
-pub(in crate::service::deployment) async fn serve(env: Env, db: Client) {
+pub fn serve(db: Client) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(produce_and_work(db))
+}
+
+async fn produce_and_work(db: Client) {
     let jobs = Jobs::<Duration>::json(&db, "runners/all");
     let working = jobs.runner().concurrency(16).run(async move |job: &Job<Duration>| {
         let enqueued = *job.payload();
-        let is_first = env.shared(|it: &mut Started| it.0.insert((job.id().to_owned(), enqueued)));
+        let is_first = with_shared(|it: &mut Started| it.0.insert((job.id().to_owned(), enqueued)));
         let holds = is_first && now() - enqueued <= secs(2);
         if holds || !Exemption::Disturbed.applies(!is_calm_since(enqueued) || DROPS_REPLICA.get()) {
             ensure(
@@ -58,7 +61,7 @@ pub(in crate::service::deployment) async fn serve(env: Env, db: Client) {
     let _ended = tokio::join!(working, async {
         tokio::select! {
             biased;
-            () = env.shutdown() => {}
+            () = platform().shutdown() => {}
             _ = db.after(secs(86_400)) => {}
             () = producing => {}
         }
@@ -80,7 +83,7 @@ pub(super) async fn all_of(parts: impl IntoIterator<Item: Future<Output = Tried>
 }
 
 /// Awaits `steps` beside a runner, whose end is an error.
-pub(in crate::service::deployment) async fn beside(
+pub async fn beside(
     running: impl Future<Output = Tried>,
     steps: impl Future<Output = Tried>,
 ) -> Tried {
@@ -100,7 +103,7 @@ pub(super) fn expect_problem(me: &Caller, db: &Client, is_expected: fn(&WorkFaul
 }
 
 /// Longer than any round or episode.
-pub(in crate::service::deployment) const FOR_LONG: Duration = secs(36_000);
+pub const FOR_LONG: Duration = secs(36_000);
 
 pub(super) async fn take_turns(me: &Caller) -> Tried {
     let jobs = Jobs::<u8>::json(&me.own, "jobs");

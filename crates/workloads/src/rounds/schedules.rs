@@ -10,12 +10,9 @@ use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
 use super::runners::{FOR_LONG, all_of, beside, expect_problem};
-use crate::service::deployment::caller::{Caller, SLACK, Tried, is_refused, unique};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, SLACK, Tried, is_refused, unique};
+use crate::platform::{chance, ensure, millis, now, pick, random, secs, up_to};
+use crate::unreliable::UnreliableBackend;
 
 pub(super) async fn step_by_step(me: &Caller) -> Tried {
     let rule =
@@ -52,7 +49,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
             let passes = complete(&me.own, &former).await?;
             ensure(!passes && former.token() < tick.token(), "a former claim is fenced", former);
         }
-        match me.env.random(0..5) {
+        match random(0..5) {
             0 => continue,
             // The claim ends as it does while its process is paused.
             1 => _ = me.own.delete(tick.held().key).await?,
@@ -99,7 +96,7 @@ pub(super) async fn run_hindered(me: &Caller) -> Tried {
     let ticks = RefCell::new(Vec::new());
     let running = schedule.claim_timeout(secs(20)).run(async |tick| {
         ticks.borrow_mut().push(seconds(tick));
-        match (ticks.borrow().len(), me.env.random(0..3)) {
+        match (ticks.borrow().len(), random(0..3)) {
             (1, 0) => return Err(Error::NoLeader),
             (1, 1) => std::panic::resume_unwind(Box::new("a bug of the task")),
             (1, _) => drop(tick.completing()),
@@ -241,7 +238,7 @@ async fn complete(db: &Client, tick: &Tick) -> Tried<bool> {
 
 pub(super) async fn contend(me: &Caller) -> Tried {
     let schedule = Schedule::every(&me.db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
-    let running = schedule.claim_timeout(secs(3)).run(async |tick| match me.env.random(0..8) {
+    let running = schedule.claim_timeout(secs(3)).run(async |tick| match random(0..8) {
         0 => Err(Error::NoLeader),
         1 => tick.completing().when(create_revision("absent").greater(0)).commit().await.map(drop),
         2 => me.db.put(format!("ran/{}", seconds(tick)), "").await.map(drop),

@@ -11,14 +11,9 @@ use tokio::try_join;
 
 use super::staged_writes::{WriteStage, soon};
 use super::{keeps_waiting, number_in};
-use crate::service::deployment::caller::{
-    AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate, unique,
-};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate, unique};
+use crate::platform::{chance, ensure, millis, now, pick, platform, secs};
+use crate::unreliable::UnreliableBackend;
 
 /// Returns the tokens of the shards of each replica, once they are spread evenly.
 async fn spread(me: &Caller, replicas: &[&Shards], limit: Duration) -> Tried<Vec<BTreeSet<i64>>> {
@@ -148,7 +143,7 @@ async fn leave_slowly(me: &Caller, shards: Shards) -> Tried {
 pub(super) async fn contend(me: &Caller) -> Tried {
     let shards = Assignment::new(&me.db, "shards", COUNT)
         .ttl_seconds(pick(&[3, 10]))
-        .join(me.env.name())
+        .join(platform().name())
         .await?;
     for _ in 0..15 {
         let shard = shards.owned(unique().to_string());

@@ -13,10 +13,9 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{HistoryCursor, KvError};
 use tokio::sync::{Notify, oneshot};
 
-use crate::service::deployment::caller::Tried;
-use crate::service::deployment::intercept::{InnerBackend, Interceptor};
-use crate::service::deployment::pods::{chance, random};
-use crate::sim::millis;
+use crate::caller::Tried;
+use crate::intercept::{InnerBackend, Interceptor};
+use crate::platform::{chance, millis, position};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum MemberStage {
@@ -110,7 +109,7 @@ fn shortened(mut response: Response, revision_max: i64) -> Response {
     if let Some(header) = response.header_mut() {
         header.revision = header.revision.min(revision_max);
     }
-    let draw_end = |count: usize| random(|it| it.index(count + count / 3 + 1));
+    let draw_end = |count: usize| position(count + count / 3 + 1);
     match &mut response {
         Response::Diff(page) => {
             let end = draw_end(page.differences.len());

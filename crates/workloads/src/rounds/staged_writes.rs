@@ -10,10 +10,9 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::service::deployment::caller::{Caller, SLACK, Tried, unique, woken_within};
-use crate::service::deployment::intercept::{InnerBackend, Interceptor};
-use crate::service::executor::now;
-use crate::sim::millis;
+use crate::caller::{Caller, SLACK, Tried, unique, woken_within};
+use crate::intercept::{InnerBackend, Interceptor};
+use crate::platform::{millis, now};
 
 #[derive(Clone)]
 pub(super) struct WriteStage {

@@ -14,12 +14,8 @@ use tokio::{join, try_join};
 
 pub(super) use self::repairs::revisit;
 use super::rest_of;
-use crate::service::deployment::caller::{
-    AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique,
-};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::journal::ensure;
-use crate::sim::secs;
+use crate::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique};
+use crate::platform::{chance, ensure, pick, random, secs};
 
 pub(super) async fn restrict(me: &Caller) -> Tried {
     let auth = me.own.auth();
@@ -165,7 +161,7 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
     let is_conflict = |it: &Error| matches!(it, Error::Refused(KvError::UndoConflict { .. }));
     let is_right = is_refused(undo.commit().await, is_conflict)? && plan.conflicts == ["b"];
     ensure(is_right && (plan.put, plan.deleted) == (1, 0), "an undo names its conflicts", &plan);
-    let (undo, kept) = match me.env.random(0..3) {
+    let (undo, kept) = match random(0..3) {
         0 => (undo.skip_conflicts(), "4"),
         1 => (undo.overwrite(plan.conflicts), "2"),
         _ => (undo.overwrite_conflicts(), "2"),

@@ -16,15 +16,12 @@ use tokio::try_join;
 
 pub(super) use self::programs::run_programs;
 use super::number_in;
-use crate::service::deployment::caller::{
+use crate::caller::{
     Caller, Tried, abandon, is_refused, linger, perhaps_dropped, some_time, unique,
 };
-use crate::service::deployment::conditions::IDLE_UNTIL;
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::conditions::IDLE_UNTIL;
+use crate::platform::{chance, ensure, millis, now, pick, random, secs, up_to, with_shared};
+use crate::unreliable::UnreliableBackend;
 
 /// The first result for each idempotency key.
 #[derive(Default)]
@@ -34,7 +31,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
     // Among many callers, some other conflict would hide one that is overlooked.
     let db = pick(&[&me.db, &me.own]);
     for _ in 0..4 {
-        let call = async || perhaps_dropped(15, 5, change(me, db)).await.unwrap_or(Ok(()));
+        let call = async || perhaps_dropped(15, 5, change(db)).await.unwrap_or(Ok(()));
         me.within(secs(30), TURN, async { try_join!(call(), call(), call()) }).await?;
         linger().await;
     }
@@ -43,10 +40,10 @@ pub(super) async fn contend(me: &Caller) -> Tried {
 
 /// Reads rows in one of several ways, and puts or deletes another. It then compares what it has
 /// read with the store just before its commit.
-async fn change(me: &Caller, db: &Client) -> Tried {
-    let [one, other] = [(); 2].map(|()| format!("rows/{}", me.env.random(0..5)));
+async fn change(db: &Client) -> Tried {
+    let [one, other] = [(); 2].map(|()| format!("rows/{}", random(0..5)));
     let value = chance(60).then(|| Bytes::from(unique().to_string()));
-    let [way, outcome] = [me.env.random(0..3), me.env.random(0..8)];
+    let [way, outcome] = [random(0..3), random(0..8)];
     let mark = unique().to_string();
     let done = db.transact(async |tx| {
         let seen = match way {
@@ -115,10 +112,10 @@ fn is_unmet(error: &Error) -> bool {
 
 /// Lets closures that share a commit count rows, while a plain put adds one at any position.
 pub(super) async fn count_rows(me: &Caller) -> Tried {
-    let row = || format!("rows/{}", me.env.random(100..1_000));
+    let row = || format!("rows/{}", random(100..1_000));
     let count = async || {
         let counts = chance(50);
-        let intrusions = Cell::new(me.env.random(0..3));
+        let intrusions = Cell::new(random(0..3));
         let done = me.own.transact(async |tx| {
             tx.add(add("calls", 1)).await?;
             let count = if counts { tx.read_prefix("rows/").await?.len() } else { 0 };
@@ -224,7 +221,7 @@ pub(super) async fn once(me: &Caller) -> Tried {
     let (one, other) = try_join!(call(1), call(1))?;
     // By default a result is kept for an hour.
     sleep(IDLE_UNTIL.get().saturating_sub(now()).min(secs(3_500))).await;
-    let first = me.env.shared(|it: &mut Results| *it.0.entry(name.clone()).or_insert(one));
+    let first = with_shared(|it: &mut Results| *it.0.entry(name.clone()).or_insert(one));
     ensure(
         [one, other, call(1).await?] == [first; 3],
         "a repetition gets the first result",

@@ -17,11 +17,9 @@ use tokio::try_join;
 use super::keeps_waiting;
 use super::locks::acquire;
 use super::staged_writes::{WriteStage, soon};
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused};
-use crate::service::deployment::pods::{chance, pick, random, up_to};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::{LocalFuture, now};
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused};
+use crate::platform::{LocalFuture, chance, millis, now, pick, position, secs, up_to};
+use crate::unreliable::UnreliableBackend;
 
 /// Lets a distant caller wait in each recipe. No later change would wake it.
 pub(super) async fn wake(me: &Caller) -> Tried {
@@ -157,7 +155,7 @@ pub(super) async fn line_up(me: &Caller) -> Tried {
     for step in 0..12 {
         let kind = pick(&kinds);
         if step > 4 && !line.is_empty() && chance(70) {
-            drop(line.remove(random(|it| it.index(line.len()))));
+            drop(line.remove(position(line.len())));
         } else {
             if kind == "mutex" && !shares_key {
                 session = Session::open(&db, 60).await?;
@@ -264,7 +262,7 @@ async fn leave_nothing<T: Unpin>(
     for _ in 0..pick(&[2, 12]) {
         let mut write = removal.await?;
         removal = stage.next("Txn");
-        write.respond(Err(errors[random(|it| it.index(errors.len()))].clone()));
+        write.respond(Err(errors[position(errors.len())].clone()));
     }
     drop(removal);
     emptied().await?;

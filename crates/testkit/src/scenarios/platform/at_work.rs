@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use quorate::Client;
 
-use super::caller::SLACK;
 use super::pods::{self, pick, wanted};
 use super::roles::{self, reaches};
-use super::workloads::runners::{FOR_LONG, WorkRelay, beside};
 use crate::service::executor::{self, current, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines;
 use crate::service::platform::leader;
 use crate::sim::secs;
+use quorate_workloads::caller::SLACK;
+use quorate_workloads::rounds::runners::{FOR_LONG, WorkRelay, beside};
 
 thread_local! {
     static CLIENTS: RefCell<BTreeMap<usize, Weak<Client>>> = RefCell::default();

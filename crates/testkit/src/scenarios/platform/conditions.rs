@@ -3,6 +3,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+pub(super) use quorate_workloads::conditions::{
+    CALM_SINCE, DROPS_REPLICA, IDLE_UNTIL, IS_COMPACTED, IS_WORKING, WORKLOAD_TIMEOUT_MAX,
+    is_calm_since,
+};
+
 use crate::service::executor::now;
 use crate::service::links::LINKS;
 use crate::sim::{millis, secs};
@@ -19,19 +24,8 @@ pub(super) enum Harm {
 }
 
 thread_local! {
-    /// Since when only orderly changes have happened.
-    pub(super) static CALM_SINCE: Cell<Duration> = const { Cell::new(Duration::MAX) };
     /// Until when a replica that has been ready must stay so.
     pub(super) static READY_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// Until when nothing will happen at all. Callers take their time then.
-    pub(super) static IDLE_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// Whether callers begin further rounds.
-    pub(super) static IS_WORKING: Cell<bool> = const { Cell::new(false) };
-    pub(super) static IS_COMPACTED: Cell<bool> = const { Cell::new(false) };
-}
-
-pub(super) fn is_calm_since(time: Duration) -> bool {
-    CALM_SINCE.get() <= time
 }
 
 pub(super) fn disturb() {
@@ -55,4 +49,3 @@ const READY_FOR: Duration = millis(3_500);
 
 /// The default timeout, and the second in which a remote client awaits the last reply.
 pub(super) const REQUEST_TIME_MAX: Duration = secs(8);
-pub(super) const WORKLOAD_TIMEOUT_MAX: Duration = secs(30);

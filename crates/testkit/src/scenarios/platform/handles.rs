@@ -10,13 +10,13 @@ use quorate::{Client, Error, Replica, Watch};
 use quorate_kv_api::Member;
 use tokio::time::{sleep, timeout};
 
-use super::caller::{Tried, tolerate, unique};
 use super::conditions::{IDLE_UNTIL, is_calm_since};
 use super::invariants::is_orderly;
 use super::{pods, roles};
 use crate::service::executor::{current, now};
 use crate::service::journal::ensure;
 use crate::sim::{millis, secs};
+use quorate_workloads::caller::{Tried, tolerate, unique};
 
 /// Never ends.
 pub(super) async fn check(replica: &Replica) {

@@ -1,6 +1,6 @@
 //! The programs of the replicas, the worker and the auditor.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::pending;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -11,15 +11,15 @@ use quorate::{Client, ClientCredentials, Connector, Error, Range, Replica};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-use super::caller::{Caller, perhaps_dropped, tolerate};
-use super::conditions::{CALM_SINCE, IDLE_UNTIL, IS_WORKING, is_calm_since};
+use super::conditions::{CALM_SINCE, DROPS_REPLICA, IDLE_UNTIL, IS_WORKING, is_calm_since};
 use super::ledger::{self, ledger};
 use super::pods::{pick, up_to, wanted};
 use super::roles::{ARE_VOTERS_DUE, VOTERS};
-use super::shape::SHAPE;
-use super::unreliable::UnreliableBackend;
-use super::workloads::{self, Workload};
+use super::shape::{SHAPE, WORKLOADS_EVERY};
 use super::{at_work, handles};
+use quorate_workloads::caller::{Caller, perhaps_dropped, tolerate};
+use quorate_workloads::rounds::{self, Workload};
+use quorate_workloads::unreliable::UnreliableBackend;
 
 use crate::exemptions::Exemption;
 use crate::service::executor::{self, now};
@@ -28,8 +28,6 @@ use crate::service::{Env, ServiceResult, machines};
 use crate::sim::{millis, secs};
 
 thread_local! {
-    /// Whether a process drops its replica at the signal, instead of shutting it down.
-    pub(super) static DROPS_REPLICA: Cell<bool> = const { Cell::new(false) };
     static CALLERS: RefCell<Vec<Weak<String>>> = RefCell::default();
 }
 
@@ -43,7 +41,7 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     let replica = Replica::start(config, replicas)?;
     let signal = env.shutdown();
     if SHAPE.get().has_workloads() {
-        tokio::spawn(workloads::runners::serve(env, replica.client()));
+        tokio::spawn(rounds::runners::serve(replica.client()));
     }
     let _lent = at_work::lend(replica.client());
     let serving = async {
@@ -121,8 +119,8 @@ async fn read_twice(db: &Client) -> Result<(), Error> {
 
 pub(super) async fn audit(env: Env) -> ServiceResult {
     let db = env.connect().await?;
-    for workload in workloads::of(SHAPE.get().seed) {
-        tolerate((workload.audit)(&Caller::new(env, &db, workload.name, "audit"))).await;
+    for workload in rounds::of(SHAPE.get().seed / WORKLOADS_EVERY) {
+        tolerate((workload.audit)(&Caller::new(&db, workload.name, "audit"))).await;
     }
     Ok(())
 }
@@ -176,7 +174,7 @@ async fn work(env: Env, db: Client, is_ready: impl Fn() -> bool) {
         let (db, _) = UnreliableBackend::wrap(&db);
         let tasks = LocalSet::new();
         let processes = wanted().len().min(WORKING_PODS_MAX) + 1;
-        for workload in workloads::of(SHAPE.get().seed) {
+        for workload in rounds::of(SHAPE.get().seed / WORKLOADS_EVERY) {
             for _ in (0..CALLERS_MEAN).filter(|_| env.random(0..processes as u64) == 0) {
                 tasks.spawn_local(repeat(env, db.clone(), workload));
             }
@@ -192,7 +190,7 @@ async fn repeat(env: Env, db: Client, workload: &Workload) {
         let running = Rc::new(format!("{name} at {}", env.name()));
         CALLERS.with_borrow_mut(|callers| callers.push(Rc::downgrade(&running)));
         env.reached(format!("begins {name}"));
-        perhaps_dropped(10, 40, tolerate(round(&Caller::new(env, &db, workload.name, name)))).await;
+        perhaps_dropped(10, 40, tolerate(round(&Caller::new(&db, workload.name, name)))).await;
         // A long run would otherwise spend its calm time on the shortest rounds.
         let longest = secs(if CALM_SINCE.get() == Duration::MAX { 1 } else { 10 });
         let pause = (now() / 6).clamp(secs(1), longest);

@@ -8,10 +8,8 @@ use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
 use super::super::staged_member::{FRAGMENT_TIME, MemberStage, StagedBackend};
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, unique};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, unique};
+use crate::platform::{chance, ensure, millis, pick, secs};
 
 #[derive(Clone, Default, Debug)]
 struct CacheModel {

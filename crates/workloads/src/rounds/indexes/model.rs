@@ -12,11 +12,9 @@ use quorate::{Client, Error, Range, delete_prefix, put};
 use serde::{Deserialize, Serialize};
 
 use super::{TERMS, is_taken};
-use crate::service::deployment::caller::{Caller, Tried, is_refused};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, Tried, is_refused};
+use crate::platform::{chance, ensure, millis, pick, random, secs};
+use crate::unreliable::UnreliableBackend;
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct Article {
@@ -213,7 +211,7 @@ pub(in super::super) async fn build(me: &Caller) -> Tried {
         }
         let due = Vec::from_iter((first..last).filter_map(term));
         revisions.push((revision, due.clone()));
-        let way = me.env.random(0..3);
+        let way = random(0..3);
         let finds = async || {
             if way == 0 && first > 0 {
                 let has_failed = is_refused(all.put("x", &Some(last - 1)).await, is_taken)?;

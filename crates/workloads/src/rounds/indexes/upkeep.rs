@@ -7,10 +7,8 @@ use tokio::time::sleep;
 use tokio::try_join;
 
 use super::{Row, TERMS, is_invalid, is_taken, rows};
-use crate::service::deployment::caller::{Caller, Tried, is_refused};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, Tried, is_refused};
+use crate::platform::{chance, ensure, millis, pick, random, secs, up_to};
 
 fn row(name: &str) -> Row {
     ("group".to_owned(), Some(name.to_owned()))
@@ -26,7 +24,7 @@ pub(in super::super) async fn make_permanent(me: &Caller) -> Tried {
     let (value, ttl) = (row("a"), secs(3));
     let permanent = rows.put("a", &value).await?;
     let expiring = rows.put_with_ttl("a", &value, ttl).await?;
-    match me.env.random(0..4) {
+    match random(0..4) {
         0 => drop(rows.put("a", &value).await?),
         1 => drop(me.own.restore(Keys::all(), permanent).await?),
         2 => drop(me.own.undo(Keys::all(), expiring).overwrite_conflicts().commit().await?),

@@ -10,11 +10,8 @@ use serde_json::{Value, json};
 use tokio::try_join;
 
 use super::{is_invalid, is_taken, rows};
-use crate::service::deployment::caller::{Caller, Tried, is_refused};
-use crate::service::deployment::pods::chance;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, Tried, is_refused};
+use crate::platform::{chance, ensure, millis, now, secs};
 
 #[derive(Serialize, Deserialize)]
 struct KnownPart {

@@ -11,11 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio::try_join;
 
-use crate::service::deployment::caller::{Caller, Tried, is_refused, some_time};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, Tried, is_refused, some_time};
+use crate::platform::{chance, ensure, millis, now, pick, platform, random, secs, up_to};
 
 #[derive(Serialize, Deserialize, Default, PartialEq, Debug)]
 struct OldUser {
@@ -92,7 +89,7 @@ pub(in super::super) async fn roll(me: &Caller) -> Tried {
         Tried::Ok(())
     });
     filled.await?;
-    match (now().as_secs() + 2 * me.env.number() as u64) / 15 % 2 {
+    match (now().as_secs() + 2 * platform().number() as u64) / 15 % 2 {
         0 => serve::<OldUser, NewUser>(me).await,
         _ => serve::<NewUser, OldUser>(me).await,
     }
@@ -112,8 +109,8 @@ async fn serve<V: AppVersion, Other: AppVersion>(me: &Caller) -> Tried {
 
 async fn write<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
     let name = pick(&["a", "a/b", "b", "c", "x", "y", "z"]);
-    let level = me.env.random(0..12);
-    let kind = me.env.random(0..8);
+    let level = random(0..12);
+    let kind = random(0..8);
     let written = me.db.transact(async |tx| {
         let mut user = tx.get(users, name).await?.unwrap_or_default();
         user.change(level);
@@ -130,7 +127,7 @@ async fn write<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
 /// Compares a query with the values at its revision.
 async fn query<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
     sleep(up_to(millis(100))).await;
-    let range = me.env.random(0..5)..me.env.random(5..13);
+    let range = random(0..5)..random(5..13);
     let mut found = Vec::new();
     let mut revision = 0;
     if chance(30) {

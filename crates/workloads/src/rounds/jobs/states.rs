@@ -7,15 +7,12 @@ use quorate::{Client, Error, Range, put_next};
 use tokio::time::sleep;
 use tokio::try_join;
 
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried, unique};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::deployment::workloads::keeps_waiting;
-use crate::service::deployment::workloads::runners::{FOR_LONG, all_of};
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried, unique};
+use crate::platform::{chance, ensure, millis, now, pick, secs};
+use crate::rounds::keeps_waiting;
+use crate::rounds::runners::{FOR_LONG, all_of};
 
-pub(in crate::service::deployment) async fn visit_states(me: &Caller) -> Tried {
+pub(in super::super) async fn visit_states(me: &Caller) -> Tried {
     use JobState::{Blocked, Claimed, Dead, Delayed, Ready};
     let fresh = all_of([Ready, Delayed, Blocked].map(|it| visit(me, it, false)));
     let used = all_of([Ready, Delayed, Claimed, Dead].map(|it| visit(me, it, true)));

@@ -9,10 +9,8 @@ use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
 use super::super::staged_member::{MemberStage, StagedBackend, on_thread, read_around};
-use crate::service::deployment::caller::{AT_ONCE, Caller, Tried};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, Tried};
+use crate::platform::{chance, ensure, millis, pick, random, secs};
 
 /// Puts keys between which no other one fits. Returns their revision.
 async fn fill(db: &Client, count: usize) -> Tried<i64> {
@@ -27,7 +25,7 @@ pub(in super::super) async fn scan(me: &Caller) -> Tried {
     for _ in 0..5 {
         let range = Range::prefix("k").limit(pick(&[0, 0, 0, 3, 10, 11, 30, 31, 99]));
         let range = range.revision(pick(&[0, old]));
-        let range = match me.env.random(0..6) {
+        let range = match random(0..6) {
             0 => range.count_only(),
             1 => range.keys_only(),
             2 => range.at_least(old),
@@ -136,7 +134,7 @@ pub(in super::super) async fn notify(me: &Caller) -> Tried {
     for mut watcher in [plain, split] {
         let mut found = Vec::new();
         while found.len() < stored.len() {
-            let way = me.env.random(0..3);
+            let way = random(0..3);
             let reading = on_thread(move || Ok((block_on_next(&mut watcher, way)?, watcher)));
             let ((events, fragment), same) =
                 me.within(AT_ONCE, "a watch delivers a change at once", reading).await?;

@@ -10,16 +10,13 @@ use quorate_kv_api::PrefixLimits;
 use tokio::time::sleep;
 use tokio::try_join;
 
-use crate::service::deployment::caller::{Caller, Tried, is_refused, unique};
-use crate::service::deployment::pods::{chance, pick, up_to};
-use crate::service::journal::ensure;
-use crate::service::links::LINKS;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, Tried, is_refused, unique};
+use crate::platform::{chance, ensure, millis, pick, platform, secs, up_to};
 
 pub(in super::super) async fn reconnect(me: &Caller) -> Tried {
     // Without a connection and a name, a client cannot follow members that move.
     let losing_the_name = async {
-        while !LINKS.with_borrow(|links| links.is_dns_down) {
+        while !platform().is_dns_down() {
             sleep(millis(250)).await;
         }
     };

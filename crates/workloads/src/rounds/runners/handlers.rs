@@ -9,12 +9,9 @@ use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
 use super::{FOR_LONG, beside, expect_problem};
-use crate::service::deployment::caller::{AT_ONCE, Caller, SLACK, Tried};
-use crate::service::deployment::pods::pick;
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::executor::now;
-use crate::service::journal::ensure;
-use crate::sim::{millis, secs};
+use crate::caller::{AT_ONCE, Caller, SLACK, Tried};
+use crate::platform::{ensure, millis, now, pick, secs};
+use crate::unreliable::UnreliableBackend;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum HandlerConduct {
@@ -53,7 +50,7 @@ const CONDUCTS: [(HandlerConduct, Option<(u32, u64)>); 14] = [
     (IsCancelledBeforeCommit, None),
 ];
 
-pub(in crate::service::deployment) async fn treat_handlers(me: &Caller) -> Tried {
+pub(in super::super) async fn treat_handlers(me: &Caller) -> Tried {
     try_join!(end_in_each_way(me), fill_and_stop(me), leave_behind(me)).map(drop)
 }
 

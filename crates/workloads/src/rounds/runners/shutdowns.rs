@@ -8,15 +8,13 @@ use quorate::recipes::{Assignment, Delivery, Job, JobOptions, Jobs, MissedTicks,
 use quorate::{Client, Error, Event, add};
 
 use super::{FOR_LONG, all_of, beside};
-use crate::service::deployment::caller::{Caller, SLACK, Tried, unique};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::deployment::unreliable::UnreliableBackend;
-use crate::service::deployment::workloads::number_in;
-use crate::service::executor::now;
-use crate::sim::{millis, secs};
+use crate::caller::{Caller, SLACK, Tried, unique};
+use crate::platform::{chance, millis, now, pick, secs};
+use crate::rounds::number_in;
+use crate::unreliable::UnreliableBackend;
 
 #[derive(Clone, Copy, Debug)]
-pub(in crate::service::deployment) enum RelayKind {
+pub enum RelayKind {
     Jobs,
     Ticks,
     Changes,
@@ -25,7 +23,7 @@ pub(in crate::service::deployment) enum RelayKind {
 
 /// Work that one process does at a time. The first one stops within its first item.
 #[derive(Clone, Debug)]
-pub(in crate::service::deployment) struct WorkRelay {
+pub struct WorkRelay {
     kind: RelayKind,
     name: i64,
     /// The time that the first handler needs after the signal.
@@ -36,33 +34,29 @@ pub(in crate::service::deployment) struct WorkRelay {
 }
 
 impl WorkRelay {
-    pub(in crate::service::deployment) const KINDS: [RelayKind; 4] =
+    pub const KINDS: [RelayKind; 4] =
         [RelayKind::Jobs, RelayKind::Ticks, RelayKind::Changes, RelayKind::Shard];
 
-    pub(in crate::service::deployment) fn new(kind: RelayKind, need: Duration) -> Self {
+    pub fn new(kind: RelayKind, need: Duration) -> Self {
         Self { kind, name: unique(), need, signalled: Arc::default(), calls: Arc::default() }
     }
 
-    pub(in crate::service::deployment) fn call_count(&self) -> usize {
+    pub fn call_count(&self) -> usize {
         self.calls.lock().len()
     }
 
-    pub(in crate::service::deployment) fn note_signal(&self) {
+    pub fn note_signal(&self) {
         *self.signalled.lock() = Some(now());
     }
 
     /// Returns whether the successor repeats only what was cut short.
-    pub(in crate::service::deployment) fn is_resumed(&self, grace: Duration) -> bool {
+    pub fn is_resumed(&self, grace: Duration) -> bool {
         matches!(self.calls.lock()[..], [(true, first, _), (false, next, _)]
             if (first == next) == (self.need > grace))
     }
 
     /// Returns whether it has also begun in time.
-    pub(in crate::service::deployment) fn is_passed(
-        &self,
-        grace: Duration,
-        late: Duration,
-    ) -> bool {
+    pub fn is_passed(&self, grace: Duration, late: Duration) -> bool {
         let due = self.signalled.lock().unwrap_or_default() + self.need.min(grace);
         self.is_resumed(grace) && (due..due + late).contains(&self.calls.lock()[1].2)
     }
@@ -76,7 +70,7 @@ impl WorkRelay {
     }
 
     /// Takes part until the replica has stopped.
-    pub(in crate::service::deployment) async fn offer(&self, db: &Client, is_first: bool) -> Tried {
+    pub async fn offer(&self, db: &Client, is_first: bool) -> Tried {
         let db = db.namespaced(format!("relays/{}/", self.name));
         let (own, clock) = (self.clone(), db.clone());
         let handle = move |item| own.clone().handle(clock.clone(), is_first, item);
@@ -123,13 +117,13 @@ impl WorkRelay {
     }
 
     /// Releases the history that its delivery holds.
-    pub(in crate::service::deployment) async fn clean_up(&self, db: &Client) -> Tried {
+    pub async fn clean_up(&self, db: &Client) -> Tried {
         Delivery::new(db, format!("relays/{}/delivery", self.name), "").remove().await
     }
 }
 
 /// Stops each kind of work alone, so that no other one keeps its process alive.
-pub(in crate::service::deployment) async fn shut_down(me: &Caller) -> Tried {
+pub(in super::super) async fn shut_down(me: &Caller) -> Tried {
     all_of(WorkRelay::KINDS.map(async |kind| {
         let relay = WorkRelay::new(kind, pick(&[secs(2), FOR_LONG]));
         stop_client(me, &relay).await.and(relay.clean_up(&me.db).await)

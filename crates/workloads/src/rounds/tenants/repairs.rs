@@ -9,11 +9,9 @@ use quorate::{Client, Error, KeyValue, Range, delete, put};
 use quorate_kv_api::KvError;
 
 use super::super::staged_member::{StagedBackend, read_around};
-use crate::exemptions::Exemption;
-use crate::service::deployment::caller::{Caller, Tried, is_refused};
-use crate::service::deployment::conditions::IS_COMPACTED;
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::journal::ensure;
+use crate::caller::{Caller, Tried, is_refused};
+use crate::conditions::IS_COMPACTED;
+use crate::platform::{Exemption, chance, ensure, pick, random};
 
 struct RevisionModel {
     db: Client,
@@ -33,7 +31,7 @@ pub(in super::super) async fn revisit(me: &Caller) -> Tried {
     let mut model = RevisionModel { db, lease, names, states: BTreeMap::new() };
     model.change(5).await?;
     for _ in 0..if count > 8 { 1 } else { 3 } {
-        let (keys, is_meant): (_, fn(&&Bytes) -> bool) = match me.env.random(0..5) {
+        let (keys, is_meant): (_, fn(&&Bytes) -> bool) = match random(0..5) {
             0 => (Keys::key("k"), |it| *it == "k"),
             1 | 2 => (Keys::prefix("k"), |it| it.starts_with(b"k")),
             _ => (Keys::all(), |_| true),

@@ -13,11 +13,9 @@ use quorate_kv_api::protocol::{Query, Response};
 use tokio::time::sleep;
 use tokio::try_join;
 
-use crate::service::deployment::caller::{Caller, Tried, is_refused, unique};
-use crate::service::deployment::intercept::{InnerBackend, Interceptor};
-use crate::service::deployment::pods::{chance, pick};
-use crate::service::journal::ensure;
-use crate::sim::millis;
+use crate::caller::{Caller, Tried, is_refused, unique};
+use crate::intercept::{InnerBackend, Interceptor};
+use crate::platform::{chance, ensure, millis, pick, random};
 
 type NumberRows = BTreeMap<String, i64>;
 
@@ -71,7 +69,7 @@ pub(in super::super) async fn run_programs(me: &Caller) -> Tried {
             steps.extend(chance(50).then_some(last));
             let (key, txn) = (pick(&KEYS), own.txn());
             let intrusion = if chance(50) { txn.then(delete(key)) } else { txn.then(add(key, 1)) };
-            run(me, db, &steps, (me.env.random(0..8), intrusion)).await?;
+            run(me, db, &steps, (random(0..8), intrusion)).await?;
         }
         Ok(())
     };

@@ -5,10 +5,10 @@ use std::time::Duration;
 use quorate::replicas::{Readiness, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
-use crate::service::deployment::ledger::{self, ledger};
-use crate::service::deployment::pods::{self, chance, pick, wanted};
-use crate::service::deployment::roles;
-use crate::service::deployment::shape::{PODS_MAX, PlatformShape, SHAPE};
+use crate::scenarios::platform::ledger::{self, ledger};
+use crate::scenarios::platform::pods::{self, chance, pick, wanted};
+use crate::scenarios::platform::roles;
+use crate::scenarios::platform::shape::{PODS_MAX, PlatformShape, SHAPE};
 use crate::service::executor::{self, now, sleep};
 use crate::service::journal::{self, ensure};
 use crate::service::plan::{FaultAction, PlannedFault, Victim};

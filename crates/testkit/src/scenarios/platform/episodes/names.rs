@@ -7,11 +7,11 @@ use quorate::Replica;
 use quorate::replicas::{Readiness, WaitCause};
 
 use super::{first_pods, redundant_voters};
-use crate::service::deployment::conditions::set_dns_down;
-use crate::service::deployment::ledger::{self, ledger};
-use crate::service::deployment::pods::{self, STRANGER, chance, pick, wanted};
-use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches};
-use crate::service::deployment::shape::{PODS_MAX, SHAPE};
+use crate::scenarios::platform::conditions::set_dns_down;
+use crate::scenarios::platform::ledger::{self, ledger};
+use crate::scenarios::platform::pods::{self, STRANGER, chance, pick, wanted};
+use crate::scenarios::platform::roles::{self, SETTLED_WITHIN, reaches};
+use crate::scenarios::platform::shape::{PODS_MAX, SHAPE};
 use crate::service::executor::sleep;
 use crate::service::journal::ensure;
 use crate::service::links::{self, LINKS};

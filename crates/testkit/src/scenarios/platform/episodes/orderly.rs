@@ -1,13 +1,13 @@
 //! Changes that no caller may notice.
 
 use super::{first_pods, pause};
-use crate::service::deployment::conditions::{IDLE_UNTIL, IS_COMPACTED, REQUEST_TIME_MAX, disturb};
-use crate::service::deployment::ledger::ledger;
-use crate::service::deployment::pods::{self, chance, pick, wanted};
-use crate::service::deployment::roles::{
+use crate::scenarios::platform::conditions::{IDLE_UNTIL, IS_COMPACTED, REQUEST_TIME_MAX, disturb};
+use crate::scenarios::platform::ledger::ledger;
+use crate::scenarios::platform::pods::{self, chance, pick, wanted};
+use crate::scenarios::platform::roles::{
     self, SETTLED_WITHIN, VOTERS, await_end, reaches, store_voters,
 };
-use crate::service::deployment::shape::{PlatformShape, SHAPE, draw_count};
+use crate::scenarios::platform::shape::{PlatformShape, SHAPE, draw_count};
 use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines;

@@ -6,16 +6,15 @@ use std::time::Duration;
 use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 
 use super::{first_pods, pause, redundant_voters};
-use crate::service::deployment::at_work;
-use crate::service::deployment::conditions::{
+use crate::scenarios::platform::at_work;
+use crate::scenarios::platform::conditions::{
     CALM_SINCE, IS_COMPACTED, READY_UNTIL, REQUEST_TIME_MAX, WORKLOAD_TIMEOUT_MAX, calm_down,
     disturb,
 };
-use crate::service::deployment::ledger::ledger;
-use crate::service::deployment::pods::{self, chance, pick, wanted};
-use crate::service::deployment::roles::{self, SETTLED_WITHIN, reaches, shortfall, voter_pods};
-use crate::service::deployment::shape::SHAPE;
-use crate::service::deployment::unreliable::{CUT_TIME_MAX, FAULTY_PERCENT};
+use crate::scenarios::platform::ledger::ledger;
+use crate::scenarios::platform::pods::{self, chance, pick, wanted};
+use crate::scenarios::platform::roles::{self, SETTLED_WITHIN, reaches, shortfall, voter_pods};
+use crate::scenarios::platform::shape::SHAPE;
 use crate::service::executor::{now, sleep};
 use crate::service::journal::{self, ensure};
 use crate::service::links::LINKS;
@@ -24,6 +23,7 @@ use crate::service::nemesis;
 use crate::service::plan::{FaultAction, Victim};
 use crate::service::platform::leader;
 use crate::sim::{millis, secs};
+use quorate_workloads::unreliable::{CUT_TIME_MAX, FAULTY_PERCENT};
 
 thread_local! {
     /// Until when the replicas remember that all disks were slow.

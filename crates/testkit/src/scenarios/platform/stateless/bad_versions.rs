@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::fleet::{self, Ending, create, delete, is_ready, live, states};
 use super::{MAY_RESTORE, shape};
-use crate::service::deployment::conditions::disturb;
-use crate::service::deployment::pods::{self, chance, pick};
+use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines;

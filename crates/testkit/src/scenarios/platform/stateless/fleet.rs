@@ -7,10 +7,10 @@ use quorate::replicas::Listing;
 use quorate_types::threads;
 
 use super::shape;
-use crate::service::deployment::ledger;
-use crate::service::deployment::pods::{self, pick, readiness};
-use crate::service::deployment::roles::{reaches, recorded};
-use crate::service::deployment::shape::SHAPE;
+use crate::scenarios::platform::ledger;
+use crate::scenarios::platform::pods::{self, pick, readiness};
+use crate::scenarios::platform::roles::{reaches, recorded};
+use crate::scenarios::platform::shape::SHAPE;
 use crate::service::executor::{self, SIMULATION, now, sleep};
 use crate::service::journal::{self, ensure};
 use crate::service::machines::{self, MachineKind, POOL, Volume};

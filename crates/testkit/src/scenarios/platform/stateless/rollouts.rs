@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::fleet::{self, Ending, PROGRESS_WITHIN, create, delete, is_ready, live, states};
 use super::{MAY_RESTORE, shape};
+use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::pods::{self, chance, pick};
+use crate::scenarios::platform::roles::reaches;
+use crate::scenarios::platform::shape::SHAPE;
 use crate::service::bucket::bucket;
-use crate::service::deployment::conditions::disturb;
-use crate::service::deployment::pods::{self, chance, pick};
-use crate::service::deployment::roles::reaches;
-use crate::service::deployment::shape::SHAPE;
 use crate::service::executor::sleep;
 use crate::service::journal::ensure;
 use crate::sim::secs;

@@ -3,10 +3,10 @@
 use super::fleet::{self, PROGRESS_WITHIN, create, live, states};
 use super::restarts::{recreate, stop_all};
 use super::{backups, rollouts, shape};
-use crate::service::deployment::conditions::disturb;
-use crate::service::deployment::pods::{self, chance};
-use crate::service::deployment::roles::{self, reaches};
-use crate::service::deployment::shape::{
+use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::pods::{self, chance};
+use crate::scenarios::platform::roles::{self, reaches};
+use crate::scenarios::platform::shape::{
     LEADER_ZONE, PlatformShape, SHAPE, SHORT_INTERVAL, StatelessShape,
 };
 use crate::service::executor::sleep;

@@ -1,0 +1,18 @@
+//! Quorate's own workloads: applications that use every feature through the public API, and check
+//! the promises of the guide. Applications must not use this crate.
+//!
+//! `simulate platform` runs them in simulated replicas, and implements the trait in `platform.rs`
+//! for them. They are a crate of their own because they are much code that runs seldom: a build
+//! can leave it unoptimized, and need not have it at all.
+
+#[doc(hidden)]
+pub mod caller;
+#[doc(hidden)]
+pub mod conditions;
+mod intercept;
+#[doc(hidden)]
+pub mod platform;
+#[doc(hidden)]
+pub mod rounds;
+#[doc(hidden)]
+pub mod unreliable;
