@@ -9,7 +9,8 @@ use quorate_kv_api::KvError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::untyped::UntypedCollection;
+use super::index::Index;
+use super::untyped::CollectionParts;
 use super::{Encoding, Typed};
 use crate::client::error::Error;
 use crate::client::recipes::AsyncTransaction;
@@ -28,7 +29,7 @@ pub trait Collection {
     fn values(&self) -> &Typed<Self::Value, Self::Encoding>;
 
     #[doc(hidden)]
-    fn untyped(&self) -> &dyn UntypedCollection;
+    fn indexes(&self) -> &[Index<Self::Value>];
 }
 
 impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Typed<T, E> {
@@ -39,8 +40,8 @@ impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Type
         self
     }
 
-    fn untyped(&self) -> &dyn UntypedCollection {
-        self
+    fn indexes(&self) -> &[Index<T>] {
+        &[]
     }
 }
 
@@ -90,7 +91,7 @@ impl AsyncTransaction {
         value: &C::Value,
     ) -> Result<(), Error> {
         let request = collection.values().encode(name, value)?;
-        self.store(collection.untyped(), request, None).await
+        self.store(&CollectionParts::of(collection), request, None).await
     }
 
     /// Stores a value that is deleted after `ttl`, with its entries in the indexes.
@@ -106,7 +107,7 @@ impl AsyncTransaction {
         ttl: Duration,
     ) -> Result<(), Error> {
         let request = collection.values().encode(name, value)?;
-        self.store(collection.untyped(), request, Some(ttl)).await
+        self.store(&CollectionParts::of(collection), request, Some(ttl)).await
     }
 
     /// Deletes a value, and its entries in the indexes.
@@ -115,7 +116,8 @@ impl AsyncTransaction {
     ///
     /// As [`Self::get`].
     pub async fn delete<C: Collection>(&mut self, collection: &C, name: &str) -> Result<(), Error> {
-        self.remove(collection.untyped(), collection.values().key(name).into()).await
+        let key = collection.values().key(name).into();
+        self.remove(&CollectionParts::of(collection), key).await
     }
 
     pub(super) fn as_read(&self, key: Bytes, value: Bytes) -> KeyValue {

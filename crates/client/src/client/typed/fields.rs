@@ -25,8 +25,7 @@ use crate::client::recipes::AsyncTransaction;
 use crate::client::{Client, IN_KIND};
 
 #[derive(Clone, Default)]
-#[doc(hidden)]
-pub struct FieldRules {
+pub(super) struct FieldRules {
     conversions: Vec<Arc<Conversion>>,
     /// Present if unknown fields are kept.
     round_trip: Option<RoundTrip>,
@@ -68,12 +67,6 @@ impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
     pub fn convert(mut self, step: impl Fn(&mut Value) + Send + Sync + 'static) -> Self {
         self.fields.conversions.push(Arc::new(step));
         self
-    }
-}
-
-impl std::fmt::Debug for FieldRules {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FieldRules").finish_non_exhaustive()
     }
 }
 

@@ -22,8 +22,9 @@ use crate::client::Client;
 /// The terms of one value as they stand in keys, each with its form for messages.
 pub(super) type ValueTerms = BTreeMap<Vec<u8>, String>;
 
-/// The declaration of an index.
-pub(super) struct Index<T> {
+/// The declaration of an index. Applications must not use it.
+#[doc(hidden)]
+pub struct Index<T> {
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<dyn Fn(&T) -> ValueTerms + Send + Sync>,
 }
@@ -46,8 +47,7 @@ pub(super) struct IndexKeys {
 
 /// An index with what it takes to read and to build it.
 #[derive(Clone)]
-#[doc(hidden)]
-pub struct OpenIndex {
+pub(super) struct OpenIndex {
     pub(super) client: Client,
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<TermDecoder>,
@@ -155,11 +155,5 @@ impl<T> Clone for Index<T> {
 impl<T> std::fmt::Debug for Index<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Index").field(&self.keys.layout.entries).finish()
-    }
-}
-
-impl std::fmt::Debug for OpenIndex {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("OpenIndex").field(&self.keys.layout.entries).finish()
     }
 }

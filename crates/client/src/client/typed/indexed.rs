@@ -9,7 +9,6 @@ use serde::de::DeserializeOwned;
 use super::index::{Index, IndexKeys, plain_terms, sorted_terms};
 use super::storing::{remove_alone, store_alone};
 use super::term::{IndexTerm as _, IndexTerms, bytes_of};
-use super::untyped::UntypedCollection;
 use super::{Collection, Encoding, Entry, Json, Page, PageQuery, Typed};
 use crate::client::error::Error;
 use crate::client::lazy_request::LazyRequest;
@@ -233,8 +232,8 @@ impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection for Inde
         &self.values
     }
 
-    fn untyped(&self) -> &dyn UntypedCollection {
-        self
+    fn indexes(&self) -> &[Index<T>] {
+        &self.indexes
     }
 }
 

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::fields::{FieldRules, catch_panic};
 use super::index::{Index, OpenIndex, ValueTerms};
-use super::{Encoding, Indexed, Malformed, Typed};
+use super::{Collection, Encoding, Malformed, Typed};
 use crate::client::Client;
 
-/// What a write needs of a [`Typed`] or an [`Indexed`].
-#[doc(hidden)]
-pub trait UntypedCollection: Send + Sync {
+/// What a write needs of a [`Collection`].
+pub(super) trait UntypedCollection: Send + Sync {
     fn client(&self) -> &Client;
 
     /// Returns the prefix of the values.
@@ -26,10 +26,6 @@ pub trait UntypedCollection: Send + Sync {
     fn open_index(&self, position: usize, client: &Client) -> OpenIndex;
 
     /// Decodes a value, and calls `visit` with its terms in each index.
-    ///
-    /// # Errors
-    ///
-    /// The value cannot be decoded.
     fn visit_terms(
         &self,
         stored: &[u8],
@@ -37,51 +33,25 @@ pub trait UntypedCollection: Send + Sync {
     ) -> Result<(), Malformed>;
 }
 
-impl<T: DeserializeOwned + 'static, E: Encoding> UntypedCollection for Typed<T, E> {
+impl<C: Collection + Send + Sync> UntypedCollection for C {
     fn client(&self) -> &Client {
-        &self.client
+        &self.values().client
     }
 
     fn prefix(&self) -> &str {
-        &self.prefix
+        &self.values().prefix
     }
 
     fn fields(&self) -> &FieldRules {
-        &self.fields
+        &self.values().fields
     }
 
     fn index_count(&self) -> usize {
-        0
-    }
-
-    fn open_index(&self, position: usize, _: &Client) -> OpenIndex {
-        unreachable!("a collection without indexes is asked for index {position}")
-    }
-
-    fn visit_terms(&self, stored: &[u8], _: &mut dyn FnMut(ValueTerms)) -> Result<(), Malformed> {
-        self.reader().decode::<T>(stored).map(drop)
-    }
-}
-
-impl<T: DeserializeOwned + 'static, E: Encoding> UntypedCollection for Indexed<T, E> {
-    fn client(&self) -> &Client {
-        &self.values.client
-    }
-
-    fn prefix(&self) -> &str {
-        &self.values.prefix
-    }
-
-    fn fields(&self) -> &FieldRules {
-        &self.values.fields
-    }
-
-    fn index_count(&self) -> usize {
-        self.indexes.len()
+        self.indexes().len()
     }
 
     fn open_index(&self, position: usize, client: &Client) -> OpenIndex {
-        self.indexes[position].open(&self.values, client)
+        self.indexes()[position].open(self.values(), client)
     }
 
     fn visit_terms(
@@ -89,11 +59,38 @@ impl<T: DeserializeOwned + 'static, E: Encoding> UntypedCollection for Indexed<T
         stored: &[u8],
         visit: &mut dyn FnMut(ValueTerms),
     ) -> Result<(), Malformed> {
-        let value: T = self.values.reader().decode(stored)?;
-        for index in &self.indexes {
+        let value: C::Value = self.values().reader().decode(stored)?;
+        for index in self.indexes() {
             visit((index.terms)(&value));
         }
         Ok(())
+    }
+}
+
+/// The parts of any collection. They are `Sync`, which [`Collection`] does not promise.
+pub(super) struct CollectionParts<'a, T, E> {
+    values: &'a Typed<T, E>,
+    indexes: &'a [Index<T>],
+}
+
+impl<'a, T, E> CollectionParts<'a, T, E> {
+    pub(super) fn of(collection: &'a impl Collection<Value = T, Encoding = E>) -> Self {
+        Self { values: collection.values(), indexes: collection.indexes() }
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static, E: Encoding> Collection
+    for CollectionParts<'_, T, E>
+{
+    type Value = T;
+    type Encoding = E;
+
+    fn values(&self) -> &Typed<T, E> {
+        self.values
+    }
+
+    fn indexes(&self) -> &[Index<T>] {
+        self.indexes
     }
 }
 
