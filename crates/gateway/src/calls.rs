@@ -20,6 +20,8 @@ use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body as HttpBody, Frame};
+use quorate::Client;
+use quorate::backend::TaskKind;
 use quorate::gateway::GatewayHost;
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -76,6 +78,12 @@ pub(crate) struct CallLimits {
 pub(crate) fn is_call<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE);
     content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Runs a task on which other callers depend. The call that starts it may run on the runtime of a
+/// channel's caller, which can stand still or end at any time.
+pub(crate) fn spawn_at_member(client: &Client, task: impl Future<Output = ()> + Send + 'static) {
+    client.runtime().spawn(TaskKind::Foreign, Box::pin(task)).detach();
 }
 
 /// Replaces the errors for unknown methods and too large messages with those of etcd.

@@ -20,6 +20,7 @@ use tonic::body::Body;
 
 use super::message_frames::MessageFrames;
 use super::outlet::{Outlet, UNREAD};
+use super::spawn_at_member;
 
 /// Marks a large response with the size of its message, and a stream with 0.
 #[derive(Clone, Copy)]
@@ -144,8 +145,7 @@ pub(crate) fn counted_in_parts(
 
 /// The server does not poll the body of a client that reads nothing.
 async fn drop_if_in_the_way(content: Weak<Mutex<Option<UnsentBody>>>, clock: Client) {
-    loop {
-        tokio::time::sleep(UnsentResponses::CHECK_INTERVAL).await;
+    while clock.after(UnsentResponses::CHECK_INTERVAL).await.is_ok() {
         let Some(content) = content.upgrade() else { return };
         let mut content = content.lock();
         content.take_if(|it| it.account.is_in_the_way(clock.now()));
@@ -160,7 +160,8 @@ impl LargeBody {
     fn count(&self, unsent: &mut UnsentBody, size: usize) {
         unsent.account.set_size(size, self.clock.now());
         if !unsent.account.is_empty() && !std::mem::replace(&mut unsent.is_observed, true) {
-            tokio::spawn(drop_if_in_the_way(Arc::downgrade(&self.content), self.clock.clone()));
+            let check = drop_if_in_the_way(Arc::downgrade(&self.content), self.clock.clone());
+            spawn_at_member(&self.clock, check);
         }
     }
 }

@@ -6,9 +6,9 @@ use quorate::api::ResponseHeader;
 use quorate::gateway::GatewayHost;
 use quorate::recipes::QueueKey;
 use quorate::{Client, Error, LeaseKeeper};
-use tokio::runtime::Handle;
 use tonic::Status;
 
+use crate::calls::spawn_at_member;
 use crate::refusal;
 
 /// A key in a queue. It is deleted when this is dropped, unless [`Self::keep`] was called.
@@ -84,13 +84,11 @@ impl CallEntry {
 
 impl Drop for CallEntry {
     fn drop(&mut self) {
-        // Without a runtime, the key is deleted when its lease expires.
-        let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };
-        if self.queued.revision == 0 {
+        if self.is_kept || self.queued.revision == 0 {
             return;
         }
         let queued = QueueKey { client: Client::clone(&self.host), ..self.queued.clone() };
-        runtime.spawn(async move {
+        spawn_at_member(&self.host, async move {
             for _ in 0..LEAVING_MAX {
                 if !queued.remove().await.is_err_and(|error| error.is_retryable()) {
                     return;

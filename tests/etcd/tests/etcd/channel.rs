@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use quorate::auth::PasswordHash;
-use quorate::{Config, MemoryData, Node};
+use quorate::{ByteSize, Config, MemoryData, Node, Range};
 use quorate_etcd_tests::watch::{WatchRequest, WatchResponse};
 use quorate_etcd_tests::wire::LockRequest;
 use quorate_gateway::{Gateway, GrpcChannel};
@@ -126,6 +126,56 @@ fn each_call_runs_on_the_runtime_of_its_caller() {
 
     let without_runtime = put(&channel, 0).now_or_never().expect("it fails at once");
     assert_eq!(without_runtime.expect_err("there is none").code(), Code::FailedPrecondition);
+}
+
+#[test]
+fn a_waiter_leaves_its_queue_when_its_runtime_ends() {
+    let served = TestGateway::new();
+    let lock = || {
+        let lease = served.node.lease_grant(3_600).wait().expect(WORKS).id;
+        let request = LockRequest { name: "lock".into(), lease };
+        call::<()>(served.channel(), "/v3lockpb.Lock/Lock", request)
+    };
+    let queue_length_is = async |count| {
+        while served.node.range(Range::prefix("lock/")).await.expect(WORKS).count != count {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    served.run(lock()).expect(WORKS);
+    let ending = Builder::new_current_thread().enable_time().build().expect(WORKS);
+    let mut waiter = Box::pin(lock());
+    in_time(&ending, async {
+        // The call watches the holder once it knows its own key.
+        while served.node.metrics().watches == 0 {
+            tokio::time::timeout(POLL, &mut waiter).await.expect_err("the lock is held");
+        }
+        queue_length_is(2).await;
+    });
+    drop(ending);
+    served.run(queue_length_is(1));
+}
+
+#[test]
+fn unread_events_on_an_idle_runtime_give_way_to_a_large_read() {
+    let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(128));
+    let node = Node::open(config.request_timeout(Duration::from_secs(60))).expect(WORKS);
+    let channel = Gateway::builder(&node).into_channel();
+    for number in 0..10 {
+        node.put(format!("large/{number}"), vec![0; 1_000_000]).wait().expect(WORKS);
+    }
+    let idle = Builder::new_current_thread().enable_time().build().expect(WORKS);
+    let _watches = in_time(&idle, async {
+        let watches = join_all((0..8).map(|_| watch(&channel))).await;
+        // The windows are full after two events, and the third one waits in the gateway.
+        for _ in 0..4 {
+            put(&channel, 1_000_000).await.expect(WORKS);
+        }
+        for _ in 0..20 {
+            call::<()>(channel.clone(), PUT, PutRequest::new("other", "")).await.expect(WORKS);
+        }
+        watches
+    });
+    assert_eq!(node.list(Range::prefix("large/")).wait().expect(WORKS).len(), 10);
 }
 
 #[test]
