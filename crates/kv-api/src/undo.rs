@@ -87,17 +87,21 @@ struct UndoneKey {
     outdated: Option<Box<Option<KeyValue>>>,
     /// Whether another revision has changed it between two chosen ones.
     is_interrupted: bool,
-    /// Whether it has gained or lost its time to live since its last chosen change.
+    /// The mod revision of the key after its last chosen change; 0 if that has deleted it.
+    left_revision: i64,
+    /// Whether it has gained or lost its time to live since then.
     has_newer_expiry: bool,
 }
 
-/// Whether the current key has gained or lost a time to live, beside two of its earlier versions.
-/// Each field is false unless [`needs_expiry_check`] holds for its version.
+/// Where a key has gained or lost a time to live, around one range of revisions. A field is false
+/// unless [`needs_expiry_check`] holds for its two versions.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpiryChanges {
-    /// Since the version that the chosen revisions have found.
+    /// From the version of [`UndoneKeys::left_before`] to the one that the range has found.
+    pub before_range: bool,
+    /// From the version that the range has found to the current one.
     pub since_found: bool,
-    /// Since the version that they have left.
+    /// From the version that the range has left to the current one.
     pub since_left: bool,
 }
 
@@ -129,6 +133,15 @@ impl UndoneKeys {
         Some(DiffQuery { span, from: 0, to: 0 }.continued(self.end.clone()?).span)
     }
 
+    /// Returns the version that the earlier ranges have left of the key of a step; `None` unless
+    /// it has the value and the lease that the step has found.
+    pub fn left_before(&self, step: &Difference, current: &Option<KeyValue>) -> Option<KeyValue> {
+        let known = self.keys.get(&step.key)?;
+        let left = known.outdated.as_deref().unwrap_or(current);
+        let found = step.after.clone().filter(|_| content(left) == content(&step.after))?;
+        Some(KeyValue { mod_revision: known.left_revision, ..found })
+    }
+
     /// Adds a difference of [`RevisionRange::backwards`]. Older ranges come first.
     pub fn add(&mut self, step: Difference, current: Option<KeyValue>, expiry: ExpiryChanges) {
         if self.end.as_ref().is_none_or(|end| step.key < *end) {
@@ -145,12 +158,15 @@ impl UndoneKeys {
 
     fn insert(&mut self, mut step: Difference, current: Option<KeyValue>, expiry: ExpiryChanges) {
         let left = step.before.take();
+        let left_revision = left.as_ref().map_or(0, |kv| kv.mod_revision);
         let outdated = (content(&left) != content(&current)).then(|| Box::new(left));
         if let Some(known) = self.keys.get_mut(&step.key) {
             let expected = known.outdated.as_deref().unwrap_or(&current);
-            known.is_interrupted |= content(expected) != content(&step.after);
+            known.is_interrupted |=
+                content(expected) != content(&step.after) || expiry.before_range;
             self.size -= known.size(&step.key);
             known.outdated = outdated;
+            known.left_revision = left_revision;
             known.has_newer_expiry = expiry.since_left;
             self.size += known.size(&step.key);
             return;
@@ -167,7 +183,13 @@ impl UndoneKeys {
         let key = step.key.clone();
         let difference = differs.then_some(step);
         let has_newer_expiry = expiry.since_left;
-        let undone = UndoneKey { difference, outdated, is_interrupted: false, has_newer_expiry };
+        let undone = UndoneKey {
+            difference,
+            outdated,
+            is_interrupted: false,
+            left_revision,
+            has_newer_expiry,
+        };
         self.size += undone.size(&key);
         self.keys.insert(key, undone);
     }

@@ -94,7 +94,9 @@ impl Execution<'_, '_> {
                         let header = decode_live(&step.key, &record)?;
                         current = Some(header.key_value(step.key.clone(), &record));
                     }
+                    let earlier = undone.left_before(&step, &current);
                     let expiry = ExpiryChanges {
+                        before_range: self.has_other_expiry(&earlier, &step.after)?,
                         since_found: self.has_other_expiry(&current, &step.after)?,
                         since_left: self.has_other_expiry(&current, &step.before)?,
                     };

@@ -10,8 +10,8 @@ use quorate_kv_api::undo::{
     needs_expiry_check,
 };
 use quorate_kv_api::{
-    DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KvError, RestoreRequest,
-    Restored,
+    DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KeyValue, KvError,
+    RestoreRequest, Restored,
 };
 
 use super::Keys;
@@ -179,15 +179,15 @@ impl Undo {
                     let reads: Vec<_> = steps.iter().map(read).collect();
                     for (step, current) in steps.iter().zip(reads) {
                         let current = current.await?;
-                        let since_found = needs_expiry_check(&current, &step.after)
-                            && self.has_other_expiry(step, now, range.after).await?;
-                        let since_left = needs_expiry_check(&current, &step.before)
-                            && self.has_other_expiry(step, now, range.last).await?;
-                        undone.add(
-                            step.clone(),
-                            current,
-                            ExpiryChanges { since_found, since_left },
-                        );
+                        let earlier = undone.left_before(step, &current);
+                        let expiry = ExpiryChanges {
+                            before_range: self
+                                .has_other_expiry(&earlier, &step.after, range.after)
+                                .await?,
+                            since_found: self.has_other_expiry(&step.after, &current, now).await?,
+                            since_left: self.has_other_expiry(&step.before, &current, now).await?,
+                        };
+                        undone.add(step.clone(), current, expiry);
                     }
                 }
                 rest = page.next.map(|next| query.continued(next));
@@ -200,12 +200,23 @@ impl Undo {
         Ok(undone)
     }
 
-    /// Returns whether a key with equal values at two revisions has a time to live at only one.
-    async fn has_other_expiry(&self, step: &Difference, from: i64, to: i64) -> Result<bool, Error> {
+    /// Returns whether two versions of a key are equal, except that only one has a time to live.
+    /// The `newer` one is that of revision `to`.
+    async fn has_other_expiry(
+        &self,
+        older: &Option<KeyValue>,
+        newer: &Option<KeyValue>,
+        to: i64,
+    ) -> Result<bool, Error> {
+        let Some(kv) = older.as_ref().filter(|_| needs_expiry_check(older, newer)) else {
+            return Ok(false);
+        };
         if !self.client.features().await?.has(Feature::ExpiryComparison) {
             return Ok(false);
         }
-        let mut rest = Some(DiffQuery { span: KeySpan::Key(step.key.clone()), from, to });
+        // The revision of a version may be compacted, but not the one before the chosen ones.
+        let from = kv.mod_revision.max(self.options.ranges[0].after);
+        let mut rest = Some(DiffQuery { span: KeySpan::Key(kv.key.clone()), from, to });
         while let Some(query) = rest {
             let page = self.read_differences(&query).await?;
             if !page.differences.is_empty() {

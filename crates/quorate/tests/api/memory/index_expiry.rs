@@ -114,3 +114,19 @@ fn an_undo_conflicts_with_a_later_put_that_only_changes_the_expiry() -> Result<(
     assert_eq!(undo.skip_conflicts().commit().wait()?.deleted, 1);
     Ok(())
 }
+
+#[test]
+fn an_undo_conflicts_with_a_change_of_the_expiry_between_its_revisions() -> Result<(), Error> {
+    let node = open();
+    let long = Duration::from_secs(3_600);
+    let first = node.put_with_ttl("confirmed", "1", long).wait()?.header.revision;
+    node.put("repeated", "1").wait()?;
+    let put_both = |value| node.txn().then(put("confirmed", value)).then(put("repeated", value));
+    put_both("1").commit().wait()?;
+    let last = put_both("2").commit().wait()?.header.revision;
+    let undo = node.undo(Keys::all(), [first, first + 1, last]);
+    assert_eq!(undo.plan().wait()?.conflicts, ["confirmed"]);
+    let refused = refusal(undo.commit().wait());
+    assert_eq!(refused, KvError::UndoConflict { key: b"confirmed".to_vec(), count: 1 });
+    Ok(())
+}

@@ -47,7 +47,6 @@ impl Model {
                 chains.entry(key).or_default().extend([before, after]);
             }
         }
-        let content = |kv: &Option<KeyValue>| kv.as_ref().map(|kv| (kv.value.clone(), kv.lease));
         let mut wanted = Vec::new();
         let mut conflicts = Vec::new();
         let mut count = 0;
@@ -57,15 +56,13 @@ impl Model {
                 continue;
             }
             count += 1;
-            let is_as_left = !self.differs(&now, &chain[chain.len() - 1]);
             chain.push(now.clone());
             let was_marked = self.is_bookkeeping(&key, [&chain[0], &chain[1]], self.moments().last);
             let versions = (key, now, chain[0].clone());
             if was_marked || !self.restores(request, &versions) {
                 continue;
             }
-            let is_unbroken =
-                is_as_left && chain[1..].chunks(2).all(|it| content(&it[0]) == content(&it[1]));
+            let is_unbroken = chain[1..].chunks(2).all(|pair| !self.differs(&pair[0], &pair[1]));
             let is_named = undo.overwritten.contains(&versions.0);
             match is_unbroken || is_named || undo.conflicts() == ConflictRule::Overwrite {
                 true => wanted.push(versions),
