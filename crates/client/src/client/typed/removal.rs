@@ -28,6 +28,8 @@ struct IndexRemoval {
     forms: BTreeMap<Bytes, IndexKeys>,
     /// The form of the handle, if that stays.
     successor: Option<OpenIndex>,
+    /// Whether one of the forms that go has a record.
+    has_record: bool,
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E> {
@@ -47,7 +49,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     /// # Errors
     ///
     /// - [`RecipeError::InvalidSetting`] if another handle builds it again meanwhile.
-    /// - [`KvError::NoSpace`] in a full store, if a unique form would stay. Repeat the call later.
+    /// - [`KvError::NoSpace`] or [`KvError::LimitExceeded`] if a unique form would stay, and there
+    ///   is no room for a key that says so. Repeat the call when there is.
     /// - The errors of [`Txn::commit`].
     pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
         self.index_set().remove(name.to_owned())
@@ -80,28 +83,35 @@ impl IndexSet {
         // An index of release 0.1.2 has one of these forms, and no record.
         let [plain, unique] = [false, true].map(|it| IndexKeys::new(self.prefixes(), name, it, ""));
         let mut successor = None;
+        let mut has_record = !forms.is_empty();
         if let Some(declared) = self.declared.iter().find(|index| index.keys.name == name) {
             let (view, state) = declared.state(0).await?;
-            let has_other_form = forms.keys().any(|record| *record != declared.keys.record)
-                || declared.has_foreign_entries(&view, &plain).await?;
-            if has_other_form {
+            has_record = forms.keys().any(|record| *record != declared.keys.record);
+            if has_record || declared.has_foreign_entries(&view, &plain).await? {
                 successor = Some(declared.clone());
             } else if state.is_successor {
                 // This call repeats one that has dropped the other form.
-                return Ok(IndexRemoval { forms: BTreeMap::new(), successor: None });
+                return Ok(IndexRemoval { forms: BTreeMap::new(), successor: None, has_record });
             }
         }
         forms.extend([plain, unique].map(|keys| (keys.record.clone(), keys)));
         if let Some(successor) = &successor {
             forms.remove(&successor.keys.record);
         }
-        Ok(IndexRemoval { forms, successor })
+        Ok(IndexRemoval { forms, successor, has_record })
     }
 }
 
 impl IndexRemoval {
     /// Deletes the forms while a flag keeps queries from them. Returns false if a flag is gone.
     async fn carry_out(&self, client: &Client) -> Result<bool, Error> {
+        // Without a record, only its entries show that there was another form. They go first.
+        if let Some(successor) = &self.successor
+            && successor.keys.is_unique
+            && !self.has_record
+        {
+            client.txn().then(flagging(successor.keys.flag(SUCCESSOR))).commit().await?;
+        }
         let flags = Vec::from_iter(self.forms.values().map(|keys| keys.flag(LOST)));
         let flagged = flags.iter().cloned().map(flagging).fold(client.txn(), Txn::then);
         // Without room for the flags, one request deletes everything.

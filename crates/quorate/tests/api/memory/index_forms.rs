@@ -85,17 +85,23 @@ fn a_forgotten_form_can_be_dropped_at_the_limit_of_its_prefix() {
 
 #[test]
 fn a_removal_in_a_full_store_never_costs_the_unique_form() {
-    let node = open();
-    let live = change_form(&node, "index", "unique");
-    node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
-    for _ in 0..2 {
-        assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);
-    }
-    node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
-    for _ in 0..2 {
-        live.drop_index("mail").wait().unwrap();
-        assert_eq!(count(&node, Range::prefix("app/by/mail")), COUNT);
-        assert_eq!(live.put("copy", &"299@".to_owned()).wait().unwrap_err().http_status(), 409);
+    for has_record in [true, false] {
+        let node = open();
+        let live = change_form(&node, "index", "unique");
+        if !has_record {
+            node.delete_prefix("app/by/%index/state/mail/index-/").wait().unwrap();
+        }
+        node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
+        for _ in 0..2 {
+            assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);
+        }
+        node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
+        for _ in 0..2 {
+            live.drop_index("mail").wait().unwrap();
+            assert_eq!(count(&node, Range::prefix("app/by/mail")), COUNT);
+            let copy = live.put("copy", &"299@".to_owned()).wait();
+            assert_eq!(copy.unwrap_err().http_status(), 409);
+        }
     }
 }
 
