@@ -7,6 +7,7 @@
 
 mod attempts;
 mod blocking;
+mod boxed;
 mod commit;
 mod draft;
 mod group;
@@ -15,17 +16,16 @@ mod lane;
 mod nesting;
 #[cfg(feature = "serde")]
 mod once;
-mod owned;
 mod request;
 #[cfg(feature = "serde")]
 mod result_slot;
 mod sequence;
 
 pub use self::blocking::{Transaction, transact, transact_up_to};
+use self::boxed::BoxedTransaction;
 #[cfg(feature = "serde")]
 pub(crate) use self::draft::TxnDraft;
 pub use self::handle::AsyncTransaction;
-use self::owned::OwnedTransaction;
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::client::lazy_call::LazyCall;
@@ -80,7 +80,7 @@ impl Client {
         E: From<Error>,
         F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
     {
-        let mut tx = OwnedTransaction::new(self, ATTEMPTS_MAX);
+        let mut tx = BoxedTransaction::new(self, ATTEMPTS_MAX);
         LazyCall::new(self, async move {
             loop {
                 tx.begin().await?;

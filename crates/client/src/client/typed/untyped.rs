@@ -22,7 +22,7 @@ pub(super) trait UntypedCollection: Send + Sync {
 
     fn index_count(&self) -> usize;
 
-    /// Returns one of those indexes, for the requests of `client`.
+    /// Returns the index at a position below `index_count`, for the requests of `client`.
     fn open_index(&self, position: usize, client: &Client) -> OpenIndex;
 
     /// Decodes a value, and calls `visit` with its terms in each index.

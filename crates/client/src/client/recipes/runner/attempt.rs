@@ -100,7 +100,8 @@ impl KeptClaim {
             let context = self.context.clone();
             self.record(end.clone()).await;
             drop(self);
-            if matches!(end, AttemptEnd::Failed(failure) if failure.refuses_all(&context.entry.name))
+            if let AttemptEnd::Failed(failure) = end
+                && failure.refuses_all(&context.entry.name)
             {
                 context.pause().await;
             }

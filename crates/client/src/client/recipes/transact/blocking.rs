@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::owned::OwnedTransaction;
+use super::boxed::BoxedTransaction;
 use super::{ATTEMPTS_MAX, Transacted};
 use crate::client::Client;
 use crate::client::error::Error;
@@ -59,7 +59,7 @@ pub fn transact_up_to<T, E: From<Error>>(
     attempts_max: u32,
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<Transacted<T>, E> {
-    let mut tx = Transaction { inner: OwnedTransaction::new(client, attempts_max.max(1)) };
+    let mut tx = Transaction { inner: BoxedTransaction::new(client, attempts_max.max(1)) };
     tx.inner.get_mut().state.get_mut().attempts.is_blocking = true;
     loop {
         LazyCall::new(client, tx.inner.begin()).wait()?;
@@ -95,7 +95,7 @@ pub fn transact_up_to<T, E: From<Error>>(
 /// ```
 #[derive(Debug)]
 pub struct Transaction {
-    inner: OwnedTransaction,
+    inner: BoxedTransaction,
 }
 
 impl Transaction {

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::owned::OwnedTransaction;
+use super::boxed::BoxedTransaction;
 use super::result_slot::ResultSlot;
 use super::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
 use crate::client::Client;
@@ -70,7 +70,7 @@ where
     E: From<Error>,
     F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
 {
-    let mut tx = OwnedTransaction::new(client, ATTEMPTS_MAX);
+    let mut tx = BoxedTransaction::new(client, ATTEMPTS_MAX);
     LazyCall::new(client, async move {
         let client = tx.get().client.clone();
         let mut slot = ResultSlot::new(receipt?);
@@ -80,10 +80,10 @@ where
             return Ok(kept.decoded()?);
         }
         let error = loop {
-            let mut first = None;
+            let mut kept_revision = None;
             let result = match slot.begin_attempt(tx.get_mut()).await? {
                 Ok(Some(kept)) => {
-                    first = Some(kept.revision);
+                    kept_revision = Some(kept.revision);
                     kept.value().map_err(E::from)
                 }
                 Ok(None) => {
@@ -100,7 +100,7 @@ where
             match (tx.end(result.is_ok()).await, result) {
                 (Ok(None), _) => {}
                 (Ok(Some(revision)), Ok(value)) => {
-                    return Ok(Transacted { value, revision: first.unwrap_or(revision) });
+                    return Ok(Transacted { value, revision: kept_revision.unwrap_or(revision) });
                 }
                 (Ok(Some(_)), Err(error)) => break error,
                 (Err(error @ (Error::Refused(_) | Error::Recipe(_))), _) => break error.into(),

@@ -12,9 +12,9 @@ use crate::client::Client;
 use crate::client::error::Error;
 
 /// Owns a transaction through all its attempts.
-pub(super) struct OwnedTransaction(Box<dyn BorrowMut<AsyncTransaction> + Send + Sync>);
+pub(super) struct BoxedTransaction(Box<dyn BorrowMut<AsyncTransaction> + Send + Sync>);
 
-impl OwnedTransaction {
+impl BoxedTransaction {
     pub(super) fn new(client: &Client, attempts_max: u32) -> Self {
         Self(Box::new(AsyncTransaction::new(client, attempts_max)))
     }
@@ -38,7 +38,7 @@ impl OwnedTransaction {
     }
 }
 
-impl std::fmt::Debug for OwnedTransaction {
+impl std::fmt::Debug for BoxedTransaction {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.get().fmt(f)
     }
