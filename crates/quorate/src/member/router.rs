@@ -189,11 +189,8 @@ pub(crate) async fn serve_with(
     let drain_time = grace_period / 3;
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
-    let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
     let (stop, stopped) = oneshot::channel::<()>();
-    // A merged router would bring a fallback without the layer.
-    let app = app.route(UPGRADE_PATH, get(upgrade).with_state(entrance));
-    let app = app.layer(middleware::from_fn(watch_connection));
+    let app = with_member(app, entrance, &draining);
     let app = app.into_make_service_with_connect_info::<HttpCaller>();
     let listener = LimitedListener::new(listener, DEVICES.get().is_none().then(Share::now));
     let server = axum::serve(listener, app).with_graceful_shutdown(async {
@@ -208,6 +205,14 @@ pub(crate) async fn serve_with(
     drop(stop);
     let _late = timeout(drain_time, server).await;
     closed
+}
+
+/// Adds the member's route to an application, and the layers that watch and drain its requests.
+fn with_member(app: Router, entrance: Entrance, draining: &watch::Sender<bool>) -> Router {
+    let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
+    // A merged router would bring a fallback without the layer.
+    let app = app.route(UPGRADE_PATH, get(upgrade).with_state(entrance));
+    app.layer(middleware::from_fn(watch_connection))
 }
 
 /// Adds the caller's address to a request, and keeps its connection from counting as idle.
