@@ -334,7 +334,8 @@ impl KeyCalls {
                         );
                     }
                 }
-                (Some(OpRequest::Put(put)), _) => {
+                // A put that the state machine has skipped as unchanged returns nothing.
+                (Some(OpRequest::Put(put)), Some(_)) => {
                     let end = revision.map(Output::Written);
                     self.push(call, &put.key, Input::Write(Some(put.value.clone())), end);
                 }

@@ -23,6 +23,7 @@ pub const PLAYED_EXEMPT: &[Exempt] = &[
     exempt("auth::matches", LOCAL),
     exempt("known::current", OF_BACKENDS),
     exempt("lazy_request::steps", OF_BACKENDS),
+    exempt("pending::observed_by", OF_BACKENDS),
     exempt("pending::ready", OF_BACKENDS),
     exempt("pending::waiting", OF_BACKENDS),
     exempt("audit::audit", OF_NODE),

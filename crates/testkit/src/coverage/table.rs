@@ -168,6 +168,7 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("node::operator", "a clone of handles"),
     exempt("node::cluster_id", "an id set at bootstrap; tested with real members"),
     exempt("node::member_id", "an id set at bootstrap; tested with real members"),
+    exempt("node::engine", "a setting of the data folder; tested with real members"),
     exempt("node::problems", "client::status as text; each case is tested with real members"),
     exempt("node::transfer_leader", "the fault TransferLeader uses the core directly"),
     exempt("node::close", "threads and folders only; tested with real members"),

@@ -24,7 +24,8 @@ use super::summary::Occurrence;
 use super::system::{on_run_thread, variables};
 use super::{folders, journal, names, nemesis};
 
-/// The result of a simulated process.
+/// The result of a simulated process. `?` does not convert a `Box<dyn Error + Send + Sync>` into
+/// it, so put `.map_err(|error| error as Box<dyn Error>)` before.
 pub type ServiceResult = Result<(), Box<dyn Error>>;
 
 /// The environment of one simulated process. Use it only in the tasks and threads of that process.

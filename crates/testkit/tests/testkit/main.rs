@@ -9,9 +9,11 @@ mod coverage;
 #[cfg(all(feature = "tokio", target_os = "linux", target_env = "gnu"))]
 mod deployments;
 mod plans;
-#[cfg(all(feature = "tokio", target_os = "linux", target_env = "gnu"))]
+#[cfg(all(feature = "scenarios", target_os = "linux", target_env = "gnu"))]
 mod platform;
+#[cfg(feature = "scenarios")]
 mod recipes;
+#[cfg(feature = "scenarios")]
 mod remote;
 #[path = "../../../../tests/common/sampling.rs"]
 mod sampling;
