@@ -445,7 +445,7 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
     later.retain(|command| command.since() > version);
     // Version 8 changes the rules of existing commands, so it needs no row.
     assert!(
-        version >= 7 || !later.is_empty(),
+        version == 7 || !later.is_empty(),
         "no command is newer than cluster version {version}"
     );
     for command in later {
