@@ -14,6 +14,7 @@ use crate::rounds::number_in;
 use crate::unreliable::UnreliableBackend;
 
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub enum RelayKind {
     Jobs,
     Ticks,
