@@ -57,7 +57,7 @@ pub(crate) fn ensure(holds: bool, promise: &'static str, found: impl Debug) {
     check_promise(holds, promise, &found);
 }
 
-/// Does that once for all types of `found`.
+/// Checks a promise for [`ensure`]. It is not generic, so it is compiled only once.
 fn check_promise(holds: bool, promise: &'static str, found: &dyn Debug) {
     JOURNAL.with_borrow_mut(|journal| *journal.checked.entry(promise).or_default() += 1);
     if !holds && let Some(name) = machines::current_name() {

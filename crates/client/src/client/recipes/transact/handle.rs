@@ -136,6 +136,7 @@ impl AsyncTransaction {
         self.read_span_boxed(start, end).await
     }
 
+    /// Calls [`Self::read_span`] in a box, so that applications do not compile it.
     fn read_span_boxed(&self, start: Bytes, end: Bytes) -> BoxFuture<'_, Result<KeyValues, Error>> {
         Box::pin(self.read_span(start, end))
     }
