@@ -141,6 +141,11 @@ fn a_read_that_meets_a_failed_store_takes_the_next_route() {
 }
 
 #[test]
+fn an_outdated_entry_goes_although_its_value_changes_during_the_tidying() {
+    check(56, None);
+}
+
+#[test]
 fn further_votes_leave_the_proven_voters_a_quorum() {
     check(1483, None);
 }

@@ -110,7 +110,7 @@ impl OpenIndex {
             let last = cursor.last.map(|it| joined(prefix, it));
             let entries = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
             cursor.last = entries.get(BATCH_COUNT - 1).map(|it| it.key.slice(prefix.len()..));
-            self.tidy(view, &entries).await?
+            self.tidy(view, state, &entries).await?
         } else {
             let values = self.next_values(view, cursor.last.as_ref()).await?;
             cursor.last = values.get(BATCH_COUNT - 1).map(|it| it.name.clone());
@@ -140,9 +140,17 @@ impl OpenIndex {
         Ok(sent)
     }
 
-    /// Returns the deletions of outdated entries. Another version may differ in being unique.
-    async fn tidy(&self, view: &PinnedView, entries: &[KeyValue]) -> Result<IndexBatch, Error> {
-        let mut batch = IndexBatch::default();
+    /// Deletes the outdated ones among `entries`. Another version may differ in being unique.
+    ///
+    /// An entry stays if a writer has changed its value since `view`. The returned batch then asks
+    /// for another pass, because that writer does not know of the entry.
+    async fn tidy(
+        &self,
+        view: &PinnedView,
+        state: &IndexState,
+        entries: &[KeyValue],
+    ) -> Result<IndexBatch, Error> {
+        let mut removals = IndexBatch::default();
         for (entry, value) in entries.iter().zip(self.owners(view, entries).await?) {
             let rest = &entry.key[self.keys.layout.entries.len()..];
             let forms = [rest, rest.strip_suffix(&value.name[..]).unwrap_or(rest)];
@@ -151,10 +159,15 @@ impl OpenIndex {
                 .as_ref()
                 .is_ok_and(|terms| !forms.iter().any(|it| terms.contains_key(*it)))
             {
-                batch.ops.push((value.name.clone(), self.removal(entry, &value).into()));
+                removals.ops.push((value.name.clone(), self.removal(entry, &value).into()));
             }
         }
-        Ok(batch)
+        self.send(state, &mut removals).await?;
+        let mut next = IndexBatch::default();
+        if removals.has_skipped {
+            next.flags.insert(UNTIDY);
+        }
+        Ok(next)
     }
 
     /// Gives the marked values their entries.

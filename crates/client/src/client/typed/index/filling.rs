@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{PutOptions, TxnDetails};
 use quorate_kv_api::indexes::{KeptIndex, LOST, MARKED, joined};
 use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{Compare, KeyValue, KvError, TxnResponse, bookkeeping};
+use quorate_kv_api::{Compare, KeyValue, KvError, OpResponse, TxnResponse, bookkeeping};
 
 use super::OpenIndex;
 use super::coverage::TermedValue;
@@ -30,6 +30,8 @@ pub(super) struct IndexBatch {
     pub(super) progress: Vec<TxnOp>,
     /// The operations that fit into no request.
     pub(super) unsent: u64,
+    /// Whether an operation that was sent has done nothing, because its guard has failed.
+    pub(super) has_skipped: bool,
     /// Whether their values need marks.
     lacks_marks: bool,
     /// The unique terms that it gives to values.
@@ -173,7 +175,9 @@ impl OpenIndex {
                 txn = txn.when(mod_revision(self.keys.flag(CURSOR)).equals(state.cursor_changed));
                 txn = batch.progress.iter().cloned().fold(txn, Txn::then);
             }
-            match self.commit(txn, state.record.is_tracked).await {
+            let result = self.commit(txn, state.record.is_tracked).await;
+            batch.has_skipped |= result.as_ref().is_ok_and(has_failed_guard);
+            match result {
                 Ok(txn) if !txn.succeeded || count == batch.ops.len() => {
                     return Ok(txn.succeeded.then_some(txn.header.revision));
                 }
@@ -214,6 +218,12 @@ impl OpenIndex {
 /// Returns a put of a mark or a flag.
 pub(in crate::client::typed) fn flagging(key: Bytes) -> TxnOp {
     put(key, bookkeeping::marked("")).into()
+}
+
+/// Returns whether the guard of a nested transaction has failed.
+fn has_failed_guard(txn: &TxnResponse) -> bool {
+    let mut responses = txn.responses.iter().filter_map(|op| op.response.as_ref());
+    responses.any(|response| matches!(response, OpResponse::Txn(nested) if !nested.succeeded))
 }
 
 fn is_too_large(error: &Error) -> bool {
