@@ -4,18 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
 pub(crate) use quorate_streams::host_and_port;
-
-/// Returns the individual addresses of a text.
-pub(crate) fn each(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').filter(|address| !address.is_empty())
-}
-
-/// Joins several addresses into one text, which does not depend on their order.
-pub(crate) fn joined<'a>(addresses: impl IntoIterator<Item = &'a str>) -> String {
-    let mut addresses: Vec<&str> = addresses.into_iter().flat_map(each).collect();
-    addresses.sort_unstable();
-    addresses.join(",")
-}
+pub(crate) use quorate_types::addresses::{each, first_and_rest, joined};
 
 /// Converts the addresses of a text into the form that TCP can use. Others are left unchanged.
 pub(crate) fn for_tcp(text: &str) -> String {

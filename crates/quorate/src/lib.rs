@@ -175,8 +175,8 @@ pub mod gateway {
 
 /// The state and the sources of a [`Replica`].
 pub mod replicas {
-    pub use crate::replica::readiness::{Readiness, ReplicaRole, WaitCause};
-    pub use crate::replica::source::Listing;
+    #[doc(inline)]
+    pub use quorate_supervisor::{Listing, Readiness, ReplicaRole, WaitCause};
 }
 
 /// Types of individual [`Config`] settings.
@@ -226,11 +226,11 @@ pub mod monitoring {
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
     #[doc(hidden)]
-    pub use crate::member::monitoring::inquiry::{
-        InquiryResult, MemberProfile, ReplicaOutlook, RolePlan,
-    };
+    pub use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile};
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
     pub use crate::member::monitoring::metrics::page::Page;
     pub use crate::member::monitoring::problems::Problem;
+    #[doc(hidden)]
+    pub use quorate_supervisor::internal::{ReplicaOutlook, RolePlan};
 }

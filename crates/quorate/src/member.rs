@@ -25,7 +25,6 @@ pub mod remote;
 pub(crate) mod renewals;
 pub(crate) mod repairs;
 pub(crate) mod requests;
-pub(crate) mod roles;
 pub(crate) mod room;
 #[cfg(feature = "axum")]
 pub(crate) mod router;

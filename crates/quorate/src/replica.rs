@@ -1,28 +1,23 @@
 //! Identical replicas of a service, which form and keep a cluster without an operator.
 
-pub(crate) mod exchange;
 pub(crate) mod gateway_host;
-pub(crate) mod host;
 pub(crate) mod monitoring;
 mod process;
-pub(crate) mod readiness;
-pub(crate) mod report;
 #[cfg(feature = "axum")]
 mod router;
 pub(crate) mod settings;
 pub(crate) mod simulated;
 pub(crate) mod source;
-pub(crate) mod supervisor;
 
 use std::sync::Arc;
 
 use quorate_raft_node::driver::Duty;
 use quorate_streams::Socket;
+use quorate_supervisor::Readiness;
 use quorate_transport::TransportError;
 use quorate_types::threads::is_simulated;
 
 use self::process::{Shared, StopMode, VOTERS_KEY};
-use self::readiness::Readiness;
 use self::settings::Replicas;
 use crate::client::Client;
 use crate::client::backend::ResponsePromise;

@@ -37,6 +37,6 @@ pub mod machine {
 
     pub use crate::member::client_server::{Phase, ServerControl};
     pub use crate::member::simulated::MemberDevices;
-    pub use crate::replica::report::ReplicaNote;
     pub use crate::replica::simulated::{ReplicaControl, ReplicaMachine, open_member, set_machine};
+    pub use quorate_supervisor::internal::ReplicaNote;
 }

@@ -11,6 +11,8 @@ compile_error!(
 );
 
 #[doc(hidden)]
+pub mod addresses;
+#[doc(hidden)]
 pub mod backports;
 #[doc(hidden)]
 pub mod codec;

@@ -7,8 +7,9 @@ use super::project::{Project, Violation};
 use super::rust_file::RustFile;
 use super::tokens::{Pattern, Token};
 
-/// Finds calls that would make the consensus core or the state machine depend on anything but its
-/// inputs: clocks, threads, random numbers, hash order, environment, files, sockets, output.
+/// Finds calls that would make the consensus core, the state machine or the supervisor depend on
+/// anything but its inputs: clocks, threads, random numbers, hash order, environment, files,
+/// sockets, output.
 ///
 /// Test code may use them.
 #[must_use]
@@ -17,7 +18,7 @@ pub fn pure_core_calls(project: &Project) -> Vec<Violation> {
     let patterns: Vec<(Pattern, String)> = IMPURE
         .iter()
         .map(|(code, effect)| {
-            (Pattern::new(code), format!("`{code}` ({effect}) is banned in the core and in mvcc"))
+            (Pattern::new(code), format!("`{code}` ({effect}) is banned in code without I/O"))
         })
         .collect();
     for file in &files {
@@ -152,8 +153,12 @@ fn attribute_lines(word: &str, tokens: &[Token]) -> Vec<usize> {
     lines
 }
 
-const PURE_PATHS: [&str; 3] =
-    ["crates/raft-node/src/core/", "crates/raft-node/src/core.rs", "crates/mvcc/src/"];
+const PURE_PATHS: [&str; 4] = [
+    "crates/raft-node/src/core/",
+    "crates/raft-node/src/core.rs",
+    "crates/mvcc/src/",
+    "crates/supervisor/src/",
+];
 
 const IMPURE: [(&str, &str); 26] = [
     ("Instant::now", "clock"),

@@ -168,7 +168,7 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 20] = [
+const LAYERS: [Layer; 21] = [
     Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
     Layer { folder: "pki", package: "quorate-pki", may_import: &["quorate-streams"] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
@@ -204,6 +204,11 @@ const LAYERS: [Layer; 20] = [
         may_import: &["quorate-types", "quorate-storage", "quorate-transport"],
     },
     Layer {
+        folder: "supervisor",
+        package: "quorate-supervisor",
+        may_import: &["quorate-types", "quorate-kv-api", "quorate-archive"],
+    },
+    Layer {
         folder: "quorate",
         package: "quorate",
         may_import: &[
@@ -219,6 +224,7 @@ const LAYERS: [Layer; 20] = [
             "quorate-discovery",
             "quorate-etcd-files",
             "quorate-archive",
+            "quorate-supervisor",
         ],
     },
     Layer {

@@ -13,10 +13,11 @@ use crate::client::Client;
 use crate::client::members::NewMember;
 use crate::config::first_start::ReplicaLink;
 use crate::data::contact;
-use crate::data::join::{JoinContact, JoinRequest, JoinResponse, TIMEOUT, joined, split};
+use crate::data::join::{JoinRequest, TIMEOUT, joined};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::requests::MemberBackend;
+use quorate_supervisor::internal::{JoinContact, JoinResponse};
 
 /// Returns the handler for join requests, probes, inquiries and the reports of replicas.
 pub(crate) fn join_handler(member: &Arc<Member>, replica: Option<ReplicaLink>) -> JoinHandler {
@@ -39,7 +40,7 @@ pub(crate) fn join_handler(member: &Arc<Member>, replica: Option<ReplicaLink>) -
         let (id, members) = take_in_soon(&client, &request).map_err(|error| reason(&error))?;
         let contacts = members.members.iter().map(|known| {
             let addresses = member.given.of(known);
-            let (address, more_addresses) = split(address::each(&addresses));
+            let (address, more_addresses) = address::first_and_rest(address::each(&addresses));
             JoinContact { member: known.id, address, more_addresses }
         });
         let bootstrap_ids = member.reader().map_err(|error| error.to_string())?.members();

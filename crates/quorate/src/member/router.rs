@@ -22,6 +22,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::upgrade::downcast;
 use quorate_streams::{Socket, UPGRADE_PATH, UPGRADE_PROTOCOL};
+use quorate_supervisor::internal::StopDeadlines;
 use quorate_transport::tcp::TcpTransport;
 use sha1::{Digest as _, Sha1};
 use tokio::net::TcpStream;
@@ -34,7 +35,6 @@ use crate::config::route::RouteExposure;
 use crate::data::descriptors::Share;
 use crate::error::Error;
 use crate::member::node::Node;
-use crate::member::shutdown::work_time;
 use crate::member::simulated::DEVICES;
 
 impl Node {
@@ -105,16 +105,17 @@ impl Node {
         L: Listener<Addr: fmt::Debug>,
     {
         let client = self.client();
+        let deadlines = StopDeadlines::new(GRACE_PERIOD);
         let signal = async {
             shutdown.await;
-            client.stop_work(client.now() + work_time(GRACE_PERIOD));
+            client.stop_work(client.now() + deadlines.work());
         };
         let entrance = self.entrance();
         let close = async {
             client.work_ended().await;
             self.close().await
         };
-        serve_with(entrance, listener, app, signal, GRACE_PERIOD, close).await
+        serve_with(entrance, listener, app, signal, deadlines, close).await
     }
 
     fn entrance(&self) -> Entrance {
@@ -182,11 +183,11 @@ pub(crate) async fn serve_with(
     listener: impl Listener<Addr: fmt::Debug>,
     app: Router,
     shutdown: impl Future<Output = ()>,
-    grace_period: Duration,
+    deadlines: StopDeadlines,
     close: impl Future<Output = Result<(), Error>>,
 ) -> Result<(), Error> {
     let _warned = entrance.open();
-    let drain_time = grace_period / 3;
+    let drain_time = deadlines.drain();
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
     let (stop, stopped) = oneshot::channel::<()>();

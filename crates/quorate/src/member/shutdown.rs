@@ -113,9 +113,3 @@ impl Wait<()> for Shutdown {
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const THREAD: &str = "quorate-housekeeping";
-
-/// Returns the part of a grace period that the handlers of jobs have. The rest is for giving their
-/// work back, and for closing.
-pub(crate) fn work_time(grace_period: Duration) -> Duration {
-    grace_period - Duration::from_secs(5).min(grace_period / 2)
-}

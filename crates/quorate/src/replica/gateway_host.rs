@@ -16,12 +16,12 @@ use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Caller, Credentials, KvError, Login, Secret};
 use quorate_mvcc::AuthState;
+use quorate_supervisor::{Readiness, WaitCause};
 use quorate_types::{ClusterId, MemberId};
 
 use super::Replica;
 use super::monitoring::ProcessMetrics;
 use super::process::Shared;
-use super::readiness::{Readiness, WaitCause};
 use crate::client::Client;
 use crate::config::Config;
 use crate::error::Error;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_client::monitoring::MetricSet;
 use quorate_kv_api::{AlarmMember, Member as MemberRecord};
+use quorate_supervisor::{Readiness, ReplicaRole, WaitCause};
 
 use super::Replica;
 use super::process::Shared;
-use super::readiness::{Readiness, ReplicaRole, WaitCause};
 use crate::client::Client;
 use crate::client::pending::Pending;
 use crate::client::work_report::WorkReport;

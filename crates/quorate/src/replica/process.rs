@@ -3,10 +3,12 @@
 mod addresses;
 mod archive;
 mod backups;
+mod faults;
 #[cfg_attr(not(feature = "durable"), path = "process/without_folder.rs")]
 mod folder;
 mod host;
 mod lister;
+mod members;
 mod reporters;
 mod routes;
 
@@ -20,6 +22,11 @@ use quorate_client::backend::ResponsePromise;
 use quorate_client::remote::switch::Switch;
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::contain;
+use quorate_supervisor::internal::{
+    Mailbox, ReplicaHost as _, ReplicaNote, STEP_INTERVAL, StopDeadlines, Supervisor,
+    SupervisorSettings,
+};
+use quorate_supervisor::{Listing, Readiness, WaitCause};
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::threads::{self, Condvar};
 use tracing::{error, info, warn};
@@ -36,27 +43,21 @@ use crate::config::{Config, Data, Network};
 use crate::error::{Error, OpenError, StartError, StopCause};
 use crate::ids::draw_number;
 use crate::member::audit_log::AuditLog;
-use crate::member::monitoring::problems::ReplicaHealth;
+use crate::member::monitoring::problems::{Problem, ReplicaHealth};
 use crate::member::node::Node;
 use crate::member::operator::Operator;
-use crate::member::shutdown::work_time;
-use crate::replica::exchange::Exchange;
 use crate::replica::gateway_host::GatewayState;
-use crate::replica::host::ReplicaHost as _;
-use crate::replica::readiness::{Readiness, WaitCause};
-use crate::replica::report::ReplicaNote;
 use crate::replica::settings::{Replicas, unusable};
 use crate::replica::simulated::{MACHINE, ReplicaControl, move_onto};
-use crate::replica::source::{self, Listing, Source};
-use crate::replica::supervisor::{STEP_INTERVAL, Supervisor, SupervisorSettings};
+use crate::replica::source::{self, Source};
 
 /// What the handles and the threads of a replica share.
 pub(crate) struct Shared {
     pub(crate) client: Client,
-    pub(crate) grace_period: Duration,
+    pub(crate) deadlines: StopDeadlines,
     pub(super) is_without_volume: bool,
     switch: Arc<Switch>,
-    exchange: Arc<Exchange>,
+    mailbox: Arc<Mutex<Mailbox>>,
     pub(super) audit: Arc<AuditLog>,
     pub(super) gateway: GatewayState,
     pub(crate) state: Mutex<SharedState>,
@@ -135,10 +136,10 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let shared = Arc::new(Shared {
         client: switch.client(config.request_timeout),
         switch,
-        exchange: Arc::default(),
+        mailbox: Arc::default(),
         audit: Arc::default(),
         gateway: GatewayState::new(&config),
-        grace_period: replicas.grace_period,
+        deadlines: StopDeadlines::new(replicas.grace_period),
         is_without_volume: replicas.is_without_volumes,
         state: Mutex::new(state),
         changed: Condvar::new(),
@@ -203,23 +204,22 @@ impl Shared {
     /// Begins the grace period, unless it has begun. Returns its end.
     pub(crate) fn note_signal(&self) -> quorate_types::Instant {
         let now = self.client.now();
-        self.client.stop_work(now + work_time(self.grace_period));
-        *self.state.lock().deadline.get_or_insert(now + self.grace_period)
+        self.client.stop_work(now + self.deadlines.work());
+        *self.state.lock().deadline.get_or_insert(now + self.deadlines.grace_period())
     }
 
-    /// Returns whether the replica keeps its role for now, because the last replicas may take no
-    /// more writes once they leave. Longer handlers run beside the handover.
+    /// Returns whether the replica keeps its role for running handlers. It is killed at `deadline`.
     fn lets_work_finish(&self, deadline: quorate_types::Instant) -> bool {
-        self.client.has_work()
-            && deadline.saturating_since(self.client.now()) > self.grace_period / 3 * 2
+        let left = deadline.saturating_since(self.client.now());
+        self.client.has_work() && left > self.deadlines.grace_period() - self.deadlines.hand_over()
     }
 
     /// Returns how long a closing member may wait for others.
     fn time_to_close(&self) -> Duration {
         let now = self.client.now();
-        let left =
-            self.state.lock().deadline.map_or(self.grace_period, |it| it.saturating_since(now));
-        left.saturating_sub(FLUSH_TIME.min(self.grace_period / 10))
+        let Some(deadline) = self.state.lock().deadline else { return self.deadlines.close() };
+        let for_files = self.deadlines.grace_period() - self.deadlines.close();
+        deadline.saturating_since(now).saturating_sub(for_files)
     }
 
     /// Returns the part of that for what is in flight.
@@ -235,7 +235,7 @@ impl Shared {
         }
         let mut state = self.state.lock();
         if state.stop.is_none() && self.is_without_volume {
-            state.deadline.get_or_insert(now + self.grace_period.min(DROP_TIME_MAX));
+            state.deadline.get_or_insert(now + self.deadlines.time_after_drop());
             return StopMode::HandOver;
         }
         state.stop.unwrap_or(StopMode::Close)
@@ -326,7 +326,7 @@ impl Runner {
             let has_signal = state.deadline.is_some();
             let listing = state.listing.take();
             let moved = state.location.clone().filter(|it| *it != location && stop.is_none());
-            supervisor.source_failure.clone_from(&state.source_failure);
+            supervisor.set_source_failure(state.source_failure.clone());
             drop(state);
             if let Some(moved) = moved {
                 info!(address = moved.address, "the replica is listed at another address");
@@ -336,12 +336,14 @@ impl Runner {
                 host.stop_listening();
                 supervisor = self.supervise_at(&location, supervisor.note().clone(), &mut host);
             }
-            listing.into_iter().for_each(|listing| supervisor.set_listing(listing));
+            if let Some(listing) = listing {
+                supervisor.set_listing(listing);
+            }
             match stop {
                 Some(StopMode::Kill) => break (true, None),
                 Some(StopMode::Close) if !clock.has_work() => break (false, None),
                 Some(StopMode::HandOver) if !shared.lets_work_finish(shared.note_signal()) => {
-                    supervisor.leave(shared.note_signal(), clock.now())
+                    supervisor.begin_stop(shared.note_signal(), clock.now())
                 }
                 _ => {}
             }
@@ -383,9 +385,14 @@ impl Runner {
 
     /// Writes the backups that are due, and returns how they and the archive are.
     fn look_at_backups(&mut self, supervisor: &Supervisor, node: &Node) -> ReplicaHealth {
-        let mut health = supervisor.health(self.shared.client.now());
+        let now = self.shared.client.now();
+        let age = supervisor.backup_age_at_leader(now);
+        let mut health = ReplicaHealth { archive_age: age, problems: Vec::new() };
+        if let Some(cause) = supervisor.archive_fault_at_leader(now) {
+            health.problems.push(Problem::ArchiveBehind { age, cause });
+        }
         if let Some(backups) = &mut self.backups {
-            backups.look(&self.config, node, supervisor.has_created);
+            backups.look(&self.config, node, supervisor.has_created());
             health.problems.extend(backups.problem.clone());
         }
         health
@@ -444,20 +451,14 @@ impl Runner {
             wish: self.replicas.wish.clone(),
             may_create: self.replicas.may_create,
             is_without_volume: self.replicas.is_without_volumes,
-            grace_period: self.replicas.grace_period,
+            deadlines: self.shared.deadlines,
             archive_interval: self.replicas.archive.as_ref().map(|archive| archive.schedule().0),
             has_remote_access: self.replicas.credentials.is_some(),
             election_timeout: config.election_timeout,
             order: self.order.clone(),
         };
         host.config = config;
-        Supervisor::new(
-            settings,
-            note,
-            self.shared.exchange.clone(),
-            draw_number(),
-            self.shared.client.now(),
-        )
+        Supervisor::new(settings, note, draw_number(), self.shared.client.now())
     }
 
     fn connector(&self) -> Option<Connector> {
@@ -532,14 +533,8 @@ pub(crate) const VOTERS_KEY: &str = "/quorate/voters";
 
 const THREAD: &str = "quorate-replica";
 
-/// How long a dropped replica without a volume tries to save its data.
-const DROP_TIME_MAX: Duration = Duration::from_secs(10);
-
 /// How long a shutdown waits for the writes that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The end of a grace period, in which a member only closes its files.
-const FLUSH_TIME: Duration = Duration::from_millis(1_500);
 
 /// Shorter waits are a part of every start, and are not logged.
 const QUIET_TIME: Duration = Duration::from_secs(3);

@@ -61,7 +61,7 @@ impl Replica {
             either.await;
             self.shared().note_signal();
         };
-        serve_with(self.entrance(), listener, app, signal, self.shared().grace_period, async {
+        serve_with(self.entrance(), listener, app, signal, self.shared().deadlines, async {
             self.shutdown().await
         })
         .await

@@ -10,6 +10,8 @@ use quorate_client::ClientCredentials;
 use quorate_kv_api::Limits;
 use quorate_kv_api::generation::GenerationRequest;
 use quorate_kv_api::protocol::CommandRow as _;
+use quorate_supervisor::Listing;
+use quorate_supervisor::internal::Wish;
 use quorate_transport::tcp::Security;
 use quorate_types::ByteSize;
 
@@ -18,8 +20,7 @@ use crate::config::maintenance::AutoCompaction;
 use crate::config::remote_clients::RemoteClients;
 use crate::config::{Config, Network, check_name, within, wrong};
 use crate::error::ConfigError;
-use crate::member::roles::Wish;
-use crate::replica::source::{self, Listing, Source};
+use crate::replica::source::{self, Source};
 
 /// How the replicas of a service find each other, and which roles they have. Every replica gets the
 /// same value; see [`Replica::start`](crate::Replica::start).
@@ -219,21 +220,12 @@ impl Replicas {
     }
 
     fn of(source: Source) -> Self {
-        let wish = Wish {
-            voters: 3,
-            standbys: 1,
-            leader_zone: None,
-            replace_after: Duration::from_secs(30),
-            forget_after: Duration::from_secs(600),
-            has_ordinals: false,
-            final_stops: None,
-        };
         Self {
             source,
             name: None,
             former_name: None,
             first_ordinal: 0,
-            wish,
+            wish: Wish::default(),
             may_create: true,
             credentials: None,
             backups: None,
@@ -309,7 +301,7 @@ impl Replicas {
                 found.map(drop).map_err(|found| wrong("replicas", found, expected()))
             }
             Source::List(addresses) => {
-                let count = Listing::ordered(addresses).addresses.len();
+                let count = Listing::ordered(addresses).addresses().len();
                 if count < self.wish.voters
                     && (count == 0 || self.archive.is_none() || !self.is_without_volumes)
                 {

@@ -9,14 +9,14 @@ use quorate_kv_api::protocol::Command;
 use quorate_mvcc::{Members, Reader};
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_streams::HttpAddress;
+use quorate_supervisor::internal::ReplicaNote;
+use quorate_supervisor::{Listing, Readiness};
 use quorate_transport::Transport;
 use quorate_types::{ClusterId, MemberId};
 
 use super::process::{Shared, StopMode};
-use super::readiness::Readiness;
-use super::report::ReplicaNote;
 use super::settings::Replicas;
-use super::source::{Listing, Source};
+use super::source::Source;
 use crate::client::status::Status;
 use crate::config::memory::MemoryData;
 use crate::config::remote_clients::RemoteClients;

@@ -1,61 +1,14 @@
 //! Where the addresses of the replicas come from.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_streams::HttpAddress;
+use quorate_supervisor::Listing;
 
 use crate::address::{self, parts, with_ip};
-use crate::replica::exchange::REPLICAS_MAX;
-
-/// The replicas that a source knows at one time.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[must_use]
-pub struct Listing {
-    pub(crate) addresses: Vec<String>,
-    pub(crate) is_ordered: bool,
-    pub(crate) wanted: Option<usize>,
-    pub(crate) has_ordinals: bool,
-}
-
-impl Listing {
-    /// Lists replicas in an order that is the same for all of them and at all times. The first ones
-    /// create the cluster. Addresses beyond the first 2,048 are ignored.
-    pub fn ordered(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let mut seen = BTreeSet::new();
-        let addresses = addresses.into_iter().map(Into::<String>::into);
-        let addresses = addresses.filter(|address| seen.insert(address.clone()));
-        Self {
-            addresses: addresses.take(REPLICAS_MAX).collect(),
-            is_ordered: true,
-            ..Self::default()
-        }
-    }
-
-    /// Lists the replicas that exist at present. Those with the lowest addresses create the
-    /// cluster, and only while all listed ones respond, and each one that they hear of is listed.
-    pub fn unordered(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let sorted: BTreeSet<String> = addresses.into_iter().map(Into::into).collect();
-        Self { is_ordered: false, ..Self::ordered(sorted) }
-    }
-
-    /// States that the platform removes the replicas with the last names first. Not for
-    /// applications.
-    #[doc(hidden)]
-    pub fn with_ordinals(self) -> Self {
-        Self { has_ordinals: true, ..self }
-    }
-
-    /// States how many replicas the platform wants. If those are fewer than the voters, the largest
-    /// odd number of them votes. Zero means that the number is unknown.
-    pub fn wanted(mut self, count: usize) -> Self {
-        self.wanted = Some(count).filter(|count| *count > 0);
-        self
-    }
-}
 
 /// A source of addresses.
 #[derive(Clone)]
@@ -112,14 +65,16 @@ impl Source {
             return Ok(pod_address(service, &host_name()));
         }
         let interfaces = address::interface_ips();
-        let listed = listing.iter().flat_map(|listing| &listing.addresses);
+        let listed = listing.iter().flat_map(|listing| listing.addresses());
         let own = Vec::from_iter(listed.filter(|it| ips_of(it).any(|ip| is_own(ip, &interfaces))));
         match (&own[..], self) {
             ([own], _) | ([own, ..], Self::Dns(_)) => Ok((*own).clone()),
             // A service lists a replica late, or only when that is ready.
             ([], Self::Dns(name)) => {
                 let named = Vec::from_iter(ips_of(&format!("{}:0", host_name())));
-                let is_v6 = listing.is_ok_and(|it| it.addresses.iter().any(|it| it.contains('[')));
+                let is_v6 = listing.is_ok_and(|listing| {
+                    listing.addresses().iter().any(|address| address.contains('['))
+                });
                 let best = interfaces
                     .into_iter()
                     .min_by_key(|ip| (ip.is_ipv6() != is_v6, !named.contains(ip)));

@@ -2,33 +2,12 @@
 //! forcing a new cluster.
 
 use bytes::Bytes;
-use quorate_kv_api::generation::Generation;
 use quorate_mvcc::NewCluster;
 use quorate_storage::{HardState, LogBatch, LogStore, StorageError};
 use quorate_types::{DataId, LogPosition};
 
 use crate::config::cluster::Cluster;
 use crate::config::identity::Identity;
-
-/// How a new cluster continues an archive. The default is for one without.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Continuation {
-    pub(crate) generation: Generation,
-    /// If writes are given up: the highest revision that the archive knows of.
-    pub(crate) lost_after: Option<i64>,
-}
-
-impl Continuation {
-    /// Returns by how much data of this revision are raised, so that no fencing token repeats.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M475))]
-    pub(crate) fn bump(&self, revision: i64) -> u64 {
-        self.lost_after
-            .map_or(0, |known| known.max(revision).abs_diff(revision) + LOST_REVISIONS_MAX)
-    }
-}
-
-/// Five days of 10,000 writes a second.
-const LOST_REVISIONS_MAX: u64 = 1 << 32;
 
 /// Returns the identity of the member called `name` of a new cluster; `None` if the cluster has no
 /// such member. `difference` distinguishes the cluster from all others with the same description,

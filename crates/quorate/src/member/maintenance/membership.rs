@@ -12,11 +12,11 @@ use quorate_kv_api::{
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;
 use quorate_raft_node::core::HealthReport;
+use quorate_supervisor::internal::{RoleChange, Seat, next_fixed_change};
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use crate::client::liveness::Liveness;
 use crate::data::given_addresses::GivenAddresses;
-use crate::member::roles::{RoleChange, Seat, next_fixed_change};
 
 /// What a member knows about itself and the bootstrap members.
 #[derive(Clone, PartialEq, Debug)]
@@ -141,12 +141,19 @@ pub(crate) fn registration(members: &[Member], reported: &[BootstrapMember]) -> 
 /// Promotes the first learner that has caught up, if that is safe.
 fn promote(members: &Members, health: &Liveness) -> Option<Command> {
     let concerned = members.list().filter(|member| !member.is_learner || member.is_joining);
-    let seats: Vec<Seat> = concerned.map(|member| Seat::of(member, health)).collect();
+    let seats: Vec<Seat> = concerned.map(|member| fixed_seat(member, health)).collect();
     let RoleChange::Promote(id) = next_fixed_change(&seats, seats.len())? else {
         return None;
     };
     let changes = vec![MemberChangeKind::Promote(id).into()];
     Some(MembersChangeRequest { after: members.changed(), changes }.into())
+}
+
+/// Describes a member of a fixed cluster, which has only just become absent if it is.
+pub(super) fn fixed_seat(member: &Member, health: &Liveness<'_>) -> Seat {
+    let is_alive = MemberId::from_u64(member.id).is_some_and(|id| health.is_alive(id));
+    let absent = (!is_alive).then_some(Duration::ZERO);
+    Seat::of_fixed(member, absent, health.check_caught_up(member).is_ok())
 }
 
 /// Raises the cluster version to the highest one that all members support.

@@ -7,13 +7,14 @@ use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::HealthReport;
+use quorate_supervisor::internal::{RoleChange, Seat, next_fixed_change};
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
 use tracing::{Level, warn};
 
+use super::membership::fixed_seat;
 use crate::client::liveness::{ALIVE_WITHIN, Liveness};
 use crate::member::monitoring::problems::Problem;
-use crate::member::roles::{RoleChange, Seat, next_fixed_change};
 
 /// Observes which voters are silent. Every member does, so that a new leader need not start again.
 #[derive(Debug)]
@@ -111,10 +112,20 @@ impl VoterReplacer {
 /// Returns the learner that would get the vote of `dead` now. One that is on its way to become a
 /// voter does not stand by.
 fn successor(all: &[Member], dead: u64, health: &Liveness<'_>) -> Option<u64> {
-    let concerned = all.iter().filter(|it| !it.is_learner || !it.is_joining && it.replaces == 0);
-    let mut seats: Vec<Seat> = concerned.map(|member| Seat::of(member, health)).collect();
-    seats.iter_mut().find(|seat| seat.id == dead)?.absent = Some(Duration::MAX);
-    let voters = seats.iter().filter(|seat| seat.is_voter).count();
+    let stands_by = |learner: &Member| !learner.is_joining && learner.replaces == 0;
+    let concerned = all.iter().filter(|member| !member.is_learner || stands_by(member));
+    let seat = |member: &Member| {
+        if member.id == dead {
+            Seat::of_fixed(member, Some(Duration::MAX), false)
+        } else {
+            fixed_seat(member, health)
+        }
+    };
+    if !concerned.clone().any(|member| member.id == dead) {
+        return None;
+    }
+    let seats: Vec<Seat> = concerned.map(seat).collect();
+    let voters = all.iter().filter(|member| !member.is_learner).count();
     match next_fixed_change(&seats, voters)? {
         RoleChange::Swap { learner, .. } => Some(learner),
         _ => None,

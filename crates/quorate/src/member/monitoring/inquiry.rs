@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_kv_api::Member as MemberRecord;
+use quorate_supervisor::internal::ReplicaOutlook;
 use quorate_transport::{Transport, TransportError};
 use quorate_types::MemberId;
 
@@ -51,34 +52,6 @@ pub struct MemberProfile {
     /// Whether it knows its state to be damaged.
     #[prost(bool, tag = "9")]
     pub is_damaged: bool,
-}
-
-/// What a replica waits for, and what it is about to do as the leader.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ReplicaOutlook {
-    /// Why it does not serve, and the way out.
-    #[prost(string, optional, tag = "1")]
-    pub waiting: Option<String>,
-    /// The next changes of roles.
-    #[prost(message, repeated, tag = "2")]
-    pub plans: Vec<RolePlan>,
-    /// The first replicas without data, by name, with their zones.
-    #[prost(btree_map = "string, string", tag = "3")]
-    pub clients: std::collections::BTreeMap<String, String>,
-    /// The number of all replicas without data.
-    #[prost(uint32, tag = "4")]
-    pub client_count: u32,
-}
-
-/// A coming change of a role.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct RolePlan {
-    /// The member that it concerns; 0 for none.
-    #[prost(fixed64, tag = "1")]
-    pub member: u64,
-    /// The change, for people.
-    #[prost(string, tag = "2")]
-    pub text: String,
 }
 
 /// What has come of an inquiry.

@@ -4,14 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use quorate_streams::resolver;
+use quorate_supervisor::internal::{NotedAddress, ReplicaNote, Supervisor};
 use quorate_types::Instant;
 
 use super::host::ProcessHost;
 use super::lister::Location;
 use crate::address;
 use crate::config::{Config, Network};
-use crate::replica::report::{NotedAddress, ReplicaNote};
-use crate::replica::supervisor::Supervisor;
 
 pub(super) struct AddressKeeper {
     /// Whether the replica resolves names itself.

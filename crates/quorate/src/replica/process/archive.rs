@@ -9,6 +9,7 @@ use quorate_archive::{ArchiveError, BackupName, ObjectContent, OpenArchive};
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_raft_node::driver::contain;
 use quorate_storage::memory::MemoryEngine;
+use quorate_supervisor::internal::{ArchiveFault, ArchiveOutcome, ArchiveTask, Continuation};
 use quorate_types::threads;
 use tracing::info;
 
@@ -16,12 +17,10 @@ use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::ids::draw_number;
 use crate::member::node::Node;
-use crate::replica::host::{ArchiveFault, ArchiveOutcome, ArchiveTask};
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::restoring::restore_as;
 use crate::tools::backup::writing::{BackupView, write_stopped};
 use crate::tools::backup::{BackupError, BackupInfo, Options, Restore, Source};
-use crate::tools::successor::Continuation;
 
 /// Dropping it cancels its task.
 pub(super) struct ArchiveWorker {
@@ -56,7 +55,7 @@ impl ArchiveWorker {
         let source = node.map(Node::backup_source);
         let started = threads::spawn("quorate-archive", move || {
             let outcome = contain(|| {
-                let result = running.carry_out(task, &config, source);
+                let result = running.carry_out(task, &config, source).map_err(ArchiveFault::from);
                 let catalog = running.archive.catalog().map_err(|error| error.to_string());
                 let newest = catalog.as_ref().ok().and_then(|it| it.backups.last());
                 let key_fault = newest.and_then(|name| running.key_fault(name, &has_key));
@@ -97,12 +96,12 @@ impl RunningTask {
         task: ArchiveTask,
         config: &Config,
         source: Option<Source>,
-    ) -> Result<(), ArchiveFault> {
+    ) -> Result<(), TaskFault> {
         let named = |name: BackupName| {
             move |error: BackupError| {
-                let ArchiveFault { cause, is_damage } = error.into();
+                let TaskFault { cause, is_damage } = error.into();
                 let state = if is_damage { " is damaged" } else { "" };
-                ArchiveFault { cause: format!("{name}{state}: {cause}"), is_damage }
+                TaskFault { cause: format!("{name}{state}: {cause}"), is_damage }
             }
         };
         match task {
@@ -131,7 +130,7 @@ impl RunningTask {
         error.filter(|it| matches!(it, ArchiveError::WrongKey { .. })).map(|it| it.to_string())
     }
 
-    fn back_up(&self, source: Source, generation: u64, is_final: bool) -> Result<(), ArchiveFault> {
+    fn back_up(&self, source: Source, generation: u64, is_final: bool) -> Result<(), TaskFault> {
         let view = source.view()?;
         let name = BackupName {
             generation,
@@ -175,7 +174,7 @@ impl ObjectContent for BackupContent<'_> {
 
     fn check(&self, reader: &mut dyn Read) -> io::Result<()> {
         verify(TaskStream(self.task, reader), &self.name).map_err(|error| {
-            let ArchiveFault { cause, is_damage } = error.into();
+            let TaskFault { cause, is_damage } = error.into();
             io::Error::new(if is_damage { ErrorKind::InvalidData } else { ErrorKind::Other }, cause)
         })
     }
@@ -200,13 +199,25 @@ impl<S: Write> Write for TaskStream<'_, S> {
     }
 }
 
-impl From<ArchiveError> for ArchiveFault {
+/// An [`ArchiveFault`] into which the errors of archives and of backups convert.
+struct TaskFault {
+    cause: String,
+    is_damage: bool,
+}
+
+impl From<TaskFault> for ArchiveFault {
+    fn from(TaskFault { cause, is_damage }: TaskFault) -> Self {
+        Self { cause, is_damage }
+    }
+}
+
+impl From<ArchiveError> for TaskFault {
     fn from(error: ArchiveError) -> Self {
         Self { cause: error.to_string(), is_damage: matches!(error, ArchiveError::Damaged { .. }) }
     }
 }
 
-impl From<BackupError> for ArchiveFault {
+impl From<BackupError> for TaskFault {
     fn from(error: BackupError) -> Self {
         let is_damage = match &error {
             BackupError::NoBackup | BackupError::CutOff { .. } | BackupError::Damaged { .. } => {
@@ -248,7 +259,7 @@ fn restore(
     // A claim names its cluster, so two restores must never have one id.
     let cluster =
         Cluster::new(format!("{:016x}", draw_number())).member(&config.name, config.own_address());
-    let options = Restore { bump_revision: how.bump(file.head().revision) };
+    let options = Restore { bump_revision: how.revision_gap(file.head().revision) };
     restore_as(file, config, cluster, &options, how.generation).map(drop)
 }
 

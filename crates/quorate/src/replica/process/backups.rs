@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use quorate_archive::{Archive, ArchiveError, Catalog};
+use quorate_supervisor::internal::ArchiveTask;
 use tracing::{error, warn};
 
 use super::archive::ArchiveWorker;
 use crate::config::Config;
 use crate::member::monitoring::problems::Problem;
 use crate::member::node::Node;
-use crate::replica::host::ArchiveTask;
 
 pub(super) struct BackupSchedule {
     worker: ArchiveWorker,

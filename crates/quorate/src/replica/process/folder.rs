@@ -8,9 +8,8 @@ use quorate_storage::StorageError;
 use quorate_storage::files::{
     create_folder, lock_file, read_file, remove_folder, replace_file, sync_ancestors, sync_folder,
 };
+use quorate_supervisor::internal::ReplicaNote;
 use tracing::{info, warn};
-
-use crate::replica::report::ReplicaNote;
 
 /// A data folder, locked against other replicas.
 pub(super) struct ReplicaFolder {

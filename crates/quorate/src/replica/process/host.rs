@@ -4,15 +4,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
+use quorate_supervisor::internal::{
+    ArchiveOutcome, ArchiveTask, Arrivals, Continuation, DataFault, Mailbox, MemberView,
+    MovedMembers, NewMember, Publication, RemotePath, ReplicaHost, ReplicaNote, RouteChoice,
+    StoredMember,
+};
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{MemberId, threads};
 use tracing::warn;
 
 use super::archive::ArchiveWorker;
+use super::faults::{fault_of_opening, fault_of_stop};
 use super::folder::ReplicaFolder;
+use super::members::{
+    consensus_view, health_view, identity_of, lone_identity, recorded_members, stored_member,
+};
 use super::reporters::Reporters;
 use super::routes::Routes;
 use super::{Shared, VOTERS_KEY};
@@ -22,18 +32,11 @@ use crate::config::first_start::{MEMBERS_MAX, ReplicaLink};
 use crate::config::memory::MemoryData;
 use crate::config::{Config, Data};
 use crate::data::OpenData;
-use crate::error::{Error, OpenError};
+use crate::error::{Error, OpenError, RemoteError};
 use crate::ids::draw_number;
 use crate::member::node::{Node, open_transport};
-use crate::replica::exchange::Exchange;
-use crate::replica::host::{
-    ArchiveOutcome, ArchiveTask, DataFault, MemberView, ReplicaHost, StoredMember,
-};
-use crate::replica::report::ReplicaNote;
 use crate::replica::simulated::MACHINE;
-use crate::replica::supervisor::RouteChoice;
 use crate::tools::repair;
-use crate::tools::successor::Continuation;
 
 pub(super) struct ProcessHost {
     /// It has the address of the replica.
@@ -58,7 +61,7 @@ impl ProcessHost {
         shared: Arc<Shared>,
         routes: Routes,
     ) -> Self {
-        let reporters = Reporters::new(&config, shared.exchange.clone());
+        let reporters = Reporters::new(&config, shared.mailbox.clone());
         Self {
             config,
             folder,
@@ -78,12 +81,12 @@ impl ProcessHost {
             return Ok(());
         }
         let address = self.config.own_address();
-        let placeholder = StoredMember::alone(&self.config.name, &address, draw_number());
+        let placeholder = lone_identity(&self.config.name, &address, draw_number());
         let (transport, tcp) =
-            open_transport(&self.config, &placeholder.0, &Default::default(), &[])?;
+            open_transport(&self.config, &placeholder, &Default::default(), &[])?;
         tcp.iter().for_each(|tcp| tcp.serve_only_contacts());
         tcp.iter().for_each(|tcp| tcp.keep_contacts());
-        let inbox = Arc::new(ReportInbox(self.shared.exchange.clone()));
+        let inbox = Arc::new(ReportInbox(self.shared.mailbox.clone()));
         transport.start(inbox).map_err(OpenError::Transport)?;
         self.shared.state.lock().tcp = tcp;
         self.listener = Some(transport);
@@ -136,35 +139,44 @@ impl ProcessHost {
 impl ReplicaHost for ProcessHost {
     fn stored(&mut self) -> Result<Option<StoredMember>, DataFault> {
         match OpenData::owner(&self.config.data) {
-            Ok((identity, _)) => Ok(Some(StoredMember(identity))),
+            Ok((identity, _)) => Ok(Some(stored_member(&identity))),
             Err(OpenError::NoData { path }) => {
                 match ["log", "state"].iter().find(|store| path.join(store).exists()) {
                     Some(store) => Err(DataFault::Rejected(format!("{store} has no IDENTITY"))),
                     None => Ok(None),
                 }
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(fault_of_opening(error)),
         }
     }
 
-    fn open(&mut self, member: &StoredMember, others: &Cluster) -> Result<(), DataFault> {
+    fn identify(&self, member: &NewMember) -> Option<StoredMember> {
+        identity_of(member).as_ref().map(stored_member)
+    }
+
+    fn open(&mut self, new: Option<&NewMember>, moved: &MovedMembers) -> Result<(), DataFault> {
+        let identity = match new {
+            Some(new) => identity_of(new).expect("the supervisor has identified the member"),
+            None => OpenData::owner(&self.config.data).map_err(fault_of_opening)?.0,
+        };
+        let mut others = Cluster::new("");
+        for (name, address) in moved {
+            others = others.member(name, address);
+        }
         self.stop_listening();
-        let exchange = self.shared.exchange.clone();
-        let mut config = self.config.clone().named(member.name()).members_at(others.clone());
-        let respond = Arc::new(move |request: &[u8]| exchange.respond(request));
-        config.replica = Some(ReplicaLink { identity: member.0.clone(), respond });
-        let node = Node::open(config)?;
+        let mailbox = self.shared.mailbox.clone();
+        let mut config = self.config.clone().named(&identity.name).members_at(others);
+        let respond = Arc::new(move |request: &[u8]| mailbox.lock().respond(request));
+        config.replica = Some(ReplicaLink { identity, respond });
+        let node = Node::open(config).map_err(fault_of_opening)?;
         node.member().inquiries.work.lock().push(self.shared.client.work_board().clone());
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
         state.tcp.iter().for_each(|tcp| tcp.keep_contacts());
         node.member().audit.of_replica.get_or_init(|| self.shared.audit.clone());
-        self.shared
-            .gateway
-            .peer_pages
-            .get()
-            .into_iter()
-            .for_each(|it| node.operator().serve_peer_pages(*it));
+        if let Some(pages) = self.shared.gateway.peer_pages.get() {
+            node.operator().serve_peer_pages(*pages);
+        }
         state.operator = Some(node.operator());
         state.has_member_served = false;
         self.node = Some(node);
@@ -174,7 +186,7 @@ impl ReplicaHost for ProcessHost {
     fn view(&mut self) -> Result<MemberView, DataFault> {
         let member = self.node().member();
         if let Some(cause) = member.driver.stop_cause() {
-            return Err(cause.into());
+            return Err(fault_of_stop(cause));
         }
         let reader = member.reader().map_err(|error| DataFault::Other(error.to_string()))?;
         let set = reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut it| it.kvs.pop());
@@ -182,11 +194,19 @@ impl ReplicaHost for ProcessHost {
             set.as_ref().and_then(|it| str::from_utf8(&it.value).ok()?.trim().parse().ok());
         let voters = voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters));
         let now = member.driver.now();
+        let members = reader.members();
+        let revision = reader.revision();
+        let consensus = Consensus::seen(member.driver.probe(), now);
         let view = MemberView {
-            members: reader.members(),
-            revision: reader.revision(),
-            consensus: Consensus::seen(member.driver.probe(), now),
-            now,
+            members: recorded_members(&members, &consensus, now),
+            removed: members.removed().iter().map(|removed| removed.id).collect(),
+            bootstrap_ids: members.bootstrap_members().to_vec(),
+            changed: members.changed(),
+            version: members.version(),
+            generation: members.generation(),
+            revision,
+            consensus: consensus_view(&consensus),
+            health: consensus.survey.map(|report| health_view(report, now)),
             voters,
             is_detached: self.routes.has_left_member(),
             lacks_room: member.is_own_disk_full(),
@@ -208,8 +228,14 @@ impl ReplicaHost for ProcessHost {
         self.node().member().driver.note_committed(tip);
     }
 
-    fn check_remote(&self) -> Option<Result<(), Error>> {
-        self.routes.check_remote()
+    fn check_remote(&self) -> Option<RemotePath> {
+        Some(match self.routes.check_remote()? {
+            Ok(()) => RemotePath::Works,
+            Err(error @ Error::Remote(RemoteError::Unreachable { .. })) => {
+                RemotePath::Unreachable(error.to_string())
+            }
+            Err(error) => RemotePath::Fails(error.to_string()),
+        })
     }
 
     fn close(&mut self) {
@@ -266,6 +292,14 @@ impl ReplicaHost for ProcessHost {
         self.reporters.ask(address, request);
     }
 
+    fn take_arrivals(&mut self) -> Arrivals {
+        self.shared.mailbox.lock().take_arrivals()
+    }
+
+    fn publish(&mut self, publication: Publication) {
+        self.shared.mailbox.lock().publish(publication);
+    }
+
     fn propose(&mut self, command: Command) {
         MACHINE.get().into_iter().for_each(|machine| machine.note_proposal(&command));
         // A lost change is proposed again.
@@ -286,7 +320,7 @@ impl ReplicaHost for ProcessHost {
 }
 
 /// The inbox of a transport without a member.
-struct ReportInbox(Arc<Exchange>);
+struct ReportInbox(Arc<Mutex<Mailbox>>);
 
 impl Inbox for ReportInbox {
     fn message(&self, _from: MemberId, _message: Bytes) {}
@@ -298,6 +332,9 @@ impl Inbox for ReportInbox {
     fn unreachable(&self, _peer: MemberId) {}
 
     fn introduced(&self, request: Bytes) -> Result<Bytes, String> {
-        self.0.respond(&request).unwrap_or_else(|| Err("the replica runs no member".to_owned()))
+        self.0
+            .lock()
+            .respond(&request)
+            .unwrap_or_else(|| Err("the replica runs no member".to_owned()))
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use quorate_raft_node::driver::contain;
+use quorate_supervisor::Listing;
 use quorate_types::threads;
 
 use super::Shared;
 use crate::address::interface_ips;
 use crate::replica::settings::Replicas;
-use crate::replica::source::{Listing, Source, ips_of};
+use crate::replica::source::{Source, ips_of};
 
 /// Where a replica is.
 #[derive(Clone, PartialEq, Eq)]
@@ -61,7 +62,7 @@ impl Lister {
         let first = u64::from(self.replicas.first_ordinal);
         let listing = source.list(first..first + self.replicas.wish.voters as u64);
         let has_changed = std::mem::replace(&mut self.last, listing.clone().ok()) != self.last;
-        let listed = || self.last.iter().flat_map(|listing| &listing.addresses);
+        let listed = || self.last.iter().flat_map(Listing::addresses);
         let own = shared.state.lock().location.clone();
         let address = match own {
             None => Some(source.own_address(listing.as_ref())?),

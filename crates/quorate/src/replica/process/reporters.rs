@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_streams::resolver;
+use quorate_supervisor::internal::{AskFailure, Mailbox};
 use quorate_transport::tcp::{ContactCaller, KeptContact};
 use quorate_transport::{TlsFault, TransportError};
 use quorate_types::threads::{self, Parker};
@@ -15,7 +16,6 @@ use quorate_types::threads::{self, Parker};
 use crate::address;
 use crate::config::{Config, Network};
 use crate::data::contact::ContactSender;
-use crate::replica::exchange::{AskFailure, Exchange};
 
 /// Dropping it ends the threads after their requests.
 pub(super) struct Reporters(Arc<ReportSender>);
@@ -24,7 +24,7 @@ struct ReportSender {
     contacts: ContactSender,
     tcp: Option<ContactCaller>,
     timeout: Duration,
-    exchange: Arc<Exchange>,
+    mailbox: Arc<Mutex<Mailbox>>,
     /// The idle threads by address; `None` after the stop.
     idle: Mutex<Option<BTreeMap<String, IdleReporter>>>,
 }
@@ -35,7 +35,7 @@ struct IdleReporter {
 }
 
 impl Reporters {
-    pub(super) fn new(config: &Config, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(config: &Config, mailbox: Arc<Mutex<Mailbox>>) -> Self {
         // Without usable credentials, each request reports the cause.
         let tcp = match &config.network {
             Network::Tcp(security) => ContactCaller::new(&config.dialer, security).ok(),
@@ -47,7 +47,7 @@ impl Reporters {
             contacts: ContactSender::new(config),
             tcp,
             timeout,
-            exchange,
+            mailbox,
             idle,
         }))
     }
@@ -62,7 +62,8 @@ impl Reporters {
         let to = address.to_owned();
         if let Err(error) = threads::spawn("quorate-report", move || sender.run(&to, request)) {
             self.0
-                .exchange
+                .mailbox
+                .lock()
                 .complete(address.to_owned(), Err(AskFailure::Blocked(error.to_string())));
         }
     }
@@ -89,9 +90,10 @@ impl ReportSender {
             };
             // An outdated record leads to another process, so the name is looked up again.
             let is_misled =
-                is_name && !response.as_ref().is_ok_and(|it| self.exchange.is_from(to, it));
+                is_name && !response.as_ref().is_ok_and(|it| self.mailbox.lock().is_from(to, it));
             if is_misled || renewed.elapsed() > CONNECTION_AGE_MAX {
-                (kept, renewed) = (KeptContact::default(), Instant::now());
+                kept = KeptContact::default();
+                renewed = Instant::now();
             }
             let mut guard = self.idle.lock();
             let idle =
@@ -100,8 +102,8 @@ impl ReportSender {
                 it.insert(to.to_owned(), IdleReporter { parker: parker.clone(), next: None })
             });
             drop(guard);
-            self.exchange
-                .complete(to.to_owned(), response.map_err(|error| self.explain(to, &error)));
+            let result = response.map_err(|error| self.explain(to, &error));
+            self.mailbox.lock().complete(to.to_owned(), result);
             next = stays.and_then(|_| self.await_next(to, &parker));
         }
     }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use quorate_client::Connector;
 use quorate_client::dispatch::Dispatcher;
 use quorate_client::remote::switch::{Route, Switch};
+use quorate_supervisor::internal::RouteChoice;
 use quorate_types::lineage::{Era, Relation};
 use tracing::warn;
 
 use crate::error::{Error, RemoteError};
 use crate::member::node::Node;
-use crate::replica::supervisor::RouteChoice;
 
 pub(super) struct Routes {
     switch: Arc<Switch>,

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_supervisor::internal::ReplicaNote;
+
 use crate::error::OpenError;
-use crate::replica::report::ReplicaNote;
 
 /// It has no values.
 pub(super) enum ReplicaFolder {}

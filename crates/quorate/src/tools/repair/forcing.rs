@@ -13,7 +13,8 @@ use crate::config::{Config, Data};
 use crate::data::{OpenData, given_addresses};
 use crate::error::OpenError;
 use crate::ids::draw_data_id;
-use crate::tools::successor::{self, Continuation};
+use crate::tools::successor;
+use quorate_supervisor::internal::Continuation;
 
 /// Inspects the data of one member, and prepares a new cluster of that member alone. Nothing is
 /// changed before [`ForcedCluster::carry_out`]. Print the plan first: its `Display` says what will
@@ -289,7 +290,7 @@ impl ForcedCluster {
         let difference = format!("alone since {last}, {}", draw_data_id());
         let identity = successor::identity(&name, cluster, &difference).expect("it is a member");
         let applied = store.applied();
-        let bump = how.bump(store.reader().revision());
+        let bump = how.revision_gap(store.reader().revision());
         store.into_generation(&successor::new_cluster(&identity, bump), how.generation)?;
         let start = quorate_mvcc::NewCluster::start(applied);
         successor::begin_log(&mut *data.log, data.data_id, start)?;

@@ -1,0 +1,350 @@
+//! The leader's next step with the archive, in each phase of a generation.
+//!
+//! ```text
+//!            the last replicas stop            a quorum stays
+//!   open N ─────────────────────────▶ frozen N ──────────────▶ claiming N ──▶ open N + 1
+//!                                        │                             has the claim
+//!                                        ▼
+//!                              final backup, and all stop
+//! ```
+//!
+//! From each phase, an archive that has gone on without the cluster leads to *superseded*.
+
+use quorate_archive::{Catalog, Claim};
+use quorate_kv_api::generation::{Generation, Phase};
+
+use self::PhaseStep::{EndWork, Enter, ReleaseAll, Run};
+use super::ownership::{Standing, opened_by};
+use crate::deadlines::{Milestone, StopProgress};
+use crate::host::ArchiveTask;
+use crate::roles::stops::Remainder;
+
+/// What the leader does next.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum PhaseStep {
+    Run(ArchiveTask),
+    /// Proposes the command that changes the generation to this one.
+    Enter(Generation),
+    /// Lets the stopping replicas give their jobs back while they still can.
+    EndWork,
+    /// Lets all replicas stop, because the archive has their data.
+    ReleaseAll,
+}
+
+/// All that the leader's step depends on.
+#[derive(Clone, Debug)]
+pub(crate) struct PhaseFacts<'a> {
+    pub(crate) standing: Standing,
+    /// The name of the service.
+    pub(crate) service: &'a str,
+    pub(crate) revision: i64,
+    /// Whether all members know the command that changes the generation.
+    pub(crate) can_freeze: bool,
+    /// Whether a replica has committed entries that the leader lacks.
+    pub(crate) knows_of_fork: bool,
+
+    /// The archive of this cluster, as the leader has read it in its term.
+    pub(crate) catalog: &'a Catalog,
+    /// Whether a start from the archive would lose nothing.
+    pub(crate) is_archive_complete: bool,
+    /// Whether the newest backup is older than the interval.
+    pub(crate) is_backup_due: bool,
+    /// Whether the last attempt to write an archive claim has only just failed.
+    pub(crate) is_claim_backing_off: bool,
+    /// Whether the leader has proposed to claim in its term. The command may still be applied.
+    pub(crate) has_proposed_claiming: bool,
+    /// Whether the leader has just let all replicas stop.
+    pub(crate) has_released_all: bool,
+
+    pub(crate) remainder: Remainder,
+    /// `None` unless the leader is stopping.
+    pub(crate) own_stop: Option<StopProgress>,
+    /// The progress of the voter whose stop has come furthest.
+    pub(crate) furthest_stop: StopProgress,
+    /// Whether a stopping replica still runs handlers, and all replicas have time for that.
+    pub(crate) is_work_finishing: bool,
+    /// Whether a new member has reported lately. If it has crashed, the platform brings another.
+    pub(crate) expects_successor: bool,
+    /// Whether a listed replica may stay, and has yet to find this new leader.
+    pub(crate) expects_reports: bool,
+    /// Whether further replicas are about to vote.
+    pub(crate) expects_voters: bool,
+}
+
+impl PhaseFacts<'_> {
+    /// Returns the leader's next step, if one is due.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M474, M476))]
+    pub(crate) fn next_step(&self) -> Option<PhaseStep> {
+        let own = self.standing.generation;
+        let step = match own.phase() {
+            Phase::Superseded => None,
+            _ if self.standing.is_outlasted_by(self.catalog) => {
+                Some(Enter(own.in_phase(Phase::Superseded)))
+            }
+            Phase::Open => self.step_while_open(),
+            Phase::Frozen => self.step_while_frozen(),
+            Phase::Claiming => Some(self.step_while_claiming()),
+        }?;
+        self.assert_sound(&step);
+        Some(step)
+    }
+
+    /// Asserts what keeps a write from being lost, and two clusters from writing.
+    fn assert_sound(&self, step: &PhaseStep) {
+        let own = self.standing.generation;
+        let is_sound = match step {
+            Enter(next) if next.is_open() => self.own_archive_claim(next.number).is_some(),
+            Enter(next) => next.number == own.number && next.phase > own.phase,
+            Run(ArchiveTask::Backup { generation, is_final }) => {
+                self.own_archive_claim(*generation).is_some() && *is_final != own.is_open()
+            }
+            Run(ArchiveTask::Claim(claim)) if claim.generation > own.number.max(1) => {
+                own.phase() == Phase::Claiming
+            }
+            ReleaseAll => !own.is_open() && self.is_archive_complete,
+            Run(_) | EndWork => true,
+        };
+        assert!(is_sound, "{step:?} may lose writes: {self:?}");
+    }
+
+    fn step_while_open(&self) -> Option<PhaseStep> {
+        let own = self.standing.generation;
+        // A running cluster that has just got an archive is in generation 0, and claims the first.
+        let number = own.number.max(1);
+        let Some(claim) = self.own_archive_claim(number) else {
+            return Some(Run(self.claim_task(number)));
+        };
+        if own.number == 0 && self.can_freeze {
+            return Some(Enter(opened_by(claim)));
+        }
+        // For a stopping leader the final backup is more urgent.
+        if self.own_stop.is_none()
+            && let Some(task) = self.renaming_task()
+        {
+            return Some(Run(task));
+        }
+        // A side of a fork must not pass for the whole.
+        if self.knows_of_fork {
+            return None;
+        }
+        if self.can_freeze && self.is_last_stop(Milestone::Freeze) {
+            // A frozen cluster takes no writes, so jobs can be given back only before.
+            return Some(if self.is_work_finishing {
+                EndWork
+            } else {
+                Enter(own.in_phase(Phase::Frozen))
+            });
+        }
+        self.is_backup_due
+            .then_some(Run(ArchiveTask::Backup { generation: number, is_final: false }))
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M476))]
+    fn step_while_frozen(&self) -> Option<PhaseStep> {
+        let own = self.standing.generation;
+        let claiming = Enter(own.in_phase(Phase::Claiming));
+        // The replicas must not stop while a claim can follow: its generation would have no backup.
+        if self.has_proposed_claiming || self.can_go_on() {
+            return Some(claiming);
+        }
+        if self.is_archive_complete && self.catalog.generation() == own.number {
+            return self.step_after_final_backup();
+        }
+        if self.remainder.has_holder {
+            return None;
+        }
+        if self.own_archive_claim(own.number).is_some() {
+            return Some(Run(ArchiveTask::Backup { generation: own.number, is_final: true }));
+        }
+        // These data continue an unfinished generation of another cluster. Only the cluster of a
+        // claim writes backups, so this one first needs a generation of its own.
+        Some(claiming)
+    }
+
+    fn step_after_final_backup(&self) -> Option<PhaseStep> {
+        // Without the new name, the next replicas would take the archive for another service's.
+        let is_late = self.own_stop.is_some_and(|stop| stop.has_reached(Milestone::Late));
+        if !is_late
+            && !self.is_claim_backing_off
+            && let Some(task) = self.renaming_task()
+        {
+            return Some(Run(task));
+        }
+        self.is_last_stop(Milestone::Late).then_some(ReleaseAll)
+    }
+
+    /// Asks for the next generation until the archive shows the claim, also during a stop.
+    ///
+    /// A put may arrive after its caller has given up. So there is no way back from this phase: the
+    /// cluster opens the generation, and freezes it again if it has to stop.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M474))]
+    fn step_while_claiming(&self) -> PhaseStep {
+        let next = self.standing.generation.number + 1;
+        match self.own_archive_claim(next) {
+            Some(claim) => Enter(opened_by(claim)),
+            None => Run(self.claim_task(next)),
+        }
+    }
+
+    /// Returns whether a frozen cluster is fit to take writes again.
+    ///
+    /// A crash before the claim leaves the archive as it was. One after it must leave a quorum, so
+    /// the replicas that run have to vote first.
+    fn can_go_on(&self) -> bool {
+        self.remainder.is_complete && !self.expects_voters && !self.has_released_all
+    }
+
+    /// Returns whether the data would end with the stopping replicas.
+    ///
+    /// No replica that stays has the data. If one may still fetch them, the voters wait for that
+    /// until the first of them reaches the milestone `wait_until`.
+    fn is_last_stop(&self, wait_until: Milestone) -> bool {
+        if self.own_stop.is_none() || self.remainder.has_holder {
+            return false;
+        }
+        let may_get_replica = self.remainder.has_replica
+            || self.expects_reports
+            || (self.expects_successor && self.standing.generation.is_open());
+        !may_get_replica || self.furthest_stop.has_reached(wait_until)
+    }
+
+    /// Returns the task that records a new name of the service: the same claim once more.
+    fn renaming_task(&self) -> Option<ArchiveTask> {
+        let claim = self.own_archive_claim(self.standing.generation.number.max(1))?;
+        (!self.catalog.has_name(self.service)).then(|| self.claim_task(claim.generation))
+    }
+
+    fn own_archive_claim(&self, number: u64) -> Option<&Claim> {
+        self.standing.own_archive_claim(self.catalog, number)
+    }
+
+    fn claim_task(&self, number: u64) -> ArchiveTask {
+        ArchiveTask::Claim(self.standing.new_archive_claim(number, self.service, self.revision))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Phase::{Claiming, Frozen, Open, Superseded};
+
+    use super::super::cases::{OWN, catalog, generation};
+    use super::*;
+
+    /// Returns the step in generation `number`, in words. Without `words`, all replicas stay.
+    fn step(number: u64, phase: Phase, archive: &str, words: &str) -> String {
+        let catalog = catalog(archive);
+        let has = |word: &str| words.split(", ").any(|given| given == word);
+        let is_stop = has("all stop") || has("voters stop");
+        let progress = [("freeze time", Milestone::Freeze), ("late", Milestone::Late)]
+            .into_iter()
+            .find(|(word, _)| has(word))
+            .map_or(StopProgress(0), |(_, milestone)| StopProgress(milestone as u32));
+        let facts = PhaseFacts {
+            standing: Standing { cluster: OWN, generation: generation(number, phase) },
+            service: "shop",
+            revision: 100,
+            can_freeze: !has("old members"),
+            knows_of_fork: has("fork"),
+            catalog: &catalog,
+            is_archive_complete: catalog.is_blank() || archive.ends_with("final"),
+            is_backup_due: has("backup due"),
+            is_claim_backing_off: has("put failed"),
+            has_proposed_claiming: has("proposed"),
+            has_released_all: has("released"),
+            remainder: Remainder {
+                has_replica: !has("all stop"),
+                has_holder: !is_stop || has("a holder stays"),
+                is_complete: !is_stop,
+            },
+            own_stop: is_stop.then_some(progress),
+            furthest_stop: progress,
+            is_work_finishing: has("jobs"),
+            expects_successor: has("successor crashed"),
+            expects_reports: has("new leader"),
+            expects_voters: has("others join"),
+        };
+        match facts.next_step() {
+            None => "wait".to_owned(),
+            Some(Enter(next)) => format!("{:?} {}", next.phase(), next.number),
+            Some(Run(ArchiveTask::Claim(claim))) => format!("claim {}", claim.generation),
+            Some(Run(ArchiveTask::Backup { is_final: true, .. })) => "final backup".to_owned(),
+            Some(Run(ArchiveTask::Backup { is_final: false, .. })) => "backup".to_owned(),
+            Some(step) => format!("{step:?}"),
+        }
+    }
+
+    #[test]
+    fn an_open_cluster_claims_its_archive_and_backs_up() {
+        for (number, archive, words, expected) in [
+            (0, "", "", "claim 1"),
+            (0, "own 1", "", "Open 1"),
+            (0, "own 1", "old members, backup due", "backup"),
+            (3, "", "", "claim 3"),
+            (3, "own 3", "", "wait"),
+            (3, "own 3", "backup due", "backup"),
+            (3, "own 3", "backup due, fork", "wait"),
+            (3, "renamed 3", "backup due", "claim 3"),
+            (3, "other 4", "", "Superseded 3"),
+        ] {
+            assert_eq!(step(number, Open, archive, words), expected, "{archive}; {words}");
+        }
+    }
+
+    #[test]
+    fn an_open_cluster_freezes_when_its_data_would_end() {
+        for (words, expected) in [
+            ("all stop", "Frozen 3"),
+            ("all stop, jobs", "EndWork"),
+            ("all stop, fork", "wait"),
+            ("all stop, new leader", "wait"),
+            ("all stop, successor crashed", "wait"),
+            ("all stop, successor crashed, freeze time", "Frozen 3"),
+            ("voters stop", "wait"),
+            ("voters stop, freeze time", "Frozen 3"),
+            ("voters stop, late, a holder stays", "wait"),
+        ] {
+            assert_eq!(step(3, Open, "own 3", words), expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_frozen_cluster_goes_on_or_saves_its_data() {
+        for (archive, words, expected) in [
+            ("own 3", "all stop", "final backup"),
+            ("own 3 final", "all stop", "ReleaseAll"),
+            ("own 3 final", "all stop, proposed", "Claiming 3"),
+            ("own 3", "voters stop", "final backup"),
+            ("own 3", "voters stop, a holder stays", "wait"),
+            ("own 3 final", "voters stop", "wait"),
+            ("own 3 final", "voters stop, late", "ReleaseAll"),
+            ("renamed 3 final", "all stop", "claim 3"),
+            ("renamed 3 final", "all stop, put failed", "ReleaseAll"),
+            // It was restored from the backup of another cluster.
+            ("other 3 final", "", "Claiming 3"),
+            ("other 3 final", "others join", "wait"),
+            ("other 3 final", "released", "wait"),
+            ("other 3 final", "all stop", "ReleaseAll"),
+            ("other 3 backup", "all stop", "Claiming 3"),
+        ] {
+            assert_eq!(step(3, Frozen, archive, words), expected, "{archive}; {words}");
+        }
+    }
+
+    #[test]
+    fn a_claiming_cluster_opens_only_with_its_own_claim() {
+        for (archive, words, expected) in [
+            ("other 3 final", "", "claim 4"),
+            ("other 3 final", "all stop", "claim 4"),
+            ("own 4", "", "Open 4"),
+            ("own 4", "all stop", "Open 4"),
+            ("other 4", "", "Superseded 3"),
+        ] {
+            assert_eq!(step(3, Claiming, archive, words), expected, "{archive}; {words}");
+        }
+    }
+
+    #[test]
+    fn a_superseded_cluster_does_nothing() {
+        assert_eq!(step(3, Superseded, "own 3", "backup due"), "wait");
+    }
+}
