@@ -8,6 +8,7 @@
 //! bodies of macros are checked like any other code.
 
 mod calls;
+mod conditions;
 mod doctests;
 mod errors_sections;
 mod layers;
@@ -24,6 +25,7 @@ mod vocabulary;
 mod words;
 
 pub use calls::{forbidden_calls, pure_core_calls};
+pub use conditions::mixed_conditions;
 pub use doctests::hidden_doctest_lines;
 pub use errors_sections::errors_sections;
 pub use layers::layers;

@@ -36,7 +36,12 @@ fn lines_have_at_most_100_columns() {
 }
 
 #[test]
-fn the_core_and_the_state_machine_are_pure() {
+fn conditions_that_mix_and_with_or_have_brackets() {
+    check(tidy::mixed_conditions);
+}
+
+#[test]
+fn the_core_the_state_machine_and_the_supervisor_are_pure() {
     check(tidy::pure_core_calls);
 }
 
@@ -79,6 +84,21 @@ fn the_first_program_of_the_readme_is_the_one_that_runs_as_a_test() {
 }
 
 #[test]
+fn each_rule_of_replicas_without_volumes_is_a_function_of_the_supervisor() {
+    let project = load_project();
+    let sources =
+        || project.rust_sources().filter(|file| file.path.starts_with("crates/supervisor/"));
+    let page = include_str!("../../docs/without_volumes.md");
+    let last_cells = page.lines().filter_map(|row| row.strip_suffix("` |")?.rsplit_once("| `"));
+    let names: Vec<&str> = last_cells.map(|(_, name)| name).collect();
+    assert!(names.len() > 30, "{names:?}");
+    for name in names {
+        let definition = format!("fn {name}(");
+        assert!(sources().any(|file| file.text.contains(&definition)), "{name} is no function");
+    }
+}
+
+#[test]
 fn names_use_the_words_of_the_glossary() {
     check(tidy::vocabulary);
 }
@@ -93,8 +113,7 @@ fn public_calls_say_how_they_fail() {
 #[test]
 fn messages_have_one_form() {
     check(tidy::message_forms);
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let project = Project::load(&root).expect("every text file of the checkout is readable");
+    let project = load_project();
     let messages = tidy::messages(&project);
     assert!(messages.len() > 100, "only {} messages were found", messages.len());
     for message in messages {
@@ -103,9 +122,14 @@ fn messages_have_one_form() {
 }
 
 fn check(rule: fn(&Project) -> Vec<Violation>) {
+    let project = load_project();
+    let violations: Vec<String> = rule(&project).iter().map(ToString::to_string).collect();
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+}
+
+fn load_project() -> Project {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let project = Project::load(&root).expect("every text file of the checkout is readable");
     assert!(project.rust_sources().count() > 0, "no Rust files below {}", root.display());
-    let violations: Vec<String> = rule(&project).iter().map(ToString::to_string).collect();
-    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+    project
 }

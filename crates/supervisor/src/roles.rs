@@ -15,6 +15,8 @@
 #[cfg(test)]
 mod cases;
 mod changes;
+#[cfg(test)]
+mod exploration;
 mod plans;
 mod preferences;
 mod quorum;

@@ -125,6 +125,25 @@ mod tests {
     use super::super::RoleChange::{Admit, Promote, Swap, Transfer};
     use super::super::cases::Case;
 
+    /// The replicas are A to F of the update in `docs/without_volumes.md`, as long as they run.
+    #[test]
+    fn the_documented_update_follows_the_rules() {
+        let swap = |learner: u64, voter: u64| Some(Swap { learner, voter });
+        for (step, replicas, expected) in [
+            (1, "leader, voter, voter, candidate starting", Some(Admit(4))),
+            (1, "leader, voter, voter, standby starting", swap(4, 3)),
+            (2, "leader, voter stopping, standby, voter ready, standby starting", swap(3, 2)),
+            (3, "leader, voter, voter ready, standby starting", None),
+            (4, "leader, voter, voter proven, standby starting", swap(4, 2)),
+            (5, "leader stopping, standby, voter proven, voter ready", Some(Transfer(3))),
+            (5, "voter stopping, standby, leader proven, voter ready", swap(2, 1)),
+            (5, "voter, leader proven, voter ready, standby starting", None),
+            (6, "voter, leader proven, voter proven, standby starting", swap(4, 1)),
+        ] {
+            assert_eq!(Case::without_volumes(replicas).next_change(), expected, "step {step}");
+        }
+    }
+
     #[test]
     fn a_proven_candidate_fetches_the_data_if_no_proven_member_stays() {
         for (replicas, expected) in [
