@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 
-use crate::jobs::{self, CLAIMS_VERSION};
+use crate::jobs::CLAIMS_VERSION;
 use crate::validate::check_key;
-use crate::{CommandRequest, KeyVisitor, KvError, Limits, bookkeeping};
+use crate::{CommandRequest, KeyVisitor, KvError, Limits};
 
 /// The most timers that one command starts, and the most that it ends.
 pub const TIMERS_PER_TICK_MAX: usize = 2_000;
@@ -23,7 +23,7 @@ pub struct TickRequest {
     /// The last timer that existed at that time.
     #[prost(uint64, tag = "3")]
     pub serial_last: u64,
-    /// After an outage: the further time of each [claim](is_claim) that is due, and has had none.
+    /// After an outage: the further time of each due claim of a job or a tick that has had none.
     #[prost(uint64, tag = "4")]
     pub grace_ms: u64,
 }
@@ -57,14 +57,6 @@ impl CommandRequest for RenewRequest {
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
         visit(&mut self.key, None);
-    }
-}
-
-/// Returns whether a key with a timer is the claim of a job or of a tick.
-pub fn is_claim(key: &[u8], value: &[u8], is_job: bool) -> bool {
-    match is_job {
-        true => jobs::split(key, jobs::TAKEN).is_some(),
-        false => key.ends_with(b"/claim") && value == bookkeeping::marked(""),
     }
 }
 

@@ -12,8 +12,8 @@ use crate::expiry::check_ttl;
 use crate::indexes::{INDEXES_VERSION, KeptIndex};
 use crate::kept::OWNED_RESULTS_VERSION;
 use crate::{
-    CommandRequest, CompareResult, CompareTarget, KeySpan, KeyVisitor, KvError, Limits, OpRequest,
-    PutRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse, jobs,
+    CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
+    TxnRequest, TxnResponse, jobs,
 };
 
 /// The size of the end of a next key: the revision, a hyphen, and a number within the transaction.
@@ -261,29 +261,6 @@ impl ExtendedRequest {
     /// Returns the indexes that the client knows.
     pub fn indexes(&self) -> &[KeptIndex] {
         self.details.as_ref().map_or(&[], |details| &details.indexes)
-    }
-
-    /// Returns the transaction, in which the comparison of a range with another size fails.
-    /// `count` counts the keys of a span, up to a maximum.
-    ///
-    /// # Errors
-    ///
-    /// Those of `count`.
-    pub fn counted_txn<E>(
-        &self,
-        count: impl Fn(&KeySpan, u64) -> Result<u64, E>,
-    ) -> Result<TxnRequest, E> {
-        let mut txn = self.txn.clone();
-        for (position, expected) in self.details.iter().flat_map(|details| &details.key_counts) {
-            if let Some(compare) = txn.compare.get_mut(*position as usize)
-                && count(&compare.span(), expected.saturating_add(1))? != *expected
-            {
-                compare.target = CompareTarget::Mod.into();
-                compare.result = CompareResult::Less.into();
-                compare.target_union = None;
-            }
-        }
-        Ok(txn)
     }
 
     fn check_size(&self, limits: &Limits) -> Result<(), KvError> {

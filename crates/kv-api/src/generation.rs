@@ -2,7 +2,6 @@
 //! not use this module.
 
 use crate::CommandRequest;
-use crate::protocol::Command;
 
 /// Where a cluster is in the history of its archive. Without one, all fields are 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
@@ -58,23 +57,5 @@ impl Generation {
     #[must_use]
     pub fn in_phase(self, phase: Phase) -> Self {
         Self { phase: phase.into(), ..self }
-    }
-
-    /// Returns whether it applies a command. A restore keeps nothing of those that pass in any
-    /// phase.
-    pub fn admits(&self, command: &Command) -> bool {
-        self.is_open()
-            || matches!(
-                command,
-                Command::Generation(_)
-                    | Command::MembersFound(_)
-                    | Command::MembersChange(_)
-                    | Command::MemberPublish(_)
-                    | Command::Version(_)
-                    | Command::Alarm(_)
-                    | Command::HashMark(_)
-                    | Command::HashReport(_)
-                    | Command::Withdraw(_)
-            )
     }
 }

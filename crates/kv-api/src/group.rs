@@ -4,7 +4,7 @@
 //! For the crates of this workspace; applications must not use this module.
 
 use crate::extended::{ExtendedRequest, ExtendedResponse, Turn, TurnWait};
-use crate::{CommandRequest, KeyVisitor, KvError, Limits, ResponseHeader, TargetUnion};
+use crate::{CommandRequest, KeyVisitor, KvError, Limits, ResponseHeader};
 
 /// The most transactions in a group. It keeps the state machine busy for some milliseconds.
 pub const GROUP_COUNT_MAX: usize = 1_024;
@@ -53,19 +53,6 @@ pub enum GroupedResult {
     Refused(KvError),
     /// One of its sources was not committed, or the group has yielded.
     Skipped,
-}
-
-impl GroupedTxn {
-    /// Returns the request with the revisions of its sources; `None` if one has none.
-    pub fn resolved(mut self, earlier: &[GroupedResult]) -> Option<ExtendedRequest> {
-        for (source, compare) in self.sources.iter().zip(&mut self.request.txn.compare) {
-            let revision = earlier.get(*source as usize)?.revision()?;
-            if compare.target_union != Some(TargetUnion::ModRevision(0)) {
-                compare.target_union = Some(TargetUnion::ModRevision(revision));
-            }
-        }
-        Some(self.request)
-    }
 }
 
 impl GroupedResult {

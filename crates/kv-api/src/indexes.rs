@@ -1,15 +1,11 @@
-//! What the state machine knows of secondary indexes; see "Indexes" in `docs/state_machine.md`.
+//! The messages and the keys of secondary indexes; see "Indexes" in `docs/state_machine.md`.
 //!
 //! For the crates of this workspace; applications must not use this module.
 
-mod tracker;
-
 use bytes::Bytes;
 
-pub use self::tracker::IndexTracker;
-use crate::protocol::Command;
 use crate::validate::{check_key, check_name};
-use crate::{DeleteRangeRequest, KeyVisitor, KvError, TxnRequest};
+use crate::{KeyVisitor, KvError};
 
 /// The cluster version from which indexes are tracked.
 pub const INDEXES_VERSION: u32 = 7;
@@ -60,24 +56,22 @@ pub struct IndexLayout {
 }
 
 impl KeptIndex {
-    /// Returns a command that needs the same permissions as the tracking, if that begins.
-    pub fn access(&self) -> Option<Command> {
-        let IndexLayout { values, entries, marks } = self.layout.clone()?;
-        let taking =
-            |prefix| DeleteRangeRequest { prev_kv: true, ..DeleteRangeRequest::prefix(prefix) };
-        let success = [values, entries, marks, self.record.clone()].map(|it| taking(it).into());
-        Some(TxnRequest { success: success.into(), ..TxnRequest::default() }.into())
-    }
-
     pub(crate) fn check(&self) -> Result<(), KvError> {
-        let keys = self.layout.iter().map(|it| [&self.record, &it.values, &it.entries, &it.marks]);
-        keys.flatten().try_for_each(|key| check_key(key).and(check_name(key)))
+        let Some(layout) = &self.layout else { return Ok(()) };
+        for key in [&self.record, &layout.values, &layout.entries, &layout.marks] {
+            check_key(key)?;
+            check_name(key)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
-        let prefixes =
-            self.layout.iter_mut().map(|it| [&mut it.values, &mut it.entries, &mut it.marks]);
-        prefixes.flatten().chain([&mut self.record]).for_each(|key| visit(key, None));
+        if let Some(layout) = &mut self.layout {
+            for prefix in [&mut layout.values, &mut layout.entries, &mut layout.marks] {
+                visit(prefix, None);
+            }
+        }
+        visit(&mut self.record, None);
     }
 }
 

@@ -6,7 +6,6 @@
 //!
 //! For the crates of this workspace; applications must not use this module.
 
-pub mod groups;
 pub mod labels;
 
 use bytes::Bytes;
@@ -14,7 +13,7 @@ use bytes::Bytes;
 use crate::expiry::check_ttl;
 use crate::extended::{SEQUENCE_SIZE, fill_digits, parse_number, sequence};
 use crate::validate::check_key;
-use crate::{CommandRequest, KeyVisitor, KvError, Limits, key_after};
+use crate::{CommandRequest, KeyVisitor, KvError, Limits};
 
 /// The payloads.
 pub const PAYLOAD: &str = "job/";
@@ -70,22 +69,6 @@ pub struct JobRequest {
     pub resumes_after: String,
 }
 
-impl JobRequest {
-    /// Returns the ranges of ready jobs in which a claim seeks, in their order.
-    pub fn claimed_ranges(&self) -> Vec<(Bytes, Bytes)> {
-        let (start, end) = range(&self.folder, READY);
-        let after = |id: &str| key_after(&postponed_key(&self.folder, id.as_bytes()));
-        let mut ranges = Vec::new();
-        if !self.resumes_after.is_empty() {
-            ranges.extend((!self.prefers_postponed).then(|| (start.clone(), after(""))));
-            ranges.push((after(&self.resumes_after), end.clone()));
-        }
-        ranges.extend(self.prefers_postponed.then(|| (after(""), end.clone())));
-        ranges.push((start, end));
-        ranges
-    }
-}
-
 /// The kinds of [`JobRequest`]. Times are milliseconds until the job is ready again.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum JobStep {
@@ -112,7 +95,9 @@ pub enum JobStep {
 impl CommandRequest for JobRequest {
     fn check(&self, _limits: &Limits) -> Result<(), KvError> {
         check_key(&self.folder)?;
-        self.dead_ttl_ms.map_or(Ok(()), check_ttl)?;
+        if let Some(ttl_ms) = self.dead_ttl_ms {
+            check_ttl(ttl_ms)?;
+        }
         match self.step.as_ref().ok_or(KvError::MalformedCommand)? {
             JobStep::Claim(ttl_ms) => check_ttl(*ttl_ms),
             _ if self.id.len() != SEQUENCE_SIZE => Err(KvError::MalformedCommand),
@@ -163,12 +148,6 @@ pub fn split<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a [u8])> {
     Some((start.strip_suffix(kind.as_bytes())?, id))
 }
 
-/// Returns the key that a taken or waiting job has when it is ready.
-pub fn ready_key(state: &[u8]) -> Option<Bytes> {
-    let (folder, rest) = state.split_at(state.len().checked_sub(READY.len() + SEQUENCE_SIZE)?);
-    Some(key(folder, READY, &rest[READY.len()..]))
-}
-
 /// Returns the key of a ready job that sorts behind all that were enqueued up to revision `turn`.
 pub fn turn_key(folder: &[u8], turn: i64, id: &[u8]) -> Bytes {
     key(folder, READY, &[sequence(turn, 0).as_bytes(), id].concat())
@@ -190,7 +169,7 @@ pub fn encode_state(attempts: u32, reason: &str) -> Bytes {
 /// Returns the attempts and the reason in a state; no attempts for a malformed one.
 pub fn decode_state(value: &[u8]) -> (u32, &[u8]) {
     let (digits, reason) = value.split_at(ATTEMPTS_DIGITS.min(value.len()));
-    (parse_number(digits).and_then(|it| u32::try_from(it).ok()).unwrap_or(0), reason)
+    (parse_number(digits).and_then(|number| u32::try_from(number).ok()).unwrap_or(0), reason)
 }
 
 const ATTEMPTS_DIGITS: usize = 6;

@@ -23,8 +23,6 @@ pub mod expiry;
 #[doc(hidden)]
 pub mod extended;
 #[doc(hidden)]
-pub mod follow_up;
-#[doc(hidden)]
 pub mod generation;
 #[doc(hidden)]
 pub mod group;

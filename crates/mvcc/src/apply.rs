@@ -17,6 +17,7 @@ mod group;
 mod health;
 mod history;
 mod idempotency;
+mod job_groups;
 mod jobs;
 mod keys;
 mod labelled_jobs;

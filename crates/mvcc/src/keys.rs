@@ -21,3 +21,11 @@ pub(crate) mod source;
 pub(crate) mod turns;
 pub(crate) mod txn;
 pub(crate) mod versions;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+/// The writes that follow from those of a command, by the rules of jobs or of indexes: the new
+/// value of each key, or `None` for its deletion.
+pub(crate) type FollowUp = BTreeMap<Bytes, Option<Bytes>>;

@@ -261,7 +261,7 @@ seed! { in wait: mutant!(M432, wait_behind(ahead, key), None) }
 
 // apply/group.rs
 seed! { in group:
-    mutant!(M450, grouped.resolved(&results), {
+    mutant!(M450, with_source_revisions(grouped, &results), {
         let mut request = grouped.request;
         request.txn.compare.drain(..grouped.sources.len());
         Some(request)
@@ -273,10 +273,16 @@ seed! { in extended_once: mutant!(M433, self.first_result(receipt, &home)?, None
 seed! { in owned_key: mutant!(M451, handle.user().is_some(), false) }
 
 // apply/jobs.rs
-seed! { in step_job: mutant!(M434, it.attributes.create_revision == request.token, true) }
+seed! { in step_job: mutant!(M434, header.attributes.create_revision == request.token, true) }
 
 // apply/labelled_jobs.rs
 seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }
+
+// apply/job_groups/admission.rs
+seed! { in review_job: mutant!(M491, self.has_key(LATER, &job.id)?, false) }
+
+// keys/indexes/tracker.rs
+seed! { in note_value: mutant!(M492, keys.is_live(&joined(&layout.marks, name))?, false) }
 
 // apply/follow_up.rs
 seed! { in settle: mutant!(M484, self.follow_up(marks), Ok::<(), RequestError>(())) }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{READY, key, turn_key};
-use crate::extended::SEQUENCE_SIZE;
 
 /// The labels, by the ids of their jobs.
 pub const LABEL: &str = "label/";
@@ -12,7 +11,7 @@ pub const LABEL: &str = "label/";
 pub const BLOCKED: &str = "blocked/";
 
 /// The records of groups.
-pub(super) const GROUP: &str = "group/";
+pub const GROUP: &str = "group/";
 
 /// The longest name of a group, and the longest unique key.
 pub const NAME_SIZE_MAX: usize = 1_024;
@@ -69,7 +68,9 @@ impl JobLabel {
     /// Returns the setting that is beyond its limit, with the reason.
     pub fn fault(&self) -> Option<(&'static str, String)> {
         for (setting, name) in [("group", &self.group), ("unique key", &self.unique)] {
-            if let Some(size) = name.as_ref().map(String::len).filter(|it| *it > NAME_SIZE_MAX) {
+            if let Some(size) = name.as_ref().map(String::len)
+                && size > NAME_SIZE_MAX
+            {
                 return Some((
                     setting,
                     format!("it has {size} bytes, expected at most {NAME_SIZE_MAX}"),
@@ -103,18 +104,13 @@ impl AdmittedJob {
     }
 }
 
-/// Returns the id in the name of a ready job, which may begin with a turn.
-pub fn without_turn(name: &[u8]) -> &[u8] {
-    if name.len() == 2 * SEQUENCE_SIZE { &name[SEQUENCE_SIZE..] } else { name }
-}
-
 /// Returns the key of a [`GroupRecord`].
 pub fn group_key(folder: &[u8], group: &str) -> Bytes {
     named(folder, GROUP, group, b"")
 }
 
 /// Returns the folder and the name, if a key has the form of this kind, up to the end of that name.
-pub(super) fn split_named<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a str)> {
+pub fn split_named<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a str)> {
     let key = key.strip_suffix(b".")?;
     // The longest name wins, because a name may itself look like such a key.
     (key.len().saturating_sub(NAME_SIZE_MAX)..=key.len()).find_map(|start| {

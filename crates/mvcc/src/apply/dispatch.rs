@@ -132,8 +132,22 @@ impl Execution<'_, '_> {
         execute(command, self)
     }
 
+    /// Refuses a command unless the generation of the cluster is open. The commands that pass in
+    /// any phase change nothing that a restore keeps.
     fn check_generation(&self, command: &Command) -> Result<(), KvError> {
-        if self.cluster.members().generation.admits(command) {
+        let passes_in_any_phase = matches!(
+            command,
+            Command::Generation(_)
+                | Command::MembersFound(_)
+                | Command::MembersChange(_)
+                | Command::MemberPublish(_)
+                | Command::Version(_)
+                | Command::Alarm(_)
+                | Command::HashMark(_)
+                | Command::HashReport(_)
+                | Command::Withdraw(_)
+        );
+        if self.cluster.members().generation.is_open() || passes_in_any_phase {
             Ok(())
         } else {
             Err(KvError::Frozen)

@@ -2,8 +2,6 @@
 
 use std::cell::Cell;
 
-use quorate_kv_api::follow_up::FollowUp;
-use quorate_kv_api::jobs::groups::JobChanges;
 use quorate_kv_api::protocol::CommandRow;
 use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
@@ -11,6 +9,8 @@ use quorate_types::CommandId;
 use crate::RequestError;
 use crate::apply::changeset::Changeset;
 use crate::apply::cluster_state::ClusterState;
+use crate::apply::job_groups::JobChanges;
+use crate::keys::FollowUp;
 use crate::keys::record::Revision;
 use crate::keys::response::ResponseRoom;
 use crate::tables::meta::Head;
@@ -45,11 +45,11 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) caller: Caller,
     /// The space left in the response.
     pub(crate) room: ResponseRoom,
-    /// The labelled jobs that it has changed.
+    /// The labelled jobs that the command has changed.
     pub(super) jobs: JobChanges,
-    /// What follows from it in a revision of its own.
+    /// What follows from the command in a revision of its own.
     pub(super) deferred: FollowUp,
-    /// The last version from before it that was found to have no timer, unless it has got one.
+    /// The last version from before the command that was found to have no timer, and has got none.
     pub(super) untimed: Cell<Option<Revision>>,
     /// The number of changes so far, which is the sub revision of the next change.
     changes: i64,

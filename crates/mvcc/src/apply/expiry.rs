@@ -1,9 +1,9 @@
 //! Keys with a time to live.
 
 use bytes::Bytes;
-use quorate_kv_api::expiry::{RenewRequest, TickRequest, is_claim};
-use quorate_kv_api::follow_up::LiveKeys as _;
-use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, jobs};
+use quorate_kv_api::expiry::{RenewRequest, TickRequest};
+use quorate_kv_api::extended::SEQUENCE_SIZE;
+use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, bookkeeping, jobs};
 
 use crate::apply::execute::{Execute, Execution};
 use crate::expiry::KeyTimer;
@@ -31,7 +31,8 @@ impl Execute for RenewRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<TxnResponse, RequestError> {
         let mut response = TxnResponse { header: execution.header(), ..TxnResponse::default() };
         let current = execution.changeset.live_header(&self.key)?;
-        if let Some(current) = current.filter(|it| it.attributes.create_revision == self.token)
+        if let Some(current) = current
+            && current.attributes.create_revision == self.token
             && let Some(ttl) = execution.end_timer(&self.key, &current)?
         {
             let ttl = KeyTtl { ttl_ms: self.ttl_ms, ..ttl };
@@ -100,11 +101,12 @@ impl Execution<'_, '_> {
     fn expire(&mut self, key: &Bytes, timer: KeyTimer, grace_ms: u64) -> Result<(), RequestError> {
         let may_stay = grace_ms > 0 && !timer.is_spared;
         let (current, record) = self.old(key, timer.is_job || may_stay)?;
-        let Some(current) = current.filter(|it| it.revision.main == timer.revision) else {
+        let Some(current) = current.filter(|current| current.revision.main == timer.revision)
+        else {
             self.cluster.expiry.remove(key, timer);
             return Ok(());
         };
-        if may_stay && is_claim(key, &current.value(&record), timer.is_job) {
+        if may_stay && is_job_or_tick_claim(key, &current.value(&record), timer.is_job) {
             self.cluster.expiry.spare(key, timer, grace_ms);
             return Ok(());
         }
@@ -120,12 +122,28 @@ impl Execution<'_, '_> {
         if let Some((folder, id)) = jobs::split(key, jobs::DEAD).filter(|_| self.has_labels()) {
             return self.set(jobs::key(folder, jobs::PAYLOAD, id), None);
         }
-        let Some(ready) = jobs::ready_key(key) else { return Ok(()) };
-        let job = jobs::split(&ready, jobs::READY).expect("it is the key of a ready job");
-        let label = self.label(job)?;
-        if self.jobs.note_due(job, label, state.clone()) || self.changeset.has(&ready)? {
+        let Some((folder, id)) = split_state_key(key) else { return Ok(()) };
+        let ready = jobs::key(folder, jobs::READY, id);
+        let label = self.label(folder, id)?;
+        let has_job_group = self.jobs.note_due(folder, id, label, state.clone());
+        if has_job_group || self.changeset.is_live(&ready)? {
             return Ok(());
         }
         self.set(ready, Some(state))
     }
+}
+
+/// Returns whether a key with a timer is the claim of a job or of a tick.
+fn is_job_or_tick_claim(key: &[u8], value: &[u8], is_job: bool) -> bool {
+    match is_job {
+        true => jobs::split(key, jobs::TAKEN).is_some(),
+        false => key.ends_with(b"/claim") && value == bookkeeping::marked(""),
+    }
+}
+
+/// Returns the folder and the id in the key of a taken or waiting job. The names of both states are
+/// as long as that of a ready job.
+fn split_state_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (folder, rest) = key.split_at(key.len().checked_sub(jobs::READY.len() + SEQUENCE_SIZE)?);
+    Some((folder, &rest[jobs::READY.len()..]))
 }

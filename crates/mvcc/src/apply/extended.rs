@@ -4,10 +4,11 @@
 use quorate_kv_api::extended::{
     ExtendedRequest, ExtendedResponse, PutOptions, Turn, TurnWait, count_puts, key_at_revision,
 };
-use quorate_kv_api::indexes::{INDEX_GUARDS_VERSION, KeptIndex, TRACKED_MAX};
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::indexes::{INDEX_GUARDS_VERSION, IndexLayout, KeptIndex, TRACKED_MAX};
+use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
+    CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, KvError, OpRequest, OpResponse,
+    PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 
 use crate::apply::execute::{Execute, Execution};
@@ -22,11 +23,11 @@ use crate::{Operation, RequestError};
 impl Execute for ExtendedRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<CommandResponse, RequestError> {
         self.check_options()?;
-        for access in self.indexes().iter().filter_map(KeptIndex::access) {
+        for access in self.indexes().iter().filter_map(access_for_tracking) {
             execution.authorize(&execution.caller, Operation::Apply(&access))?;
         }
         execution.check_share_of_indexes(self)?;
-        execution.cluster.indexes.tracker.begin(self)?;
+        execution.cluster.indexes.tracker.note_known_indexes(self)?;
         let mut response = match &self.receipt {
             Some(receipt) => execution.extended_once(self, receipt)?,
             None => execution.extended(self)?,
@@ -34,6 +35,14 @@ impl Execute for ExtendedRequest {
         response.header = execution.header();
         Ok(response.into())
     }
+}
+
+/// Returns a command that needs the same permissions as the tracking of an index, if that begins.
+fn access_for_tracking(index: &KeptIndex) -> Option<Command> {
+    let IndexLayout { values, entries, marks } = index.layout.clone()?;
+    let take = |prefix| DeleteRangeRequest { prev_kv: true, ..DeleteRangeRequest::prefix(prefix) };
+    let success = [values, entries, marks, index.record.clone()].map(|prefix| take(prefix).into());
+    Some(TxnRequest { success: success.into(), ..TxnRequest::default() }.into())
 }
 
 /// The options of the puts that will run, in their order, each with the timer that it keeps.
@@ -68,7 +77,7 @@ impl Execution<'_, '_> {
     ) {
         let merges = self.cluster.members().version() >= MERGED_SPANS_VERSION;
         let restriction = self.cluster.auth.state.restriction(&self.caller);
-        let is_own = |key: &[u8]| restriction.is_some_and(|it| it.may_read(key));
+        let is_own = |key: &[u8]| restriction.is_some_and(|rights| rights.may_read(key));
         let rule =
             if merges { FullQueueRule::Merge { is_own: &is_own } } else { FullQueueRule::Forget };
         self.cluster.turns.note(turn, wait, failed, rule);
@@ -78,14 +87,7 @@ impl Execution<'_, '_> {
         &mut self,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, RequestError> {
-        let mut txn = request.counted_txn(|span, max| {
-            let mut count = 0;
-            visit_current(&*self.changeset, span, |_, _| {
-                count += 1;
-                Ok(count < max)
-            })
-            .map(|_| count)
-        })?;
+        let mut txn = self.with_key_counts_checked(request)?;
         let mut path = Path::evaluate(&*self.changeset, &txn)?;
         let failed_comparison = path.failed_comparison.map(|index| index as u32);
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };
@@ -101,12 +103,35 @@ impl Execution<'_, '_> {
             response.txn = self.branch(&txn, &mut path)?;
             self.complete(&txn, &mut response.txn, &mut puts.into_iter())?;
             // The keys that new jobs get count for the limits.
-            if request.options.iter().any(|it| it.is_label) {
+            if request.options.iter().any(|options| options.is_label) {
                 self.settle_jobs()?;
             }
         }
         response.txn.header = self.header();
         Ok(response)
+    }
+
+    /// Returns the transaction of a request, in which the comparison of a range fails if the range
+    /// has another number of keys than the request expects.
+    fn with_key_counts_checked(
+        &self,
+        request: &ExtendedRequest,
+    ) -> Result<TxnRequest, RequestError> {
+        let mut txn = request.txn.clone();
+        for (position, expected) in request.details.iter().flat_map(|details| &details.key_counts) {
+            let Some(compare) = txn.compare.get_mut(*position as usize) else { continue };
+            let mut count = 0;
+            visit_current(&*self.changeset, &compare.span(), |_, _| {
+                count += 1;
+                Ok(count < expected.saturating_add(1))
+            })?;
+            if count != *expected {
+                compare.target = CompareTarget::Mod.into();
+                compare.result = CompareResult::Less.into();
+                compare.target_union = None;
+            }
+        }
+        Ok(txn)
     }
 
     /// Fills in the keys and values of the puts that will run. It takes the options of all puts of

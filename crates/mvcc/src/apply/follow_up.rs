@@ -2,26 +2,22 @@
 
 use bytes::Bytes;
 use quorate_kv_api::PutRequest;
-use quorate_kv_api::follow_up::{FollowUp, LiveKeys};
 use quorate_kv_api::indexes::INDEX_GUARDS_VERSION;
 use quorate_kv_api::protocol::Command;
-use quorate_storage::KeyRange;
 
-use crate::apply::changeset::Changeset;
 use crate::apply::execute::Execution;
-use crate::keys::record::decode_live;
-use crate::keys::source::Source as _;
+use crate::keys::FollowUp;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
-    /// Notes the change of any key for indexes, before it is made.
+    /// Notes the change of any key for indexes, before the change is made.
     pub(super) fn note_indexed(
         &mut self,
         key: &Bytes,
         new: Option<&Bytes>,
     ) -> Result<(), StoreError> {
         let tracker = &mut self.cluster.indexes.tracker;
-        if tracker.is_idle() { Ok(()) } else { tracker.note(&*self.changeset, key, new) }
+        if tracker.is_idle() { Ok(()) } else { tracker.note_change(&*self.changeset, key, new) }
     }
 
     /// Applies the rules of jobs and of indexes. Limits hold only for the marks of puts.
@@ -31,7 +27,7 @@ impl Execution<'_, '_> {
         let tracker = &self.cluster.indexes.tracker;
         let are_limited = tracker.are_marks_limited(command)
             && self.cluster.members().version() >= INDEX_GUARDS_VERSION;
-        let marks = tracker.settle(&*self.changeset, command)?;
+        let marks = tracker.marks_and_flags(&*self.changeset, command)?;
         self.follow_up(marks)?;
         if are_limited {
             self.cluster.accounts.check()?;
@@ -82,23 +78,5 @@ impl Execution<'_, '_> {
             self.delete(&key, &header, &record)?;
         }
         Ok(())
-    }
-}
-
-impl LiveKeys for Changeset<'_> {
-    type Error = StoreError;
-
-    fn has(&self, key: &[u8]) -> Result<bool, StoreError> {
-        Ok(self.live_header(key)?.is_some())
-    }
-
-    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let record = if self.has(key)? { self.live(key)? } else { None };
-        record.map(|record| Ok(decode_live(key, &record)?.value(&record))).transpose()
-    }
-
-    fn first(&self, start: Bytes, end: Bytes) -> Result<Option<Bytes>, StoreError> {
-        let first = self.live_scan(&KeyRange::new(start, end))?.next().transpose()?;
-        Ok(first.map(|(key, _)| key))
     }
 }

@@ -1,6 +1,8 @@
 //! Groups of transactions. Each transaction takes the way of a command, and all share one turn.
 
-use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
+use quorate_kv_api::TargetUnion;
+use quorate_kv_api::extended::ExtendedRequest;
+use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult, GroupedTxn};
 use quorate_kv_api::protocol::{Command, CommandResponse};
 
 use crate::apply::execute::{Execute, Execution};
@@ -34,7 +36,9 @@ impl Execution<'_, '_> {
         let mut results = Vec::with_capacity(group.transactions.len());
         let mut first_conflict = None;
         for grouped in group.transactions {
-            let Some(request) = grouped.resolved(&results).filter(|_| yielded.is_none()) else {
+            let Some(request) =
+                with_source_revisions(grouped, &results).filter(|_| yielded.is_none())
+            else {
                 results.push(GroupedResult::Skipped);
                 continue;
             };
@@ -55,4 +59,19 @@ impl Execution<'_, '_> {
         self.note_turn(&turn, yielded.as_ref(), conflict.map(|(txn, at)| (txn, *at)));
         Ok(GroupResponse { header: self.header(), results, yielded })
     }
+}
+
+/// Returns the request with the revisions of its sources; `None` if a source was not committed.
+fn with_source_revisions(
+    grouped: GroupedTxn,
+    earlier: &[GroupedResult],
+) -> Option<ExtendedRequest> {
+    let GroupedTxn { mut request, sources } = grouped;
+    for (source, compare) in sources.iter().zip(&mut request.txn.compare) {
+        let revision = earlier.get(*source as usize)?.revision()?;
+        if compare.target_union != Some(TargetUnion::ModRevision(0)) {
+            compare.target_union = Some(TargetUnion::ModRevision(revision));
+        }
+    }
+    Some(request)
 }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
-use quorate_kv_api::jobs::labels::without_turn;
 use quorate_kv_api::jobs::{
     self, DEAD, EXAMINED_MAX, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN, decode_state,
     encode_state,
 };
-use quorate_kv_api::{KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse};
+use quorate_kv_api::{
+    KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse, key_after,
+};
 use quorate_storage::KeyRange;
 
 use crate::apply::execute::{Execute, Execution};
@@ -38,18 +39,17 @@ impl Execution<'_, '_> {
         ttl_ms: u64,
         found: &mut RangeResponse,
     ) -> Result<bool, RequestError> {
-        let ranges =
-            request.claimed_ranges().into_iter().map(|(start, end)| KeyRange::new(start, end));
-        let ranges = Vec::from_iter(ranges);
+        let ranges = ranges_to_claim_from(request);
         for _ in 0..EXAMINED_MAX {
-            let first = ranges.iter().find_map(|it| self.changeset.first_live(it).transpose());
+            let first =
+                ranges.iter().find_map(|range| self.changeset.first_live(range).transpose());
             let Some((key, record)) = first.transpose()? else {
                 return Ok(false);
             };
             let header = decode_live(&key, &record)?;
             self.delete(&key, &header, &record)?;
             let id = &key[request.folder.len() + READY.len()..];
-            let id = if self.has_labels() { without_turn(id) } else { id };
+            let id = if self.has_labels() { without_job_turn(id) } else { id };
             let key_of = |kind| jobs::key(&request.folder, kind, id);
             let payload = key_of(PAYLOAD);
             // Deleting its payload cancels a job.
@@ -81,7 +81,8 @@ impl Execution<'_, '_> {
         let key_of = |kind| jobs::key(&request.folder, kind, &request.id);
         let taken = key_of(TAKEN);
         let (header, record) = self.old(&taken, true)?;
-        let Some(header) = header.filter(|it| it.attributes.create_revision == request.token)
+        let Some(header) =
+            header.filter(|header| header.attributes.create_revision == request.token)
         else {
             return Ok(false);
         };
@@ -98,7 +99,7 @@ impl Execution<'_, '_> {
                 (READY, encode_state(attempts.saturating_sub(1), &reason), None)
             }
             Some(JobStep::Retry(ttl_ms)) => {
-                let label = self.label((&request.folder, &request.id))?;
+                let label = self.label(&request.folder, &request.id)?;
                 self.jobs.note_failure(&request.folder, &request.id, label);
                 (LATER, encode_state(attempts, &request.reason), Some(ttl(ttl_ms)))
             }
@@ -133,6 +134,30 @@ impl Execution<'_, '_> {
         let (header, record) = self.old(&key, true)?;
         Ok(header.map(|header| header.key_value(key, &record)))
     }
+}
+
+/// Returns the ranges of ready jobs in which the claim of a job seeks, in their order.
+fn ranges_to_claim_from(request: &JobRequest) -> Vec<KeyRange> {
+    let (start, end) = jobs::range(&request.folder, READY);
+    let after_postponed =
+        |id: &str| key_after(&jobs::postponed_key(&request.folder, id.as_bytes()));
+    let mut ranges = Vec::new();
+    if !request.resumes_after.is_empty() {
+        if !request.prefers_postponed {
+            ranges.push(KeyRange::new(start.clone(), after_postponed("")));
+        }
+        ranges.push(KeyRange::new(after_postponed(&request.resumes_after), end.clone()));
+    }
+    if request.prefers_postponed {
+        ranges.push(KeyRange::new(after_postponed(""), end.clone()));
+    }
+    ranges.push(KeyRange::new(start, end));
+    ranges
+}
+
+/// Returns the id in the name of a ready job, which may begin with the turn of the job.
+fn without_job_turn(name: &[u8]) -> &[u8] {
+    if name.len() == 2 * SEQUENCE_SIZE { &name[SEQUENCE_SIZE..] } else { name }
 }
 
 fn dead_ttl(request: &JobRequest) -> Option<KeyTtl> {

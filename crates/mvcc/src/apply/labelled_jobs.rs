@@ -1,12 +1,12 @@
-//! Connects the rules of groups and unique jobs with the keys of the running command.
+//! Connects the rules of job groups and unique jobs with the keys of the running command.
 
 use quorate_kv_api::PutRequest;
-use quorate_kv_api::follow_up::LiveKeys as _;
-use quorate_kv_api::jobs::groups::{JobChanges, label_of};
 use quorate_kv_api::jobs::labels::{JobLabel, LABEL};
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, LATER, encode_state};
 
 use crate::apply::execute::Execution;
+use crate::apply::job_groups::{job_of_key, read_label};
+use crate::keys::source::Source as _;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -15,13 +15,14 @@ impl Execution<'_, '_> {
         self.cluster.members().version() >= CLAIMS_VERSION
     }
 
-    pub(super) fn label(&self, job: (&[u8], &[u8])) -> Result<Option<JobLabel>, RequestError> {
-        if self.has_labels() { Ok(label_of(&*self.changeset, job)?) } else { Ok(None) }
+    pub(super) fn label(&self, folder: &[u8], id: &[u8]) -> Result<Option<JobLabel>, RequestError> {
+        if self.has_labels() { Ok(read_label(self.changeset, folder, id)?) } else { Ok(None) }
     }
 
     /// Notes the change of any key.
     pub(super) fn note_job(&mut self, changed: &[u8]) -> Result<(), StoreError> {
-        if let Some((folder, id)) = JobChanges::job_of(changed).filter(|_| self.has_labels())
+        if let Some((folder, id)) = job_of_key(changed)
+            && self.has_labels()
             && self.changeset.has_joined(&[folder, LABEL.as_bytes(), id])?
         {
             self.jobs.note_job(folder, id);
@@ -32,9 +33,9 @@ impl Execution<'_, '_> {
     /// Lets the group of a new job decide its state, unless the job is delayed.
     pub(super) fn note_new_label(&mut self, put: &PutRequest) -> Result<(), RequestError> {
         if let Some((folder, id)) = jobs::split(&put.key, LABEL)
-            && !self.changeset.has(&jobs::key(folder, LATER, id))?
+            && !self.changeset.is_live(&jobs::key(folder, LATER, id))?
         {
-            self.jobs.note_due((folder, id), JobLabel::from_value(&put.value), encode_state(0, ""));
+            self.jobs.note_due(folder, id, JobLabel::from_value(&put.value), encode_state(0, ""));
         }
         Ok(())
     }
@@ -46,7 +47,7 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let revision = self.revision();
-        let writes = std::mem::take(&mut self.jobs).settle(&*self.changeset, revision)?;
+        let writes = std::mem::take(&mut self.jobs).into_follow_up(self.changeset, revision)?;
         self.follow_up(writes)
     }
 }

@@ -78,7 +78,10 @@ impl Execution<'_, '_> {
             }
             Ok(())
         })?;
-        first.map_or(Ok(undone), |key| Err(KvError::UndoConflict { key, count }.into()))
+        match first {
+            Some(key) => Err(KvError::UndoConflict { key, count }.into()),
+            None => Ok(undone),
+        }
     }
 
     /// Reads the first keys of a span that an undo concerns. No result depends on how many.
@@ -86,7 +89,7 @@ impl Execution<'_, '_> {
         let mut undone = UndoneKeys::new(true).within(self.changeset.size_max());
         for range in &undo.ranges {
             let mut rest = Some(range.backwards(span.clone()));
-            while let Some(query) = rest.and_then(|it| undone.narrowed(it)) {
+            while let Some(query) = rest.and_then(|query| undone.narrowed(query)) {
                 let page = self.read_differences(&query)?;
                 for step in page.differences {
                     let mut current = None;
@@ -128,11 +131,14 @@ impl Execution<'_, '_> {
         first: &UndoneKeys,
         mut visit: impl FnMut(&mut Self, &Difference, bool) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
-        first.differences().try_for_each(|(it, conflicts)| visit(self, it, conflicts))?;
+        first
+            .differences()
+            .try_for_each(|(difference, conflicts)| visit(self, difference, conflicts))?;
         let mut rest = first.rest_of(request.restore.span());
         while let Some(span) = rest {
             let page = self.read_undone(undo, &span)?;
-            page.differences().try_for_each(|(it, conflicts)| visit(self, it, conflicts))?;
+            page.differences()
+                .try_for_each(|(difference, conflicts)| visit(self, difference, conflicts))?;
             rest = page.rest_of(span);
         }
         Ok(())
@@ -162,7 +168,7 @@ impl Execution<'_, '_> {
             }
             if room.is_some_and(|room| cost > room) { Err(KvError::NoSpace.into()) } else { Ok(()) }
         })?;
-        self.cluster.timeline.note_restore(room.map_or(0, |_| cost));
+        self.cluster.timeline.note_restore(if room.is_some() { cost } else { 0 });
         Ok(())
     }
 
@@ -235,8 +241,8 @@ impl Execution<'_, '_> {
 
     fn put_back(&mut self, wanted: Difference, counts: &mut Restored) -> Result<(), RequestError> {
         if self.has_labels() {
-            let value = wanted.after.as_ref().map(|it| it.value.clone());
-            self.jobs.note_restoring(&*self.changeset, &wanted.key, value)?;
+            let value = wanted.after.as_ref().map(|kv| kv.value.clone());
+            self.jobs.note_restoring(self.changeset, &wanted.key, value)?;
         }
         if let Some(old) = wanted.after {
             let ttl = self.former_ttl(&old)?;

@@ -1,13 +1,16 @@
 //! The layouts of the tracked indexes, as records of the table `meta`.
 
+mod tracker;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::indexes::{IndexLayout, IndexTracker, joined};
+use quorate_kv_api::indexes::{IndexLayout, joined};
 use quorate_kv_api::prefix_end;
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 
+use self::tracker::IndexTracker;
 use crate::{META, StoreError};
 
 /// The start of the keys of these records.
@@ -25,13 +28,13 @@ impl IndexTable {
         let range = KeyRange::new(INDEX_PREFIX, prefix_end(INDEX_PREFIX));
         for row in view.scan(META, &range, Direction::Forward) {
             let (key, record) = row?;
-            table.tracker.set(&key[INDEX_PREFIX.len()..], Some(&decode_layout(&key, record)?));
+            table.tracker.track(&key[INDEX_PREFIX.len()..], &decode_layout(&key, record)?);
         }
         Ok(table)
     }
 
     pub(crate) fn end_command(&mut self, is_applied: bool) {
-        self.unwritten.extend(self.tracker.end(is_applied));
+        self.unwritten.extend(self.tracker.end_command(is_applied));
     }
 
     pub(crate) fn write_changed(&mut self, batch: &mut WriteBatch) {

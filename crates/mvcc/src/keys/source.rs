@@ -24,6 +24,21 @@ pub(crate) trait Source {
         }
     }
 
+    /// Returns whether a key exists.
+    fn is_live(&self, key: &[u8]) -> Result<bool, StoreError> {
+        Ok(self.live_header(key)?.is_some())
+    }
+
+    /// Returns the value of a key.
+    fn live_value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        // Headers may be cached, also those of missing keys.
+        if !self.is_live(key)? {
+            return Ok(None);
+        }
+        let Some(record) = self.live(key)? else { return Ok(None) };
+        Ok(Some(decode_live(key, &record)?.value(&record)))
+    }
+
     /// Returns the records of a range of `live` in key order.
     fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError>;
 

@@ -20,6 +20,8 @@ mod follow_up;
 mod group;
 mod hash;
 mod idempotency;
+mod index_marks;
+mod job_groups;
 mod jobs;
 mod leases;
 mod members;
@@ -38,8 +40,6 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_kv_api::follow_up::FollowUp;
-use quorate_kv_api::indexes::IndexTracker;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
     AlarmMember, Caller, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest, KeyValue,
@@ -83,8 +83,10 @@ pub(crate) struct Model {
     native: native::Native,
     receipts: receipts::ModelReceipts,
     timers: expiry::ModelTimers,
-    indexes: IndexTracker,
-    deferred: FollowUp,
+    jobs: job_groups::JobNotes,
+    indexes: index_marks::TrackedIndexes,
+    /// The writes that follow from the present command in a revision of their own.
+    deferred: follow_up::Writes,
     turns: Vec<extended::ModelWaiter>,
     comparison: HashRound,
     /// Members that differ according to comparisons of hashes.
@@ -130,8 +132,9 @@ impl Model {
             native: native::Native::new(),
             receipts: receipts::ModelReceipts::default(),
             timers: expiry::ModelTimers::default(),
-            indexes: IndexTracker::default(),
-            deferred: FollowUp::new(),
+            jobs: job_groups::JobNotes::default(),
+            indexes: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             turns: Vec::new(),
             comparison: HashRound::default(),
             suspects: Vec::new(),
@@ -181,7 +184,10 @@ impl Model {
 
     /// Returns more bytes than members count for all changes.
     pub(crate) fn history_size_max(&self) -> u64 {
-        let value = |change: &ModelChange| change.now.as_ref().map_or(0, |now| now.value.len());
+        let value = |change: &ModelChange| match &change.now {
+            Some(now) => now.value.len(),
+            None => 0,
+        };
         self.history.iter().map(|change| (change.key.len() + value(change)) as u64 + 64).sum()
     }
 
@@ -235,16 +241,15 @@ impl Model {
         {
             return self.group(caller, group, id);
         }
+        let first_change = self.history.len();
         let result = self.or_undone(|model| {
-            let command = proposal.command.as_ref();
-            let result = command.ok_or(KvError::MalformedCommand).and_then(|command| {
-                model.check_known(command)?;
-                model.check_keeper(caller, command)?;
-                model.check_alarms(command)?;
-                model.carry_out(caller, command, id)
-            });
-            model.settle(command, result.is_ok())?;
-            result
+            let command = proposal.command.as_ref().ok_or(KvError::MalformedCommand)?;
+            model.check_known(command)?;
+            model.check_keeper(caller, command)?;
+            model.check_alarms(command)?;
+            let response = model.carry_out(caller, command, id)?;
+            model.settle(command)?;
+            Ok(response)
         });
         let changed = self.changes > 0;
         self.revision = self.present();
@@ -252,6 +257,9 @@ impl Model {
             self.note_caller(&proposal.caller);
         }
         self.write_deferred(caller, result.is_ok());
+        if let Some(command) = &proposal.command {
+            self.indexes = self.indexes_after(command, &self.history[first_change..]);
+        }
         self.leases.note(self.next_moment());
         CommandEffect { result, changed }
     }
@@ -292,7 +300,7 @@ impl Model {
             Command::Alarm(request) => CommandResponse::Alarm(self.alarm(request)?),
             Command::HashMark(_) => CommandResponse::Header(self.hash_mark()),
             Command::HashReport(report) => CommandResponse::Header(self.hash_report(report)),
-            Command::MembersFound(it) => self.with_header(|model| model.members_found(it)),
+            Command::MembersFound(found) => self.with_header(|model| model.members_found(found)),
             Command::MembersChange(request) => {
                 CommandResponse::Members(self.members_change(request)?)
             }
@@ -319,10 +327,10 @@ impl Model {
             Command::SetLimits(request) => self.with_header(|model| model.set_limits(request)),
             Command::HoldHistory(request) => self.hold_history(request)?,
             Command::Delivery(request) => self.delivery(request, id)?,
-            Command::ReleaseHistory(it) => {
-                self.with_header(|model| model.release_history(it.revision))
+            Command::ReleaseHistory(request) => {
+                self.with_header(|model| model.release_history(request.revision))
             }
-            Command::Version(it) => self.with_header(|model| model.raise_version(it.version)),
+            Command::Version(new) => self.with_header(|model| model.raise_version(new.version)),
         })
     }
 
@@ -337,8 +345,12 @@ impl Model {
         self.revision + i64::from(self.changes > 0)
     }
 
+    /// Returns the changes that the present command has made in its revision.
+    fn own_changes(&self) -> &[ModelChange] {
+        &self.history[self.history.len() - self.changes as usize..]
+    }
+
     fn record(&mut self, key: &Bytes, now: Option<KeyValue>) {
-        self.note_indexed(key, now.as_ref().map(|it| &it.value));
         let main = self.revision + 1;
         let before = self.versions.get(key, self.revision).cloned();
         self.history.push(ModelChange::new((main, self.changes), key, now.clone(), before));

@@ -583,4 +583,8 @@ mutants! {
     M489,
     /// A read of the states of indexes misses their last change.
     M490,
+    /// A job that waits for its next attempt lets the next job of its ordered group start.
+    M491,
+    /// A value that is deleted keeps its mark in an index.
+    M492,
 }

@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::expiry::{RenewRequest, TIMERS_PER_TICK_MAX, TickRequest, is_claim};
-use quorate_kv_api::jobs::groups::JobChanges;
-use quorate_kv_api::{KeyValue, TxnResponse};
+use quorate_kv_api::expiry::{RenewRequest, TIMERS_PER_TICK_MAX, TickRequest};
+use quorate_kv_api::{KeyValue, TxnResponse, bookkeeping, jobs};
 
 use super::{Model, header};
 
 #[derive(Debug, Default)]
 pub(super) struct ModelTimers {
-    time_ms: u64,
+    pub(super) time_ms: u64,
     pub(super) serial_last: u64,
     /// The timers of all versions, by key and mod revision. Only those of current ones run.
     pub(super) of_versions: BTreeMap<(Bytes, i64), ModelTimer>,
     /// The timers that have ended their keys, with the log index of that.
     expired: Vec<(ModelTimer, u64)>,
-    pub(super) jobs: JobChanges,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +69,7 @@ impl Model {
         let mut running: Vec<_> = running.collect();
         running.sort_by_key(|(timer, _)| (timer.deadline_ms, timer.serial));
         let (new, started) =
-            running.split_at(running.partition_point(|it| it.0.deadline_ms.is_none()));
+            running.split_at(running.partition_point(|(timer, _)| timer.deadline_ms.is_none()));
         for (timer, kv) in new.iter().take(TIMERS_PER_TICK_MAX) {
             let deadline_ms = Some(tick.time_ms + timer.ttl_ms + 1);
             if timer.serial <= tick.serial_last {
@@ -79,9 +77,12 @@ impl Model {
                 self.timers.of_versions.insert(version, ModelTimer { deadline_ms, ..*timer });
             }
         }
-        let due = started.iter().filter(|it| it.0.deadline_ms <= Some(tick.time_ms));
+        let due = started.iter().filter(|(timer, _)| timer.deadline_ms <= Some(tick.time_ms));
         for (timer, kv) in due.take(TIMERS_PER_TICK_MAX) {
-            if tick.grace_ms > 0 && !timer.is_spared && is_claim(&kv.key, &kv.value, timer.is_job) {
+            let is_job_claim = timer.is_job && jobs::split(&kv.key, "taken/").is_some();
+            let is_tick_claim =
+                !timer.is_job && kv.key.ends_with(b"/claim") && kv.value == bookkeeping::marked("");
+            if tick.grace_ms > 0 && !timer.is_spared && (is_job_claim || is_tick_claim) {
                 let deadline_ms = Some(tick.time_ms + tick.grace_ms);
                 let spared = ModelTimer { deadline_ms, is_spared: true, ..*timer };
                 self.timers.of_versions.insert((kv.key.clone(), kv.mod_revision), spared);
@@ -96,9 +97,11 @@ impl Model {
     }
 
     pub(super) fn renew(&mut self, request: &RenewRequest) -> TxnResponse {
-        let claim = self.current(&request.key).filter(|it| it.create_revision == request.token);
-        let timer = claim.and_then(|it| self.timer_of(&it));
-        timer.into_iter().for_each(|it| self.start_timer(&request.key, request.ttl_ms, it.is_job));
+        let held = self.current(&request.key).filter(|kv| kv.create_revision == request.token);
+        let timer = held.and_then(|kv| self.timer_of(&kv));
+        if let Some(timer) = timer {
+            self.start_timer(&request.key, request.ttl_ms, timer.is_job);
+        }
         TxnResponse {
             header: header(self.revision),
             succeeded: timer.is_some(),

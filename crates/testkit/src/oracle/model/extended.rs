@@ -35,9 +35,9 @@ impl Model {
 
     /// Checks the changes of the running command against the limits of prefixes.
     pub(super) fn check_changes(&self) -> Result<(), KvError> {
-        let changes = &self.history[self.history.len() - self.changes as usize..];
+        let changes = self.own_changes().iter();
         let size = |now: &Option<KeyValue>| now.as_ref().map(|now| now.value.len());
-        self.check_limits(&changes.iter().map(|it| (it.key.clone(), size(&it.now))).collect())
+        self.check_limits(&changes.map(|change| (change.key.clone(), size(&change.now))).collect())
     }
 
     pub(super) fn or_undone<T>(
@@ -46,7 +46,7 @@ impl Model {
     ) -> Result<T, KvError> {
         let serial_last = self.timers.serial_last;
         change(self).inspect_err(|_| {
-            while let Some(undone) = self.history.pop_if(|it| it.at.0 > self.revision) {
+            while let Some(undone) = self.history.pop_if(|change| change.at.0 > self.revision) {
                 self.versions.remove_last(&undone.key);
                 self.timers.of_versions.remove(&(undone.key, undone.at.0));
             }
@@ -61,12 +61,7 @@ impl Model {
         caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
-        request
-            .indexes()
-            .iter()
-            .filter_map(|it| it.access())
-            .try_for_each(|it| self.check_caller(caller, &it))?;
-        self.indexes.begin(request)?;
+        self.check_new_indexes(caller, request)?;
         let response = self.within_limits(|model| model.at_most_once(caller, request))?;
         Ok(ExtendedResponse { header: header(self.present()), ..response })
     }
@@ -77,10 +72,12 @@ impl Model {
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
         let txn = &request.txn;
-        let counts = request.details.as_ref().map(|it| &it.key_counts);
-        let failed = (0..).zip(&txn.compare).position(|(at, it)| {
-            let count = || self.versions.span(&it.key, &it.range_end, self.revision).count() as u64;
-            !compare::holds(&self.versions, it, self.revision)
+        let counts = request.details.as_ref().map(|details| &details.key_counts);
+        let failed = (0..).zip(&txn.compare).position(|(at, compared)| {
+            let count = || {
+                self.versions.span(&compared.key, &compared.range_end, self.revision).count() as u64
+            };
+            !compare::holds(&self.versions, compared, self.revision)
                 || counts.and_then(|all| all.get(&at)).is_some_and(|expected| *expected != count())
         });
         let mut response = ExtendedResponse {
@@ -91,8 +88,9 @@ impl Model {
         if response.yielded.is_none() && (failed.is_none() || !txn.failure.is_empty()) {
             response.txn = self.computed_branch(caller, request, txn)?;
             self.check_operations(txn, &mut Vec::new())?;
-            if request.options.iter().any(|it| it.is_label) {
-                self.start_labelled_jobs();
+            if request.options.iter().any(|options| options.is_label) {
+                self.note_enqueued_jobs();
+                self.settle_jobs();
             }
         }
         response.txn.header = header(self.present());
@@ -110,12 +108,15 @@ impl Model {
             OpRequest::DeleteRange(delete) => Some(&delete.key),
             OpRequest::Range(_) | OpRequest::Txn(_) => None,
         });
-        let awaits = |it: &ModelWaiter, key: &Bytes| it.spans.iter().any(|span| span.contains(key));
-        let own = self.turns.iter().position(|it| it.turn.waiter == turn.waiter);
+        let awaits =
+            |waiter: &ModelWaiter, key: &Bytes| waiter.spans.iter().any(|span| span.contains(key));
+        let own = self.turns.iter().position(|other| other.turn.waiter == turn.waiter);
         let mut later = self.turns.split_off(own.unwrap_or(self.turns.len())).into_iter();
-        self.turns.retain(|it| !turn.overtakes || !written.clone().any(|key| awaits(it, key)));
+        self.turns
+            .retain(|other| !turn.overtakes || !written.clone().any(|key| awaits(other, key)));
         let waits = written.map(|key| {
-            let needs = self.turns.iter().filter(|it| awaits(it, key)).map(|it| it.turn.needs_ms);
+            let ahead = self.turns.iter().filter(|other| awaits(other, key));
+            let needs = ahead.map(|other| other.turn.needs_ms);
             let wait_ms = TURN_MS_MAX.min(needs.clone().sum());
             TurnWait { key: key.clone(), ahead: needs.count() as u32, wait_ms }
         });
@@ -123,9 +124,9 @@ impl Model {
         let mut spans = later.next().map(|own| own.spans).unwrap_or_default();
         spans.extend(wait.as_ref().map(|wait| KeySpan::Key(wait.key.clone())));
         spans.extend(failed.map(|index| txn.compare[index].span()));
-        spans.extend(
-            txn.compare.iter().filter(|_| own.is_some() && wait.is_none()).map(|it| it.span()),
-        );
+        if own.is_some() && wait.is_none() {
+            spans.extend(txn.compare.iter().map(|compared| compared.span()));
+        }
         if turn.waiter != 0 && (wait.is_some() || failed.is_some()) {
             self.turns.push(ModelWaiter { turn, spans });
         }
@@ -145,24 +146,24 @@ impl Model {
             let response = match &op.request {
                 Some(OpRequest::Put(put)) => {
                     let own = request.puts().find(|(other, _)| std::ptr::eq(*other, put));
-                    let mut options = own.map(|it| *it.1).unwrap_or_default();
+                    let mut options = own.map(|(_, options)| *options).unwrap_or_default();
                     let mut put = put.clone();
                     let compared = txn.compare.first().filter(|_| options.ends_with_compared);
                     if let Some(kv) =
-                        compared.and_then(|it| self.versions.get(&it.key, self.revision))
+                        compared.and_then(|first| self.versions.get(&first.key, self.revision))
                     {
                         options.ttl_ms = self.timer_of(kv).map(|timer| timer.ttl_ms);
                         let leased = put.clone().lease(kv.lease);
-                        put.lease =
-                            self.check_caller(caller, &leased.into()).map_or(0, |()| kv.lease);
+                        let may_use_lease = self.check_caller(caller, &leased.into()).is_ok();
+                        put.lease = if may_use_lease { kv.lease } else { 0 };
                     }
                     match options.unless_equal && self.is_stored_for_good(&put, &options) {
                         true => None,
                         false => Some(self.computed_put(put, options)?),
                     }
                 }
-                Some(OpRequest::Txn(it)) => {
-                    Some(OpResponse::Txn(self.computed_branch(caller, request, it)?))
+                Some(OpRequest::Txn(nested)) => {
+                    Some(OpResponse::Txn(self.computed_branch(caller, request, nested)?))
                 }
                 _ => self.op(op),
             };

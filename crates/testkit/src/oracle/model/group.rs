@@ -1,8 +1,9 @@
 //! Groups in the model: the commands that single callers would have sent, one after the other.
 
-use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
+use quorate_kv_api::extended::ExtendedRequest;
+use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult, GroupedTxn};
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
-use quorate_kv_api::{Caller, TxnRequest};
+use quorate_kv_api::{Caller, TargetUnion, TxnRequest};
 use quorate_types::CommandId;
 
 use super::{CommandEffect, Model, header};
@@ -26,7 +27,7 @@ impl Model {
         let mut results = Vec::new();
         let mut failed = None;
         for grouped in &group.transactions {
-            let Some(request) = grouped.clone().resolved(&results).filter(|_| yielded.is_none())
+            let Some(request) = request_to_run(grouped, &results).filter(|_| yielded.is_none())
             else {
                 results.push(GroupedResult::Skipped);
                 continue;
@@ -49,4 +50,21 @@ impl Model {
         let response = GroupResponse { header: header(self.revision), results, yielded };
         CommandEffect { result: Ok(response.into()), changed: self.revision > before }
     }
+}
+
+/// Returns the request that a single caller would have sent after the earlier transactions; `None`
+/// if the transaction has read a write that was not committed.
+fn request_to_run(grouped: &GroupedTxn, earlier: &[GroupedResult]) -> Option<ExtendedRequest> {
+    let mut request = grouped.request.clone();
+    for (position, compare) in request.txn.compare.iter_mut().enumerate() {
+        let Some(source) = grouped.sources.get(position) else { break };
+        let revision = match earlier.get(*source as usize) {
+            Some(GroupedResult::Executed(done)) if done.txn.succeeded => done.header.revision,
+            _ => return None,
+        };
+        let has_read_deletion = compare.target_union == Some(TargetUnion::ModRevision(0));
+        let expected = if has_read_deletion { 0 } else { revision };
+        compare.target_union = Some(TargetUnion::ModRevision(expected));
+    }
+    Some(request)
 }

@@ -1,9 +1,7 @@
-//! The steps of jobs in the model. It shares the rules of groups with the store, so the workloads
-//! check those.
+//! The steps of jobs in the model.
 
 use bytes::Bytes;
-use quorate_kv_api::jobs::groups::{JobChanges, label_of};
-use quorate_kv_api::jobs::labels::{JobLabel, without_turn};
+use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::{self, CLAIMS_VERSION, JobRequest, JobStep, decode_state, encode_state};
 use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
 
@@ -23,17 +21,14 @@ impl Model {
 
     fn claim_job(&mut self, request: &JobRequest, ttl_ms: u64) -> RangeResponse {
         let prefix = jobs::key(&request.folder, "ready/", b"");
-        let mut ready: Vec<KeyValue> = Vec::new();
-        for (start, end) in request.claimed_ranges() {
-            let further =
-                self.versions.span(&start, &end, self.revision).filter(|it| !ready.contains(it));
-            ready.append(&mut further.take(jobs::EXAMINED_MAX - ready.len()).cloned().collect());
-        }
+        let ready = self.jobs_to_examine(request);
         let mut count = 0;
         for state in &ready {
             self.record(&state.key, None);
-            let key =
-                |kind| jobs::key(&request.folder, kind, without_turn(&state.key[prefix.len()..]));
+            let name = &state.key[prefix.len()..];
+            let has_job_turn = name.len() == 2 * SEQUENCE_SIZE;
+            let id = if has_job_turn { &name[SEQUENCE_SIZE..] } else { name };
+            let key = |kind| jobs::key(&request.folder, kind, id);
             let Some(payload) = self.current(&key("job/")) else { continue };
             let (attempts, reason) = decode_state(&state.value);
             let reason = String::from_utf8_lossy(reason);
@@ -49,10 +44,26 @@ impl Model {
         RangeResponse { more: ready.len() == jobs::EXAMINED_MAX, count, ..RangeResponse::default() }
     }
 
+    /// Returns the states of the ready jobs, in the order in which the claim of a job tries them.
+    fn jobs_to_examine(&self, request: &JobRequest) -> Vec<KeyValue> {
+        let (start, end) = jobs::range(&request.folder, "ready/");
+        let postponed_start = jobs::postponed_key(&request.folder, b"");
+        let resumed = jobs::postponed_key(&request.folder, request.resumes_after.as_bytes());
+        let resumes = !request.resumes_after.is_empty();
+        let mut ready: Vec<&KeyValue> = self.versions.span(&start, &end, self.revision).collect();
+        ready.sort_by_key(|state| match state.key > postponed_start {
+            false if request.prefers_postponed => 3,
+            false => 0,
+            true if resumes && state.key > resumed => 1,
+            true => 2,
+        });
+        ready.into_iter().take(jobs::EXAMINED_MAX).cloned().collect()
+    }
+
     fn step_job(&mut self, request: &JobRequest) -> Option<()> {
         let key = |kind| jobs::key(&request.folder, kind, &request.id);
         let taken =
-            self.current(&key("taken/")).filter(|it| it.create_revision == request.token)?;
+            self.current(&key("taken/")).filter(|state| state.create_revision == request.token)?;
         let (attempts, reason) = decode_state(&taken.value);
         let reason = &*String::from_utf8_lossy(reason);
         let mut move_to = |kind, attempts, reason| {
@@ -78,8 +89,7 @@ impl Model {
             JobStep::Retry(ttl_ms) => {
                 move_to("later/", attempts, &request.reason);
                 self.start_timer(&key("later/"), *ttl_ms, true);
-                let label = self.label((&request.folder, &request.id));
-                self.timers.jobs.note_failure(&request.folder, &request.id, label);
+                self.note_failed_job(&request.folder, &request.id);
             }
             JobStep::Extend(ttl_ms) => self.start_timer(&taken.key, *ttl_ms, true),
             JobStep::Claim(_) => return None,
@@ -89,7 +99,9 @@ impl Model {
 
     fn bury(&mut self, request: &JobRequest, dead: &Bytes, state: Bytes) {
         self.put(&PutRequest::new(dead.clone(), state));
-        request.dead_ttl_ms.into_iter().for_each(|ttl_ms| self.start_timer(dead, ttl_ms, true));
+        if let Some(ttl_ms) = request.dead_ttl_ms {
+            self.start_timer(dead, ttl_ms, true);
+        }
     }
 
     pub(super) fn follow_expiry(&mut self, state: &KeyValue, is_postponed: bool) {
@@ -97,43 +109,14 @@ impl Model {
             self.put(&PutRequest::new(jobs::postponed_key(folder, id), state.value.clone()));
         } else if let Some((folder, id)) = jobs::split(&state.key, "dead/") {
             self.set(jobs::key(folder, "job/", id), None);
-        } else if let Some(ready) = jobs::ready_key(&state.key)
-            && let Some(job) = jobs::split(&ready, "ready/")
-            && let label = self.label(job)
-            && !self.timers.jobs.note_due(job, label, state.value.clone())
-            && self.current(&ready).is_none()
-        {
-            self.put(&PutRequest::new(ready, state.value.clone()));
+        } else if let Some((start, id)) = jobs::split(&state.key, "") {
+            // The names of the states that expire are equally long.
+            let folder = &start[..start.len().saturating_sub("taken/".len())];
+            let ready = jobs::key(folder, "ready/", id);
+            let has_job_group = self.note_due_job(folder, id, state.value.clone());
+            if !has_job_group && self.current(&ready).is_none() {
+                self.put(&PutRequest::new(ready, state.value.clone()));
+            }
         }
-    }
-
-    pub(super) fn note_job(&mut self, key: &[u8]) {
-        if let Some((folder, id)) = JobChanges::job_of(key).filter(|it| self.label(*it).is_some()) {
-            self.timers.jobs.note_job(folder, id);
-        }
-    }
-
-    pub(super) fn start_labelled_jobs(&mut self) {
-        let changes = &self.history[self.history.len() - self.changes as usize..];
-        for key in Vec::from_iter(changes.iter().map(|it| it.key.clone())) {
-            let Some((folder, id)) = jobs::split(&key, "label/") else { continue };
-            let is_delayed = self.current(&jobs::key(folder, "later/", id)).is_some();
-            let label = self.label((folder, id)).filter(|_| !is_delayed);
-            self.timers.jobs.note_due((folder, id), label, encode_state(0, ""));
-        }
-        self.settle_jobs(true);
-    }
-
-    pub(super) fn settle_jobs(&mut self, is_applied: bool) {
-        if is_applied {
-            let revision = self.present();
-            let Ok(writes) = std::mem::take(&mut self.timers.jobs).settle(self, revision);
-            self.follow_up(writes);
-        }
-        self.timers.jobs = JobChanges::default();
-    }
-
-    fn label(&self, job: (&[u8], &[u8])) -> Option<JobLabel> {
-        label_of(self, job).ok()?
     }
 }

@@ -55,20 +55,27 @@ impl Model {
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
             Command::Group(group)
-                if group.requests().flat_map(|it| &it.options).any(|it| it.unless_equal) =>
+                if group
+                    .requests()
+                    .flat_map(|request| &request.options)
+                    .any(|put| put.unless_equal) =>
             {
                 EXPIRY_SINCE
             }
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
-            Command::Extended(it) if it.options.iter().any(|it| it.unless_equal) => EXPIRY_SINCE,
-            Command::Extended(it)
-                if it.options.iter().any(|it| it.is_label || it.ends_with_compared)
-                    || it.indexes().iter().any(|it| it.layout.is_some())
-                    || it.details.iter().any(|it| !it.key_counts.is_empty()) =>
+            Command::Extended(request) if request.options.iter().any(|put| put.unless_equal) => {
+                EXPIRY_SINCE
+            }
+            Command::Extended(request)
+                if request.options.iter().any(|put| put.is_label || put.ends_with_compared)
+                    || request.indexes().iter().any(|index| index.layout.is_some())
+                    || request.details.iter().any(|details| !details.key_counts.is_empty()) =>
             {
                 OWNED_SINCE
             }
-            Command::Extended(it) if it.receipt.iter().any(|it| it.value.is_some()) => OWNED_SINCE,
+            Command::Extended(request) if request.receipt.iter().any(|key| key.value.is_some()) => {
+                OWNED_SINCE
+            }
             Command::Extended(_)
             | Command::Tick(_)
             | Command::Job(_)
@@ -153,14 +160,13 @@ impl Model {
                 return Err(KvError::NoSpace);
             }
         }
-        self.native.restored_size += room.map_or(0, |_| cost);
+        if room.is_some() {
+            self.native.restored_size += cost;
+        }
         restored.skipped = (count - wanted.len()) as i64;
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
         for (key, _, old) in wanted {
-            let mut jobs = std::mem::take(&mut self.timers.jobs);
-            let Ok(()) = jobs.note_restoring(self, &key, old.as_ref().map(|it| it.value.clone()));
-            self.timers.jobs = jobs;
             if let Some(old) = old {
                 self.put(&PutRequest::new(key.clone(), old.value.clone()).lease(old.lease));
                 if let Some(timer) = self.timer_of(&old) {
@@ -172,6 +178,7 @@ impl Model {
                 restored.deleted += 1;
             }
         }
+        self.note_restored_job_groups();
         restored.revision = self.present();
         Ok(restored)
     }
@@ -228,7 +235,9 @@ impl Model {
                     let stored = self.versions.span(&delete.key, &delete.range_end, self.revision);
                     writes.extend(stored.map(|kv| (kv.key.clone(), None)));
                     let span = delete.span();
-                    writes.iter_mut().filter(|it| span.contains(it.0)).for_each(|it| *it.1 = None);
+                    for (_, size) in writes.iter_mut().filter(|(key, _)| span.contains(key)) {
+                        *size = None;
+                    }
                 }
                 OpRequest::Txn(nested) => self.add_txn(nested, writes),
                 OpRequest::Range(_) => {}

@@ -1,5 +1,7 @@
 //! Tests of the model by itself, and against the production store.
 
+mod follow_ups;
+
 use std::sync::Arc;
 
 use quorate_kv_api::protocol::{Command, CommandResponse};

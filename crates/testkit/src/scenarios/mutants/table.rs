@@ -310,6 +310,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M488, M, "", "mvcc/src/keys/fronts.rs", Together),
     row(Mutant::M489, M, "", "mvcc/src/keys/absences.rs"),
     recipe(Mutant::M490, M, "", "mvcc/src/keys/index_states.rs", Platform),
+    recipe(Mutant::M491, M, "", "mvcc/src/apply/job_groups/admission.rs", Together),
+    recipe(Mutant::M492, M, "", "mvcc/src/keys/indexes/tracker.rs", Together),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.
