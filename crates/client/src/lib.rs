@@ -145,5 +145,7 @@ pub mod monitoring {
     pub use crate::client::status::{Consensus, Progress, Status};
     #[cfg(feature = "metrics")]
     pub use crate::metrics::bridge::MetricsBridge;
+    #[doc(hidden)]
+    pub use crate::metrics::metric::{Metric, MetricKind, MetricValue};
     pub use crate::metrics::{MetricSample, MetricSet};
 }

@@ -1,11 +1,14 @@
-//! Metrics as a page for Prometheus, and as samples for other registries.
-//!
-//! The samples are read from the page, so the two cannot differ.
+//! Metrics as one list, to which all sources add their samples. The page for Prometheus and the
+//! samples for other registries are both made from that list, so the two cannot differ.
 
 #[cfg(feature = "metrics")]
 pub(crate) mod bridge;
+pub(crate) mod metric;
+mod prometheus;
 
-use std::fmt::Write as _;
+use std::fmt::Display;
+
+use self::metric::{Metric, MetricKind, MetricValue};
 
 /// Metrics at one moment. `docs/metrics.md` lists them.
 ///
@@ -17,122 +20,129 @@ use std::fmt::Write as _;
 /// # }
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct MetricSet(String);
+pub struct MetricSet(Vec<Metric>);
 
 /// One value of a metric.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct MetricSample {
-    /// Its name. A histogram has counters whose names end with `_bucket`, `_sum` and `_count`.
+    /// The name of the metric. A histogram has counters whose names end with `_bucket`, `_sum`
+    /// and `_count`.
     pub name: String,
     /// The names and values of its labels.
     pub labels: Vec<(String, String)>,
     /// The value.
     pub value: f64,
-    /// Whether it only grows, until its member or client starts again. Otherwise it is a gauge.
+    /// Whether the value only grows, until its member or client starts again. Otherwise the metric
+    /// is a gauge.
     pub is_counter: bool,
-    /// What it measures.
+    /// What the metric measures.
     pub help: String,
 }
 
 impl MetricSet {
     /// Returns all values, for a registry of the application.
     pub fn samples(&self) -> impl Iterator<Item = MetricSample> + use<> {
-        let mut samples = Vec::new();
-        let mut help = "";
-        let mut is_counter = false;
-        for line in self.0.split('\n') {
-            if let Some(rest) = line.strip_prefix("# HELP ") {
-                help = rest.split_once(' ').unwrap_or_default().1;
-            } else if line.starts_with("# TYPE ") {
-                is_counter = !line.ends_with(" gauge");
-            } else if let Some((series, value)) = line.rsplit_once(' ')
-                && let Ok(value) = value.parse()
-            {
-                let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-                let labels = parse_labels(labels);
-                samples.push(MetricSample {
-                    name: name.into(),
-                    labels,
-                    value,
-                    is_counter,
-                    help: help.into(),
-                });
-            }
-        }
+        let samples: Vec<MetricSample> = self.0.iter().flat_map(Metric::to_samples).collect();
         samples.into_iter()
     }
 
     /// Renders the metrics in the text format of Prometheus, version 0.0.4.
     pub fn render_prometheus(&self) -> String {
-        self.0.clone()
+        let mut page = String::new();
+        prometheus::render(&self.0, &mut page).expect("a string grows");
+        page
     }
 
-    /// Appends rendered metrics. Not for applications.
+    /// Adds a metric that has no samples yet, and returns it. Not for applications.
     #[doc(hidden)]
-    #[must_use]
-    pub fn and(self, page: &str) -> Self {
-        Self(self.0 + page)
+    pub fn add(&mut self, kind: MetricKind, name: &str, help: &str) -> &mut Metric {
+        self.0.push(Metric::new(kind, name, help));
+        self.0.last_mut().expect("a metric was just added")
+    }
+
+    /// Adds a gauge without labels. Not for applications.
+    #[doc(hidden)]
+    pub fn add_gauge(&mut self, name: &str, help: &str, value: impl Into<MetricValue>) {
+        self.add(MetricKind::Gauge, name, help).add_sample(&[], value);
+    }
+
+    /// Adds a counter without labels. Not for applications.
+    #[doc(hidden)]
+    pub fn add_counter(&mut self, name: &str, help: &str, value: u64) {
+        self.add(MetricKind::Counter, name, help).add_sample(&[], value);
+    }
+
+    /// Adds a metric with one label. Not for applications.
+    #[doc(hidden)]
+    pub fn add_labelled(
+        &mut self,
+        kind: MetricKind,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl IntoIterator<Item = (impl Display, impl Into<MetricValue>)>,
+    ) {
+        let metric = self.add(kind, name, help);
+        for (label_value, value) in values {
+            metric.add_sample(&[(label, &label_value.to_string())], value);
+        }
     }
 
     /// Adds whether a process serves, and in which role. Not for applications.
     #[doc(hidden)]
     pub fn add_role(&mut self, role: Option<&str>, all: &[&str]) {
-        self.add(
-            "quorate_ready",
-            "whether requests are served",
-            [(String::new(), role.is_some().into())],
+        self.add_gauge("quorate_ready", "whether requests are served", role.is_some());
+        self.add_labelled(
+            MetricKind::Gauge,
+            "quorate_role",
+            "1 for the role in which they are served",
+            "role",
+            all.iter().map(|name| (name, role == Some(name))),
         );
-        let roles = all.iter().map(|it| (format!(r#"{{role="{it}"}}"#), (role == Some(it)).into()));
-        self.add("quorate_role", "1 for the role in which they are served", roles);
     }
-
-    /// Adds a metric whose samples have their labels in braces.
-    pub(crate) fn add(
-        &mut self,
-        name: &str,
-        help: &str,
-        samples: impl IntoIterator<Item = (String, u64)>,
-    ) {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}").expect("a string grows");
-        for (labels, value) in samples {
-            writeln!(self.0, "{name}{labels} {value}").expect("a string grows");
-        }
-    }
-}
-
-fn parse_labels(mut rest: &str) -> Vec<(String, String)> {
-    let mut labels = Vec::new();
-    while let Some((name, quoted)) = rest.split_once("=\"") {
-        let mut value = String::new();
-        let mut characters = quoted.chars();
-        while let Some(next) = characters.next().filter(|it| *it != '"') {
-            match next {
-                '\\' => value.extend(characters.next().map(|it| if it == 'n' { '\n' } else { it })),
-                _ => value.push(next),
-            }
-        }
-        labels.push((name.trim_start_matches(',').to_owned(), value));
-        rest = characters.as_str();
-    }
-    labels
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const HOSTILE: &str = "x=\"} 1\n\\";
+
+    fn example() -> MetricSet {
+        let mut set = MetricSet::default();
+        let counter = set.add(MetricKind::Counter, "a_total", "some help");
+        counter.add_sample(&[("b", HOSTILE), ("c", "")], u64::MAX);
+        set.add_gauge("d", "", -1_i64);
+        set.add(MetricKind::Histogram, "e", "times").add_histogram_part("_sum", &[], 0.25);
+        set.add(MetricKind::Gauge, "f", "no samples");
+        set
+    }
+
+    #[test]
+    fn page_escapes_labels_and_keeps_whole_numbers_exact() {
+        let expected = r#"# HELP a_total some help
+# TYPE a_total counter
+a_total{b="x=\"} 1\n\\",c=""} 18446744073709551615
+# TYPE d gauge
+d -1
+# HELP e times
+# TYPE e histogram
+e_sum 0.25
+# HELP f no samples
+# TYPE f gauge
+"#;
+        assert_eq!(example().render_prometheus(), expected);
+    }
+
     #[test]
     fn labels_of_users_stay_text() {
-        let mut set = MetricSet::default();
-        set.add("a_total", "some help", [(r#"{b="x=\"} 1\n\\",c=""}"#.to_owned(), 7)]);
-        set.add("d", "", [(String::new(), 0)]);
-        let [first, second] = &Vec::from_iter(set.samples())[..] else { panic!("{set:?}") };
-        let labels =
-            [("b", "x=\"} 1\n\\"), ("c", "")].map(|(name, value)| (name.into(), value.into()));
-        assert_eq!(first.labels, labels);
-        assert_eq!((&*first.name, &*first.help, first.value), ("a_total", "some help", 7.0));
-        assert!(first.is_counter && !second.is_counter && second.labels.is_empty());
+        let samples = Vec::from_iter(example().samples());
+        let [counter, gauge, sum] = &samples[..] else { panic!("{samples:?}") };
+        let labels = [("b", HOSTILE), ("c", "")].map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(counter.labels, labels);
+        assert_eq!((&*sum.name, &*sum.help, sum.value), ("e_sum", "times", 0.25));
+        assert!(counter.is_counter && sum.is_counter);
+        assert!(!gauge.is_counter && gauge.labels.is_empty());
     }
 }

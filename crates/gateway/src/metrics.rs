@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use http::HeaderMap;
-use quorate::monitoring::{Histogram, Page};
+use quorate::monitoring::{Histogram, MetricKind, MetricSet, add_durations};
 use tonic::Code;
 
 use crate::proto::DESCRIPTIONS;
@@ -29,7 +29,9 @@ pub(crate) struct GatewayMetrics {
 
 #[derive(Debug, Default)]
 struct MethodMetrics {
-    labels: String,
+    name: String,
+    service: String,
+    kind: &'static str,
     started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
     durations: Histogram,
@@ -61,10 +63,10 @@ impl GatewayMetrics {
                 };
                 let service = service.full_name();
                 let name = method.name();
-                let labels =
-                    format!("grpc_method={name:?},grpc_service={service:?},grpc_type={kind:?}");
                 let method = MethodMetrics {
-                    labels,
+                    name: name.to_owned(),
+                    service: service.to_owned(),
+                    kind,
                     is_stream: kind != "unary",
                     by_success: (name == "Range").then(Default::default),
                     ..MethodMetrics::default()
@@ -97,47 +99,66 @@ impl GatewayMetrics {
         Some(counts)
     }
 
-    pub(crate) fn render(&self, page: &mut Page) {
+    /// Adds the metrics of the gateway to a set.
+    pub(crate) fn add_to(&self, set: &mut MetricSet) {
         for (name, help, count) in [
             ("network_client_grpc_received_bytes_total", "bytes of requests", &self.received_bytes),
             ("network_client_grpc_sent_bytes_total", "bytes of responses", &self.sent_bytes),
             ("server_health_success", "successful health checks", &self.health_successes),
             ("server_health_failures", "failed health checks", &self.health_failures),
         ] {
-            page.count(&format!("etcd_{name}"), help, count.load(Relaxed));
+            set.add_counter(&format!("etcd_{name}"), help, count.load(Relaxed));
         }
+        self.add_methods(set);
+        self.add_versions(set);
+    }
+
+    fn add_methods(&self, set: &mut MetricSet) {
         let mut methods: Vec<&Arc<MethodMetrics>> = self.methods.values().collect();
-        methods.sort_by_key(|method| &method.labels);
-        page.head(STARTED, "counter", "calls that have started");
+        methods.sort_by_key(|method| method.labels());
+        let started = set.add(MetricKind::Counter, STARTED, "calls that have started");
         for method in &methods {
-            page.sample(STARTED, &method.labels, method.started.load(Relaxed));
+            started.add_sample(&method.labels(), method.started.load(Relaxed));
         }
-        page.head(HANDLED, "counter", "calls that have ended, by their status");
+        let handled =
+            set.add(MetricKind::Counter, HANDLED, "calls that have ended, by their status");
         for method in &methods {
             // A rate shows the first error only if its series was 0 before.
             let codes = if method.started.load(Relaxed) > 0 { &CODES[..] } else { &CODES[..1] };
             for (code, count) in codes.iter().zip(&method.handled) {
-                let labels = format!("grpc_code={code:?},{}", method.labels);
-                page.sample(HANDLED, &labels, count.load(Relaxed));
+                let mut labels = vec![("grpc_code", *code)];
+                labels.extend(method.labels());
+                handled.add_sample(&labels, count.load(Relaxed));
             }
         }
-        page.head(DURATIONS, "histogram", "duration of calls");
+        let durations = set.add(MetricKind::Histogram, DURATIONS, "duration of calls");
         for method in methods.iter().filter(|method| method.started.load(Relaxed) > 0) {
-            page.buckets(DURATIONS, &method.labels, &method.durations.read());
+            add_durations(durations, &method.labels(), &method.durations.read());
         }
-        page.head(RANGES, "histogram", "duration of the calls of Range");
+        let ranges = set.add(MetricKind::Histogram, RANGES, "duration of the calls of Range");
         for [failed, succeeded] in methods.iter().filter_map(|method| method.by_success.as_ref()) {
-            page.buckets(RANGES, r#"success="false""#, &failed.read());
-            page.buckets(RANGES, r#"success="true""#, &succeeded.read());
+            add_durations(ranges, &[("success", "false")], &failed.read());
+            add_durations(ranges, &[("success", "true")], &succeeded.read());
         }
-        page.head(REQUESTS, "counter", "calls by the API version of their client");
-        let named = self.versions.iter().filter_map(|(name, it)| Some((name.get()?.as_str(), it)));
+    }
+
+    fn add_versions(&self, set: &mut MetricSet) {
+        let help = "calls by the API version of their client";
+        let requests = set.add(MetricKind::Counter, REQUESTS, help);
+        let slots = self.versions.iter();
+        let named = slots.filter_map(|(name, counts)| Some((name.get()?.as_str(), counts)));
         for (version, counts) in named.chain([("unknown", &self.unknown_version)]) {
-            for (kind, count) in ["unary", "stream"].iter().zip(counts) {
-                let labels = format!("client_api_version={version:?},type={kind:?}");
-                page.sample(REQUESTS, &labels, count.load(Relaxed));
+            for (kind, count) in ["unary", "stream"].into_iter().zip(counts) {
+                let labels = [("client_api_version", version), ("type", kind)];
+                requests.add_sample(&labels, count.load(Relaxed));
             }
         }
+    }
+}
+
+impl MethodMetrics {
+    fn labels(&self) -> [(&str, &str); 3] {
+        [("grpc_method", &self.name), ("grpc_service", &self.service), ("grpc_type", self.kind)]
     }
 }
 

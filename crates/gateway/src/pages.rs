@@ -16,7 +16,7 @@ use http::request::Parts;
 use quorate::api::{AlarmMember, AlarmType};
 use quorate::gateway::GatewayHost;
 use quorate::members::Member;
-use quorate::monitoring::{Page, Problem};
+use quorate::monitoring::{MetricKind, Problem};
 use quorate::replicas::Readiness;
 use quorate::{Operator, Range};
 use quorate_kv_api::Api;
@@ -106,21 +106,29 @@ async fn metrics(
     if all.has_keys() && !may_see_prefixes(&host, &authenticator, &request).await {
         all.hide_keys();
     }
-    let mut page = Page(all.into_set().render_prometheus() + &process::metrics());
-    counters.render(&mut page);
+    let mut set = all.into_set();
+    process::add_metrics(&mut set);
+    counters.add_to(&mut set);
     for (name, label, version) in [
         ("etcd_server_version", "server_version", version::SERVER),
         ("etcd_cluster_version", "cluster_version", version::CLUSTER.trim_end_matches(".0")),
     ] {
-        page.labelled(name, "gauge", "version of etcd's API", label, [(version, 1)]);
+        set.add_labelled(
+            MetricKind::Gauge,
+            name,
+            "version of etcd's API",
+            label,
+            [(version, 1_u64)],
+        );
     }
     if let Some(member) = host.member()
         && let Ok(keys) =
             member.with_timeout(COUNT_TIMEOUT).range(Range::all().count_only().local()).await
     {
-        page.gauge("etcd_debugging_mvcc_keys_total", "number of keys", keys.count);
+        set.add_gauge("etcd_debugging_mvcc_keys_total", "number of keys", keys.count);
     }
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
+    let page = set.render_prometheus();
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response()
 }
 
 /// Returns whether a scrape gets the names and the usage of limited prefixes. They are keys, so
@@ -150,13 +158,13 @@ async fn health(
 ) -> Response {
     let query = query.unwrap_or_default();
     let is_local = values(&query, "serializable").any(|value| value == "true");
-    let of_replica = host.unreadiness().map(|it| format!("REPLICA {it}"));
+    let of_replica = host.unreadiness().map(|cause| format!("REPLICA {cause}"));
     let reason = match host.member() {
         Some(member) => {
             unhealthy(&member, &query, is_local).await.err().or(of_replica.filter(|_| !is_local))
         }
         None if of_replica.is_some() => of_replica,
-        None => remote_alarms(&host).await.and_then(|it| check_alarms(&it, &query)).err(),
+        None => remote_alarms(&host).await.and_then(|alarms| check_alarms(&alarms, &query)).err(),
     };
     let (status, is_well, counter) = match reason {
         None => (StatusCode::OK, "true", &counters.health_successes),
@@ -198,7 +206,7 @@ fn check_alarms(alarms: &[AlarmMember], query: &str) -> Result<(), String> {
 }
 
 fn check_corruption(alarms: &[AlarmMember]) -> Result<(), String> {
-    match alarms.iter().any(|it| it.alarm == i32::from(AlarmType::Corrupt)) {
+    match alarms.iter().any(|raised| raised.alarm == i32::from(AlarmType::Corrupt)) {
         true => Err("alarm activated: CORRUPT".to_owned()),
         false => Ok(()),
     }
@@ -208,13 +216,13 @@ fn check_corruption(alarms: &[AlarmMember]) -> Result<(), String> {
 async fn remote_alarms(host: &GatewayHost) -> Result<Vec<AlarmMember>, String> {
     let figures = host.figures().await;
     figures
-        .map(|it| it.alarms)
+        .map(|response| response.alarms)
         .map_err(|error| format!("no member of cluster version 7 or later responds: {error}"))
 }
 
 async fn livez(State(host): State<GatewayHost>, RawQuery(query): RawQuery) -> Response {
     // A restart would only begin the repair again.
-    if host.member().is_some_and(|it| awaited_snapshot(&it).is_some()) {
+    if host.member().is_some_and(|member| awaited_snapshot(&member).is_some()) {
         return "ok\n".into_response();
     }
     report(&host, &LIVEZ, &query.unwrap_or_default()).await
@@ -279,8 +287,8 @@ async fn report(host: &GatewayHost, checks: &[&str], query: &str) -> Response {
 /// A replica that waits is alive, because a restart would not help it.
 async fn check(host: &GatewayHost, name: &str) -> Result<(), String> {
     match (host.unreadiness(), host.member()) {
-        (Some(it), _) if name == LINEARIZABLE_READ || it == Readiness::Stopped => {
-            Err(format!("the replica is {it}"))
+        (Some(state), _) if name == LINEARIZABLE_READ || state == Readiness::Stopped => {
+            Err(format!("the replica is {state}"))
         }
         (_, Some(member)) => check_member(&member, name).await,
         (None, None) if name == DATA_CORRUPTION => check_corruption(&remote_alarms(host).await?),
@@ -321,9 +329,10 @@ fn alarms(operator: &Operator) -> Vec<AlarmMember> {
 /// Returns why the member serves nothing until it has a snapshot, if that is so.
 fn awaited_snapshot(operator: &Operator) -> Option<String> {
     let problems = operator.problems();
-    let is_repair = |it: &&Problem| matches!(it, Problem::Damage(cause) if cause.is_retryable());
+    let is_repair =
+        |problem: &&Problem| matches!(problem, Problem::Damage(cause) if cause.is_retryable());
     let damage = problems.iter().find(is_repair)?;
-    let room = problems.iter().find(|it| matches!(it, Problem::NoRoomForSnapshot));
+    let room = problems.iter().find(|problem| matches!(problem, Problem::NoRoomForSnapshot));
     Some(room.unwrap_or(damage).to_string())
 }
 

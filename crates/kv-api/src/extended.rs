@@ -197,7 +197,10 @@ impl Addition {
     /// [`KvError::NotANumber`], [`KvError::Overflow`], [`KvError::OutOfBounds`].
     pub fn apply(&self, key: &[u8], stored: Option<&[u8]>) -> Result<i64, KvError> {
         let Self { delta, min, max } = *self;
-        let value = stored.map_or(Some(0), parse_number);
+        let value = match stored {
+            Some(stored) => parse_number(stored),
+            None => Some(0),
+        };
         let value = value.ok_or_else(|| KvError::NotANumber { key: key.to_vec() })?;
         let sum = value.checked_add(delta);
         let sum = sum.ok_or_else(|| KvError::Overflow { key: key.to_vec(), value, delta })?;
@@ -215,7 +218,9 @@ impl PutOptions {
     }
 
     fn check(&self, put: &PutRequest) -> Result<(), KvError> {
-        self.ttl_ms.map_or(Ok(()), check_ttl)?;
+        if let Some(ttl_ms) = self.ttl_ms {
+            check_ttl(ttl_ms)?;
+        }
         // Permissions are checked before a next key is known, so it must not be read.
         let is_valid = match self.is_next {
             true => self.addition.is_none() && !put.prev_kv && put.lease == 0,
@@ -260,7 +265,10 @@ impl ExtendedRequest {
 
     /// Returns the indexes that the client knows.
     pub fn indexes(&self) -> &[KeptIndex] {
-        self.details.as_ref().map_or(&[], |details| &details.indexes)
+        match &self.details {
+            Some(details) => &details.indexes,
+            None => &[],
+        }
     }
 
     fn check_size(&self, limits: &Limits) -> Result<(), KvError> {
@@ -322,7 +330,10 @@ impl ExtendedRequest {
         }
         result?;
         self.indexes().iter().try_for_each(KeptIndex::check)?;
-        self.receipt.as_ref().map_or(Ok(()), |receipt| check_ttl(receipt.ttl_ms))
+        match &self.receipt {
+            Some(receipt) => check_ttl(receipt.ttl_ms),
+            None => Ok(()),
+        }
     }
 }
 
@@ -349,7 +360,7 @@ impl CommandRequest for ExtendedRequest {
             Some(receipt) if receipt.only_repeats => 0,
             Some(receipt) => {
                 let put = PutRequest::new(receipt.key.clone(), receipt.digest.clone());
-                let value_size = receipt.value.as_ref().map_or(0, Bytes::len);
+                let value_size = receipt.value.as_deref().unwrap_or_default().len();
                 self.txn.space_cost() + put.space_cost() + value_size as u64
             }
         }
@@ -357,7 +368,9 @@ impl CommandRequest for ExtendedRequest {
 
     fn visit_keys(&mut self, visit: &mut KeyVisitor<'_>) {
         self.txn.visit_keys(visit);
-        self.details.iter_mut().flat_map(|it| &mut it.indexes).for_each(|it| it.visit_keys(visit));
+        for index in self.details.iter_mut().flat_map(|details| &mut details.indexes) {
+            index.visit_keys(visit);
+        }
         if let Some(receipt) = &mut self.receipt {
             visit(&mut receipt.key, None);
         }
@@ -368,10 +381,10 @@ impl CommandRequest for ExtendedRequest {
             return EXPIRY_COMPARED_VERSION;
         }
         let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
-        let labels = self.options.iter().any(|it| it.is_label).then_some(jobs::CLAIMS_VERSION);
-        let is_new = self.options.iter().any(|it| it.ends_with_compared)
-            || self.indexes().iter().any(|it| it.layout.is_some())
-            || self.details.iter().any(|it| !it.key_counts.is_empty());
+        let labels = self.options.iter().any(|put| put.is_label).then_some(jobs::CLAIMS_VERSION);
+        let is_new = self.options.iter().any(|put| put.ends_with_compared)
+            || self.indexes().iter().any(|index| index.layout.is_some())
+            || self.details.iter().any(|details| !details.key_counts.is_empty());
         has_value
             .then_some(OWNED_RESULTS_VERSION)
             .max(labels)

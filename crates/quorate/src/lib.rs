@@ -210,6 +210,8 @@ pub mod monitoring {
     pub use quorate_client::monitoring::{
         Consensus, Known, MetricSample, MetricSet, Progress, Status,
     };
+    #[doc(hidden)]
+    pub use quorate_client::monitoring::{Metric, MetricKind};
     pub use quorate_mvcc::{StoreHash, StoreMetrics, V2Counts};
     pub use quorate_raft_node::core::{
         Counters, HealthReport, MemberReport, MemberResources, Role,
@@ -229,7 +231,7 @@ pub mod monitoring {
     pub use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile};
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
-    pub use crate::member::monitoring::metrics::page::Page;
+    pub use crate::member::monitoring::metrics::histograms::add_durations;
     pub use crate::member::monitoring::problems::Problem;
     #[doc(hidden)]
     pub use quorate_supervisor::internal::{ReplicaOutlook, RolePlan};

@@ -8,6 +8,7 @@ use quorate_kv_api::protocol::{Query, Response};
 use crate::client::Client;
 use crate::client::error::Error;
 use crate::metrics::MetricSet;
+use crate::metrics::metric::MetricKind;
 
 /// The ended requests, by the indexes of [`KINDS`] and [`OUTCOMES`].
 #[derive(Default)]
@@ -36,14 +37,14 @@ impl RequestCounts {
     }
 
     pub(crate) fn add_to(&self, set: &mut MetricSet) {
-        let labels =
-            KINDS.map(|kind| OUTCOMES.map(|it| format!(r#"{{kind="{kind}",outcome="{it}"}}"#)));
-        let counts = self.0.as_flattened().iter().map(|it| it.load(Ordering::Relaxed));
-        set.add(
-            "quorate_client_requests_total",
-            "ended requests",
-            labels.into_iter().flatten().zip(counts),
-        );
+        let metric =
+            set.add(MetricKind::Counter, "quorate_client_requests_total", "ended requests");
+        for (kind, counts) in KINDS.into_iter().zip(&self.0) {
+            for (outcome, count) in OUTCOMES.into_iter().zip(counts) {
+                let labels = [("kind", kind), ("outcome", outcome)];
+                metric.add_sample(&labels, count.load(Ordering::Relaxed));
+            }
+        }
     }
 }
 
@@ -59,7 +60,9 @@ impl Client {
     /// # }
     /// ```
     pub fn client_metrics(&self) -> MetricSet {
-        self.request_metrics().and(&self.work_report().render_prometheus())
+        let mut set = self.request_metrics();
+        self.work_report().add_to(&mut set);
+        set
     }
 
     /// Returns the same without the runners. Not for applications.
@@ -67,12 +70,13 @@ impl Client {
     pub fn request_metrics(&self) -> MetricSet {
         let ClientCounts { conflicts, of_backend } = self.local.part();
         let mut set = MetricSet::default();
-        of_backend.get().into_iter().for_each(|add| add(&mut set));
-        let conflicts = [(String::new(), conflicts.load(Ordering::Relaxed))];
-        set.add(
+        if let Some(add) = of_backend.get() {
+            add(&mut set);
+        }
+        set.add_counter(
             "quorate_client_conflicts_total",
             "commits of `transact` that had to be repeated",
-            conflicts,
+            conflicts.load(Ordering::Relaxed),
         );
         set
     }

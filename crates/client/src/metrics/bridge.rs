@@ -35,8 +35,8 @@ impl MetricsBridge {
         for MetricSample { name, labels, value, is_counter, help } in samples {
             let series = (name, labels);
             let (name, labels) = &series;
-            let before = former.remove(&series).map(|it| it.0);
-            let growth = value - before.filter(|it| *it <= value).unwrap_or(0.0);
+            let before = former.remove(&series).map(|(value, _)| value);
+            let growth = value - before.filter(|before| *before <= value).unwrap_or(0.0);
             if is_counter && !name.ends_with("_sum") && !name.ends_with("_seconds_total") {
                 describe_counter!(name.clone(), help);
                 counter!(name.clone(), labels).increment(growth as u64);
@@ -95,8 +95,9 @@ mod tests {
         let mut bridge = MetricsBridge::default();
         let found = [Some(5), Some(7), Some(2), None, Some(3)].map(|value| {
             let mut set = MetricSet::default();
-            for name in ["a_total", "b"] {
-                set.add(name, "", value.map(|it| (String::new(), it)));
+            if let Some(value) = value {
+                set.add_counter("a_total", "", value);
+                set.add_gauge("b", "", value);
             }
             metrics::with_local_recorder(&recorder, || bridge.update(set.samples()));
             (recorder.counter.load(Relaxed), f64::from_bits(recorder.gauge.load(Relaxed)))

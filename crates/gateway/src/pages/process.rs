@@ -1,15 +1,16 @@
 //! Prometheus' standard metrics of the process, read from Linux's `/proc`. Empty on other systems.
 
-use std::fmt::Write as _;
 use std::fs;
 
 use quorate::descriptors;
+use quorate::monitoring::MetricKind::{Counter, Gauge};
+use quorate::monitoring::MetricSet;
 
-/// Returns the metrics in the text format of Prometheus.
-pub(crate) fn metrics() -> String {
+/// Adds the metrics of the process to a set.
+pub(crate) fn add_metrics(set: &mut MetricSet) {
     // The real process would differ between two runs of a seed.
     if quorate_types::threads::is_simulated() {
-        return String::new();
+        return;
     }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
@@ -19,22 +20,19 @@ pub(crate) fn metrics() -> String {
     let open_files = descriptors::used().map(|count| count as f64);
     let booted = number_after(&system, "btime");
     let started = ticks(&stat, STARTED).zip(booted).map(|(started, booted)| started + booted);
-    let worked = ticks(&stat, IN_PROGRAM).zip(ticks(&stat, IN_SYSTEM)).map(|(it, os)| it + os);
-    let mut page = String::new();
+    let worked = ticks(&stat, IN_PROGRAM).zip(ticks(&stat, IN_SYSTEM)).map(|(own, os)| own + os);
     for (name, kind, value) in [
-        ("resident_memory_bytes", "gauge", size("VmRSS:")),
-        ("virtual_memory_bytes", "gauge", size("VmSize:")),
-        ("open_fds", "gauge", open_files),
-        ("max_fds", "gauge", number_after(&limits, "Max open files")),
-        ("cpu_seconds_total", "counter", worked),
-        ("start_time_seconds", "gauge", started),
+        ("resident_memory_bytes", Gauge, size("VmRSS:")),
+        ("virtual_memory_bytes", Gauge, size("VmSize:")),
+        ("open_fds", Gauge, open_files),
+        ("max_fds", Gauge, number_after(&limits, "Max open files")),
+        ("cpu_seconds_total", Counter, worked),
+        ("start_time_seconds", Gauge, started),
     ] {
         if let Some(value) = value {
-            // Writing to a string cannot fail.
-            let _ = writeln!(page, "# TYPE process_{name} {kind}\nprocess_{name} {value}");
+            set.add(kind, &format!("process_{name}"), "").add_sample(&[], value);
         }
     }
-    page
 }
 
 /// Returns the first number of the line that starts with `name`.

@@ -1,11 +1,12 @@
 //! The record of a member's repairs, from which its log, its metrics and its problems report them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use quorate_client::monitoring::{MetricKind, MetricSet};
 use quorate_storage::Repair;
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
@@ -16,7 +17,6 @@ use crate::data::{HeldData, last_backup};
 use crate::member::Member;
 use crate::member::maintenance::scrubber::ScrubProgress;
 use crate::member::monitoring::metrics::Metrics;
-use crate::member::monitoring::metrics::page::Page;
 use crate::member::monitoring::problems::Problem;
 
 /// The repairs since a member was opened. A handle: clones share one record.
@@ -66,7 +66,7 @@ impl RepairLog {
         let damage = repair.damage.clone();
         defer(Level::WARN, move || warn!(%file, %damage, "state is damaged"));
         let begun = &mut self.0.lock().begun;
-        if begun.len() < KEPT_MAX && begun.iter().all(|it| it.path != repair.path) {
+        if begun.len() < KEPT_MAX && begun.iter().all(|other| other.path != repair.path) {
             begun.push(repair);
         }
     }
@@ -131,7 +131,7 @@ impl NotedBackup {
     pub(crate) fn look(&mut self, repairs: &RepairLog, index: &HeldData) {
         let newest = repairs.last_backup();
         if newest != self.0
-            && let Some(Err(error)) = newest.as_ref().map(|it| last_backup::save(index, it))
+            && let Some(Err(error)) = newest.as_ref().map(|backup| last_backup::save(index, backup))
         {
             defer(Level::WARN, move || warn!(%error, "cannot record the backup"));
         }
@@ -153,36 +153,41 @@ impl Member {
 }
 
 /// Adds the metrics of damage, repairs and scrubbing.
-pub(crate) fn render(metrics: &Metrics, text: &mut Page) {
-    text.count("quorate_scrubs_total", "complete readings of all files", metrics.scrubs_count);
-    text.count("quorate_scrubbed_bytes_total", "bytes verified by them", metrics.scrubbed_size);
+pub(crate) fn add_metrics(metrics: &Metrics, set: &mut MetricSet) {
+    set.add_counter("quorate_scrubs_total", "complete readings of all files", metrics.scrubs_count);
+    set.add_counter(
+        "quorate_scrubbed_bytes_total",
+        "bytes verified by them",
+        metrics.scrubbed_size,
+    );
     if let Some(age) = metrics.scrub_age {
-        text.gauge("quorate_scrub_age_seconds", "time since the last of them", age.as_secs());
+        set.add_gauge("quorate_scrub_age_seconds", "time since the last of them", age.as_secs());
     }
     if let Some(age) = metrics.archive_age {
-        text.gauge("quorate_archive_age_seconds", "time since the newest backup", age.as_secs());
+        set.add_gauge("quorate_archive_age_seconds", "time since the newest backup", age.as_secs());
     }
-    let name = "quorate_damaged_file";
-    text.head(name, "gauge", "the file whose damage in the state is not repaired yet");
-    if let Some(damage) = &metrics.status.damage {
-        text.sample(name, &file_label(damaged_file(damage).unwrap_or(Path::new("state"))), 1);
+    let damaged = metrics.status.damage.iter().map(|damage| {
+        let file = damaged_file(damage).unwrap_or(Path::new("state"));
+        (file.to_string_lossy(), 1_u64)
+    });
+    let help = "the file whose damage in the state is not repaired yet";
+    set.add_labelled(MetricKind::Gauge, "quorate_damaged_file", help, "file", damaged);
+    let lacks_room = metrics.lacks_room_for_snapshot;
+    set.add_gauge(
+        "quorate_no_room_for_snapshot",
+        "1 if a needed snapshot does not fit",
+        lacks_room,
+    );
+    set.add_counter("quorate_repairs_total", "repairs of damaged files", metrics.repairs_count);
+    let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+    for repair in &metrics.repairs {
+        *counts.entry((repair.path.to_string_lossy(), repair.remedy.name())).or_default() += 1;
     }
-    let lacks_room = u64::from(metrics.lacks_room_for_snapshot);
-    text.gauge("quorate_no_room_for_snapshot", "1 if a needed snapshot does not fit", lacks_room);
-    text.count("quorate_repairs_total", "repairs of damaged files", metrics.repairs_count);
-    let name = "quorate_repaired_file";
-    text.head(name, "gauge", "files of the latest repairs, with the number of their repairs");
-    let labels = |it: &Repair| format!("{},remedy=\"{}\"", file_label(&it.path), it.remedy.name());
-    let mut all: Vec<String> = metrics.repairs.iter().map(labels).collect();
-    all.sort();
-    for same in all.chunk_by(|one, other| one == other) {
-        text.sample(name, &same[0], same.len());
+    let help = "files of the latest repairs, with the number of their repairs";
+    let repaired = set.add(MetricKind::Gauge, "quorate_repaired_file", help);
+    for ((file, remedy), count) in counts {
+        repaired.add_sample(&[("file", &file), ("remedy", remedy)], count);
     }
-}
-
-fn file_label(file: &Path) -> String {
-    let file = file.to_string_lossy();
-    format!("file=\"{}\"", file.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 /// Limits memory and the labels of the metric. A disk with more repairs is failing.

@@ -99,7 +99,7 @@ impl Replica {
                             let mut change = watch(&member).other_than(known.clone());
                             let either = poll_fn(|context| match change.poll_result(context) {
                                 Poll::Pending => pause.poll_result(context).map_ok(|()| None),
-                                ended => ended.map(|it| Ok(Some(it))),
+                                ended => ended.map(|found| Ok(Some(found))),
                             });
                             let Some(found) = either.await? else { continue };
                             found
@@ -116,7 +116,7 @@ impl Replica {
     }
 }
 
-/// The metrics of a member or of a replica, before they are rendered. Not for applications.
+/// The metrics of a member or of a replica, by their sources. Not for applications.
 #[derive(Debug)]
 pub struct ProcessMetrics {
     member: Option<Metrics>,
@@ -136,20 +136,25 @@ impl ProcessMetrics {
 
     /// Returns whether some labels name keys.
     pub fn has_keys(&self) -> bool {
-        self.member.iter().any(|it| !it.prefixes.is_empty())
-            || !self.runners.render_prometheus().is_empty()
+        self.member.iter().any(|member| !member.prefixes.is_empty()) || !self.runners.is_empty()
     }
 
-    /// Removes those metrics.
+    /// Removes the metrics whose labels name keys.
     pub fn hide_keys(&mut self) {
-        self.member.iter_mut().for_each(|it| it.prefixes.clear());
+        if let Some(member) = &mut self.member {
+            member.prefixes.clear();
+        }
         self.runners = WorkReport::default();
     }
 
-    /// Renders them.
+    /// Returns all metrics as one list.
     pub fn into_set(self) -> MetricSet {
-        let of_member = self.member.map(|it| it.render_prometheus()).unwrap_or_default();
-        self.own.and(&of_member).and(&self.runners.render_prometheus())
+        let mut set = self.own;
+        if let Some(member) = &self.member {
+            member.add_to(&mut set);
+        }
+        self.runners.add_to(&mut set);
+        set
     }
 }
 

@@ -1,62 +1,83 @@
-//! The metrics of runners in the text format of Prometheus.
-
-use std::fmt::Write as _;
+//! The metrics of runners.
 
 use super::{WorkReport, WorkState};
+use crate::metrics::MetricSet;
+use crate::metrics::metric::MetricKind::{self, Counter, Gauge};
+use crate::metrics::metric::MetricValue;
 
-/// The further labels of each sample, and its value.
-type WorkSamples = Vec<(String, f64)>;
+/// The samples of one runner: a further label if they have one, and the value.
+type WorkSamples = Vec<(Option<(&'static str, &'static str)>, MetricValue)>;
 
 impl WorkReport {
     /// Renders the metrics in the text format of Prometheus, version 0.0.4. The text of a member
     /// contains them already.
     pub fn render_prometheus(&self) -> String {
-        let parts = [
-            self.metric("work_attempts_total", "ended attempts of this process", |it| {
-                labelled("outcome", OUTCOMES.into_iter().zip(it.outcomes))
-            }),
-            self.metric("work_seconds_total", "time of those attempts", |it| {
-                plain(it.time.as_secs_f64())
-            }),
-            self.metric("work_running", "running handlers", |it| plain(it.running as f64)),
-            self.metric(
-                "work_problems",
-                "present problems",
-                |it| plain(it.faults().count() as f64),
-            ),
-            self.metric("jobs", "jobs in the queue", |it| {
-                labelled("state", it.depth.into_iter().flat_map(|it| it.0))
-            }),
-            self.metric("jobs_oldest_seconds", "wait of the oldest ready or blocked job", |it| {
-                it.depth.map_or(Vec::new(), |(_, age)| plain(age.as_secs_f64()))
-            }),
-        ];
-        parts.concat()
+        let mut set = MetricSet::default();
+        self.add_to(&mut set);
+        set.render_prometheus()
     }
 
-    fn metric(&self, metric: &str, help: &str, samples: fn(&WorkState) -> WorkSamples) -> String {
-        let mut lines = String::new();
-        for ((kind, name), state) in &self.0 {
-            let name = name.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
-            for (labels, value) in samples(state) {
-                let labels = format!(r#"kind="{kind}",name="{name}"{labels}"#);
-                writeln!(lines, "quorate_{metric}{{{labels}}} {value}").expect("a string grows");
+    /// Returns whether the report has no runner, and so no metrics. Not for applications.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds the metrics of all runners to a set. Not for applications.
+    #[doc(hidden)]
+    pub fn add_to(&self, set: &mut MetricSet) {
+        let mut add = |kind, name, help, samples_of: fn(&WorkState) -> WorkSamples| {
+            self.add_metric(set, kind, name, help, samples_of);
+        };
+        add(Counter, "quorate_work_attempts_total", "ended attempts of this process", |state| {
+            labelled("outcome", OUTCOMES.into_iter().zip(state.outcomes))
+        });
+        add(Counter, "quorate_work_seconds_total", "time of those attempts", |state| {
+            plain(state.time.as_secs_f64())
+        });
+        add(Gauge, "quorate_work_running", "running handlers", |state| plain(state.running));
+        add(Gauge, "quorate_work_problems", "present problems", |state| {
+            plain(state.faults().count())
+        });
+        add(Gauge, "quorate_jobs", "jobs in the queue", |state| {
+            labelled("state", state.depth.into_iter().flat_map(|(counts, _)| counts))
+        });
+        let help = "wait of the oldest ready or blocked job";
+        add(Gauge, "quorate_jobs_oldest_seconds", help, |state| match state.depth {
+            Some((_, age)) => plain(age.as_secs_f64()),
+            None => Vec::new(),
+        });
+    }
+
+    /// Adds a metric with the samples of all runners, unless no runner has a sample.
+    fn add_metric(
+        &self,
+        set: &mut MetricSet,
+        kind: MetricKind,
+        name: &str,
+        help: &str,
+        samples_of: fn(&WorkState) -> WorkSamples,
+    ) {
+        if self.0.values().all(|state| samples_of(state).is_empty()) {
+            return;
+        }
+        let metric = set.add(kind, name, help);
+        for ((recipe, recipe_name), state) in &self.0 {
+            for (further_label, value) in samples_of(state) {
+                let mut labels = vec![("kind", *recipe), ("name", recipe_name.as_str())];
+                labels.extend(further_label);
+                metric.add_sample(&labels, value);
             }
         }
-        if lines.is_empty() {
-            return lines;
-        }
-        let kind = if metric.ends_with("_total") { "counter" } else { "gauge" };
-        format!("# HELP quorate_{metric} {help}\n# TYPE quorate_{metric} {kind}\n{lines}")
     }
 }
 
-fn plain(value: f64) -> WorkSamples {
-    vec![(String::new(), value)]
+fn plain(value: impl Into<MetricValue>) -> WorkSamples {
+    vec![(None, value.into())]
 }
 
-fn labelled(label: &str, counts: impl Iterator<Item = (&'static str, u64)>) -> WorkSamples {
-    counts.map(|(name, count)| (format!(r#",{label}="{name}""#), count as f64)).collect()
+fn labelled(label: &'static str, counts: impl Iterator<Item = (&'static str, u64)>) -> WorkSamples {
+    counts.map(|(name, count)| (Some((label, name)), count.into())).collect()
 }
 
 /// In the order of `AttemptOutcome`.

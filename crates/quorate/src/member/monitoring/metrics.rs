@@ -1,9 +1,9 @@
 //! Metrics of a member.
 
 mod connections;
-pub(crate) mod page;
+pub(crate) mod histograms;
 mod prefixes;
-mod prometheus;
+mod samples;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -86,13 +86,15 @@ impl Metrics {
     /// Returns the bytes of memory by the name of their part. Not for applications.
     #[doc(hidden)]
     pub fn memory_parts(&self) -> [(&'static str, u64); 6] {
-        let of_store =
-            |part: fn(StoreMetrics) -> ByteSize| self.store.map_or(0, |it| part(it).bytes());
+        let of_store = |part: fn(StoreMetrics) -> ByteSize| match self.store {
+            Some(store) => part(store).bytes(),
+            None => 0,
+        };
         [
-            ("engine", of_store(|it| it.memory)),
+            ("engine", of_store(|store| store.memory)),
             ("log", self.work.log_memory.bytes()),
-            ("keys", of_store(|it| it.headers_memory)),
-            ("events", of_store(|it| it.events_memory)),
+            ("keys", of_store(|store| store.headers_memory)),
+            ("events", of_store(|store| store.events_memory)),
             // Both count the large writes from the network that consensus has.
             ("requests", self.requests_size.max(self.work.callers_size.bytes())),
             ("responses", self.responses_size),

@@ -218,7 +218,10 @@ impl Model {
 fn sum(addition: Addition, key: &[u8], old: Option<&KeyValue>) -> Result<i64, KvError> {
     let Addition { delta, min, max } = addition;
     let key = key.to_vec();
-    let text = old.map_or("0".into(), |old| String::from_utf8_lossy(old.value.trim_ascii()));
+    let text = match old {
+        Some(old) => String::from_utf8_lossy(old.value.trim_ascii()),
+        None => "0".into(),
+    };
     let Ok(value) = text.parse::<i64>() else { return Err(KvError::NotANumber { key }) };
     match (i64::try_from(i128::from(value) + i128::from(delta)), min, max) {
         (Err(_), ..) => Err(KvError::Overflow { key, value, delta }),

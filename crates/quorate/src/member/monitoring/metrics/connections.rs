@@ -1,38 +1,38 @@
-//! Prometheus metrics of the connections to other members.
+//! The metrics of the connections to other members.
 
 use std::time::SystemTime;
 
+use quorate_client::monitoring::{MetricKind, MetricSet};
 use quorate_transport::tcp::TcpStats;
 
 use super::Metrics;
-use super::page::Page;
 
 impl Metrics {
-    pub(super) fn connections(&self, text: &mut Page) {
+    pub(super) fn add_connections(&self, set: &mut MetricSet) {
         let Some(stats) = &self.connections else { return };
-        text.count(
+        set.add_counter(
             "quorate_connections_failed_total",
             "failed or rejected connection attempts to peers",
             stats.connections_failed,
         );
-        text.count(
+        set.add_counter(
             "quorate_connections_lost_total",
             "lost connections to peers",
             stats.connections_lost,
         );
-        text.count(
+        set.add_counter(
             "quorate_connections_malformed_total",
             "connections closed because of malformed data",
             stats.malformed,
         );
-        text.labelled(
+        set.add_labelled(
+            MetricKind::Counter,
             "quorate_callers_refused_total",
-            "counter",
             "rejected incoming connections, except for TLS errors",
             "Cause",
             callers_refused(stats),
         );
-        tls(stats, text);
+        add_tls(stats, set);
     }
 }
 
@@ -47,7 +47,7 @@ fn callers_refused(stats: &TcpStats) -> [(&'static str, u64); 6] {
     ]
 }
 
-fn tls(stats: &TcpStats, text: &mut Page) {
+fn add_tls(stats: &TcpStats, set: &mut MetricSet) {
     for (name, help, faults) in [
         ("quorate_tls_refused_total", "TLS connections rejected by this member", &stats.untrusted),
         (
@@ -57,16 +57,16 @@ fn tls(stats: &TcpStats, text: &mut Page) {
         ),
     ] {
         let faults = faults.iter().map(|(fault, count)| (format!("{fault:?}"), *count));
-        text.labelled(name, "counter", help, "Cause", faults);
+        set.add_labelled(MetricKind::Counter, name, help, "Cause", faults);
     }
-    text.count(
+    set.add_counter(
         "quorate_tls_files_refused_total",
         "changes of TLS files that were rejected as invalid",
         stats.tls_files_refused,
     );
     let since_epoch = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok();
     if let Some(expiry) = stats.certificate_expiry.and_then(since_epoch) {
-        text.gauge(
+        set.add_gauge(
             "quorate_tls_certificate_expiry_timestamp_seconds",
             "first expiry of the member's certificates, in seconds since 1970",
             expiry.as_secs(),

@@ -1,16 +1,21 @@
-//! The usage of limited prefixes for Prometheus.
+//! The metrics of the usage of limited prefixes.
 
+use quorate_client::monitoring::{MetricKind, MetricSet};
 use quorate_kv_api::Usage;
 
-use super::page::Page;
-
 /// Adds one sample of each metric for each prefix; that of a limit only if it is set.
-pub(super) fn render(all: &[Usage], text: &mut Page) {
+pub(super) fn add_usage(all: &[Usage], set: &mut MetricSet) {
     let mut add = |name: &str, help: &str, value: fn(&Usage) -> Option<u64>| {
         let samples = all.iter().filter_map(|usage| Some((label(&usage.prefix), value(usage)?)));
         let mut samples = samples.peekable();
         if samples.peek().is_some() {
-            text.labelled(&format!("quorate_prefix_{name}"), "gauge", help, "prefix", samples);
+            set.add_labelled(
+                MetricKind::Gauge,
+                &format!("quorate_prefix_{name}"),
+                help,
+                "prefix",
+                samples,
+            );
         }
     };
     add("keys", "keys with the prefix", |usage| Some(usage.keys));
