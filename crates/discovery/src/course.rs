@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use parking_lot::Mutex;
+use quorate_types::Backoff;
 use tracing::{info, warn};
 
 use crate::error::DiscoveryError;
@@ -51,8 +52,8 @@ impl SearchState {
 pub(crate) struct SearchRun {
     shared: Arc<SearchState>,
     deadline: Option<Instant>,
-    /// The number of failed attempts since the last success.
-    failures: u32,
+    /// Begins again after each success.
+    backoff: Backoff,
 }
 
 impl SearchRun {
@@ -60,12 +61,12 @@ impl SearchRun {
         *shared.progress.lock() = Progress::default();
         // A timeout that overflows the clock means no deadline.
         let deadline = within.and_then(|within| Instant::now().checked_add(within));
-        Self { shared, deadline, failures: 0 }
+        Self { shared, deadline, backoff: Backoff::new(PAUSE_FIRST, PAUSE_MAX) }
     }
 
     /// Records how many members were found.
     pub(crate) fn found(&mut self, found: usize, size: usize) {
-        self.failures = 0;
+        self.backoff.reset();
         let mut progress = self.shared.progress.lock();
         if (progress.found, progress.size) != (found, size) {
             info!(found, size, "found members of the new cluster");
@@ -99,8 +100,7 @@ impl SearchRun {
     /// Waits before the next attempt, longer after each failure: 2, 4, 8 up to 256 seconds, as etcd
     /// does.
     pub(crate) fn back_off(&mut self, trouble: String) -> Result<(), DiscoveryError> {
-        self.failures = (self.failures + 1).min(BACK_OFF_EXPONENT_MAX);
-        let pause = Duration::from_secs(1 << self.failures);
+        let pause = self.backoff.next_pause();
         warn!(trouble, ?pause, "discovery request failed, retrying");
         self.shared.progress.lock().trouble = Some(trouble);
         let left = self.deadline.map(|at| at.saturating_duration_since(Instant::now()));
@@ -120,5 +120,5 @@ impl SearchRun {
     }
 }
 
-/// The longest backoff is two to the power of this, in seconds.
-const BACK_OFF_EXPONENT_MAX: u32 = 8;
+const PAUSE_FIRST: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(256);

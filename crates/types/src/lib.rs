@@ -10,6 +10,7 @@ compile_error!(
      connect to members that run elsewhere, or build in WSL"
 );
 
+mod backoff;
 #[doc(hidden)]
 pub mod addresses;
 #[doc(hidden)]
@@ -43,6 +44,8 @@ pub mod time_slice;
 #[doc(hidden)]
 pub mod wakers;
 
+#[doc(hidden)]
+pub use backoff::Backoff;
 pub use command::CommandId;
 #[doc(hidden)]
 pub use compat::positional;

@@ -179,7 +179,11 @@ const LAYERS: [Layer; 21] = [
         package: "quorate-transport",
         may_import: &["quorate-types", "quorate-pki", "quorate-streams"],
     },
-    Layer { folder: "discovery", package: "quorate-discovery", may_import: &["quorate-pki"] },
+    Layer {
+        folder: "discovery",
+        package: "quorate-discovery",
+        may_import: &["quorate-types", "quorate-pki"],
+    },
     Layer { folder: "archive", package: "quorate-archive", may_import: &["quorate-streams"] },
     Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },
     Layer { folder: "kv-api", package: "quorate-kv-api", may_import: &["quorate-types"] },

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 
 pub use self::view::CachedView;
 use crate::client::Client;
@@ -137,8 +137,9 @@ impl<T: Send + Sync + 'static> Cached<T> {
         LazyRequest::new(views.client.runtime(), async move {
             let client = &views.client;
             let deadline = client.now() + client.timeout();
-            let mut pause = DEMAND_PAUSE_FIRST;
+            let mut backoff = Backoff::new(DEMAND_PAUSE_FIRST, Duration::MAX);
             loop {
+                let pause = backoff.next_pause();
                 let reached = views.until(|view| view.revision >= revision);
                 match before(client, deadline.min(client.now() + pause), reached).await? {
                     Some(result) => return result,
@@ -146,7 +147,6 @@ impl<T: Send + Sync + 'static> Cached<T> {
                     // The revision may be that of another key.
                     None => demand.raise(client),
                 }
-                pause *= 2;
             }
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{Instant, SplitMix64};
+use quorate_types::{Backoff, Instant, SplitMix64};
 
 use super::LinkFailure;
 use crate::client::error::Error;
@@ -73,9 +73,11 @@ impl AddressBook {
 
     /// Notes a failure, and lets the address rest for longer with each one.
     pub(super) fn failed(&mut self, address: &str, failure: LinkFailure, now: Instant) {
-        let Some(failures) = self.entries.get(address).map(|it| it.failures) else { return };
+        let Some(failures) = self.entries.get(address).map(|record| record.failures) else {
+            return;
+        };
         let pause = match failure {
-            LinkFailure::Broken(_) => (PAUSE_MIN * (1 << failures.min(8))).min(PAUSE_MAX),
+            LinkFailure::Broken(_) => Backoff::new(PAUSE_MIN, PAUSE_MAX).pause_at(failures),
             LinkFailure::Refused(_) => PAUSE_AFTER_REFUSAL,
         };
         let not_before = now + pause / 2 + self.spread(pause / 2);

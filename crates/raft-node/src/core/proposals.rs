@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{CommandId, Instant, LoggedCommand, MemberId, SequenceMap};
+use quorate_types::{Backoff, CommandId, Instant, LoggedCommand, MemberId, SequenceMap};
 
 use self::batching::QueuedCommands;
 use self::deadlines::Deadlines;
@@ -222,11 +222,12 @@ impl<T> Proposals<T> {
     /// slow cluster. Commands known to be in the leader's log are not lost.
     pub(super) fn take_lost_back(&mut self, now: Instant, timeout: Duration) {
         let are_few = self.pending.len() <= CHEAP_COUNT_MAX;
+        let backoff = Backoff::new(timeout, timeout.saturating_mul(RESEND_FACTOR_MAX));
         self.queue_again(|pending| {
             let is_cheap = are_few && pending.payload.len() <= CHEAP_SIZE_MAX;
-            let doublings_max = if is_cheap { 0 } else { RESEND_DOUBLINGS_MAX };
-            let doublings = pending.sent_count.saturating_sub(1).min(doublings_max);
-            let overdue = pending.sent.is_some_and(|sent| now >= sent + timeout * (1 << doublings));
+            let doublings = if is_cheap { 0 } else { pending.sent_count.saturating_sub(1) };
+            let wait = backoff.pause_at(doublings);
+            let overdue = pending.sent.is_some_and(|sent| now >= sent + wait);
             overdue && !pending.logged
         });
     }
@@ -330,7 +331,7 @@ impl<T> Proposals<T> {
 
 /// A command without a response is sent again after one election timeout, then after two, four, and
 /// from then on eight.
-const RESEND_DOUBLINGS_MAX: u32 = 3;
+const RESEND_FACTOR_MAX: u32 = 8;
 
 /// So many commands of so many bytes each are no load worth a longer wait.
 const CHEAP_COUNT_MAX: usize = 64;

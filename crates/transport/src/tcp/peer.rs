@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_types::{MemberId, SplitMix64};
+use quorate_types::{Backoff, MemberId, SplitMix64};
 use tracing::{Level, info};
 
 use super::config::{PEER_COUNT_MAX, TcpConfig};
@@ -154,13 +154,14 @@ impl Peer {
 
     /// Runs the writer thread.
     fn run(self: &Arc<Self>, shared: &Arc<Endpoint>) {
-        let mut backoff = Backoff::new(&shared.config);
+        let tuning = &shared.config.tuning;
+        let mut backoff = Backoff::new(tuning.backoff_min, tuning.backoff_max);
         while self.mailbox.wait(None) == WakeReason::Filled {
             let begun = Instant::now();
             let opened = shared.open(self, StreamKind::Message);
             let stood = opened.is_ok();
             if opened.as_ref().is_err_and(is_absence) {
-                backoff.keep_short();
+                backoff.shorten_to(tuning.backoff_min * 2);
             }
             match opened {
                 Ok(connection) => self.serve(shared, connection),
@@ -168,14 +169,11 @@ impl Peer {
             }
             // A connection that lasted shows that the peer is healthy, so the next attempt is made
             // at once.
-            if stood
-                && begun.elapsed()
-                    > shared.config.tuning.backoff_max + shared.config.tuning.connect_timeout
-            {
+            if stood && begun.elapsed() > tuning.backoff_max + tuning.connect_timeout {
                 backoff.reset();
                 continue;
             }
-            let pause = backoff.next(&mut shared.random.lock());
+            let pause = with_jitter(backoff.next_pause(), &mut shared.random.lock());
             if self.mailbox.wait_closed(Instant::now() + pause) == WakeReason::Closed {
                 return;
             }
@@ -326,38 +324,11 @@ impl Link {
     }
 }
 
-/// Exponential backoff between connections, with jitter so that members do not reconnect in step.
-struct Backoff {
-    min: Duration,
-    max: Duration,
-    pause: Duration,
-}
-
-impl Backoff {
-    fn new(config: &TcpConfig) -> Self {
-        Self {
-            min: config.tuning.backoff_min,
-            max: config.tuning.backoff_max,
-            pause: config.tuning.backoff_min,
-        }
-    }
-
-    fn reset(&mut self) {
-        self.pause = self.min;
-    }
-
-    fn keep_short(&mut self) {
-        self.pause = self.pause.min(self.min * 2);
-    }
-
-    /// Returns a random pause between half and all of the current one, and doubles it for the next
-    /// call.
-    fn next(&mut self, random: &mut SplitMix64) -> Duration {
-        let half = self.pause / 2;
-        self.pause = (self.pause * 2).min(self.max);
-        let nanos = u64::try_from(half.as_nanos()).expect("pauses are at most 5 minutes");
-        half + Duration::from_nanos(random.below(nanos + 1))
-    }
+/// Returns a random time between half and all of `pause`, so that members do not reconnect in step.
+fn with_jitter(pause: Duration, random: &mut SplitMix64) -> Duration {
+    let half = pause / 2;
+    let nanos = u64::try_from(half.as_nanos()).expect("pauses are at most 5 minutes");
+    half + Duration::from_nanos(random.below(nanos + 1))
 }
 
 /// How many addresses of one peer are tried: those that the cluster knows, and as many that were
@@ -390,18 +361,11 @@ mod tests {
     }
 
     #[test]
-    fn backoff_doubles_up_to_its_maximum() {
-        let mut config = TcpConfig::unprotected();
-        config.tuning.backoff_min = Duration::from_millis(10);
-        config.tuning.backoff_max = Duration::from_millis(50);
-        let mut backoff = Backoff::new(&config);
+    fn jitter_keeps_between_half_and_all_of_a_pause() {
         let mut random = SplitMix64::new(3);
-        for expected in [10, 20, 40, 50, 50] {
-            let pause = backoff.next(&mut random);
-            let most = Duration::from_millis(expected);
+        for most in [10, 20, 40, 50, 50].map(Duration::from_millis) {
+            let pause = with_jitter(most, &mut random);
             assert!(pause >= most / 2 && pause <= most, "{pause:?} of {most:?}");
         }
-        backoff.reset();
-        assert!(backoff.next(&mut random) <= config.tuning.backoff_min);
     }
 }

@@ -18,6 +18,7 @@ use quorate_kv_api::delivery::{
 };
 use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
 use quorate_kv_api::{Event, KvError};
+use quorate_types::Backoff;
 
 use self::consumer::{Consumer, EventHandler};
 pub use self::records::{FailedChange, Lag};
@@ -68,8 +69,7 @@ pub struct Delivery {
     folder: String,
     prefix: Bytes,
     attempts_max: u32,
-    first_pause: Duration,
-    pause_max: Duration,
+    backoff: Backoff,
     held_revisions_max: u64,
     session_seconds: i64,
     timeout: Option<Duration>,
@@ -84,8 +84,7 @@ impl Delivery {
             folder: format!("{}/", name.into()),
             prefix: prefix.into(),
             attempts_max: 20,
-            first_pause: Duration::from_millis(100),
-            pause_max: Duration::from_secs(30),
+            backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
             held_revisions_max: 1_000_000,
             session_seconds: 10,
             timeout: None,
@@ -106,7 +105,7 @@ impl Delivery {
     /// 30 s. With zero, calls follow each other at once.
     #[must_use]
     pub fn backoff(self, first: Duration, max: Duration) -> Self {
-        Self { first_pause: first, pause_max: max, ..self }
+        Self { backoff: Backoff::new(first, max), ..self }
     }
 
     /// Sets how many revisions of the store the delivery may fall behind before a compaction may

@@ -18,6 +18,7 @@ use quorate_kv_api::TxnResponse;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::BLOCKED;
 use quorate_kv_api::jobs::{self, DEAD, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN};
+use quorate_types::Backoff;
 
 use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
@@ -65,7 +66,7 @@ struct JobQueue {
     pool: Arc<WorkerPool>,
     visibility_timeout: Duration,
     attempts_max: u32,
-    backoff: (Duration, Duration),
+    backoff: Backoff,
     decode_timeout: Duration,
     keep_dead: Option<Duration>,
 }
@@ -130,7 +131,7 @@ impl<T> Jobs<T> {
     /// to a quarter is added at random. Default 1 s and 10 minutes; with zero there is no wait.
     #[must_use]
     pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
-        self.queue.backoff = (first, max);
+        self.queue.backoff = Backoff::new(first, max);
         self
     }
 
@@ -219,7 +220,7 @@ impl JobQueue {
             folder,
             visibility_timeout: Duration::from_secs(30),
             attempts_max: 10,
-            backoff: (Duration::from_secs(1), Duration::from_secs(600)),
+            backoff: Backoff::new(Duration::from_secs(1), Duration::from_secs(600)),
             decode_timeout: Duration::from_secs(3_600),
             keep_dead: None,
         }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Instant, MemberId};
+use quorate_types::{Backoff, Instant, MemberId};
 
 use super::{Core, SINCE, TIMEOUTS_PER_PEER};
 use crate::machine::RepairOrder;
@@ -79,10 +79,11 @@ impl<T, R> Core<T, R> {
     fn snapshot_wait_max(&self) -> Duration {
         let peers = self.membership_shown.members().len().saturating_sub(1).max(1);
         let turns = u32::try_from(peers).unwrap_or(u32::MAX).saturating_mul(TIMEOUTS_PER_PEER);
-        let factor = 1 << self.repairs.stranding.count.min(DOUBLINGS_MAX);
-        self.tuning.election_timeout.saturating_mul(turns.saturating_mul(factor))
+        let first = self.tuning.election_timeout.saturating_mul(turns);
+        let backoff = Backoff::new(first, first.saturating_mul(WAIT_FACTOR_MAX));
+        backoff.pause_at(self.repairs.stranding.count)
     }
 }
 
 /// With default timeouts and three members, the longest wait is a minute and a half.
-const DOUBLINGS_MAX: u32 = 4;
+const WAIT_FACTOR_MAX: u32 = 16;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_types::{Instant, LogPosition, MemberId, SnapshotPart};
+use quorate_types::{Backoff, Instant, LogPosition, MemberId, SnapshotPart};
 
 use crate::core::outputs::OfferReply;
 use crate::wire::{ViewName, ViewPart};
@@ -41,8 +41,10 @@ impl SnapshotBackoff {
     /// Begins a pause that fits the cost of the attempt. The first failure may have made room, and
     /// gets none.
     pub(super) fn fail(&mut self, now: Instant, pause_min: Duration) {
-        let factor = (1 << self.failures.min(DOUBLINGS_MAX)) - 1;
-        self.until = now + ((now - self.attempt.0).max(pause_min) * factor).min(PAUSE_MAX);
+        let cost = (now - self.attempt.0).max(pause_min);
+        // The attempt and its pause together double.
+        let period = Backoff::new(cost, cost * PERIOD_FACTOR_MAX).pause_at(self.failures);
+        self.until = now + (period - cost).min(PAUSE_MAX);
         self.failures += 1;
     }
 
@@ -184,7 +186,7 @@ impl SnapshotParts {
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// A pause takes at most 31 times as long as the attempt before it.
-const DOUBLINGS_MAX: u32 = 5;
+const PERIOD_FACTOR_MAX: u32 = 32;
 
 /// The room varies by less without any cause.
 const GROWTH_MIN: u64 = 1 << 20;

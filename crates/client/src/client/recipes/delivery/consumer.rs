@@ -133,7 +133,7 @@ impl Consumer {
         if turn.stored_since() >= STORE_INTERVAL {
             turn.store_progress().await?;
         }
-        let mut pause = delivery.first_pause;
+        let mut backoff = delivery.backoff;
         let mut attempts = 0_u32;
         loop {
             turn.check()?;
@@ -150,9 +150,8 @@ impl Consumer {
             self.entry.count(AttemptOutcome::Failed);
             turn.store_progress().await?;
             let pause_min = if is_last { RETRY_INTERVAL } else { Duration::ZERO };
-            turn.wait(delivery.client.after(pause.min(delivery.pause_max).max(pause_min))).await?;
+            turn.wait(delivery.client.after(backoff.next_pause().max(pause_min))).await?;
             turn.check_cluster().await?;
-            pause = pause.saturating_mul(2);
         }
         self.entry.count(AttemptOutcome::Done);
         turn.position = after;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, READY};
 use quorate_kv_api::{KeyValue, OpResponse, TxnResponse};
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 use tracing::warn;
 
 use super::ending::{JobClaim, JobEnding};
@@ -280,7 +280,7 @@ impl JobQueue {
     }
 
     async fn look_for_job(&self, decoder: &dyn JobDecoder) -> Result<ClaimPermit, Error> {
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         let mut yielding: Option<(i64, Instant)> = None;
         loop {
             if let Some(permit) = ClaimPermit::take(&self.pool) {
@@ -294,13 +294,13 @@ impl JobQueue {
                 found = self.client.range(ready).await?;
             }
             let revision = found.header.revision;
-            let Some(first) = found.kvs.first().map(|it| it.mod_revision) else {
+            let Some(first) = found.kvs.first().map(|state| state.mod_revision) else {
                 self.next_job(revision).await?;
                 continue;
             };
             // A worker of another version may be able to decode them, so it goes first.
             let now = self.client.now();
-            yielding.take_if(|it| it.0 != first);
+            yielding.take_if(|(yielded, _)| *yielded != first);
             let (_, until) = *yielding.get_or_insert((first, now + SPREAD_MAX + PAUSE_MAX));
             if now < until && !found.more && self.are_undecodable(&found.kvs, decoder).await? {
                 TimeLimit::new(&self.client, Some(until - now))
@@ -308,8 +308,7 @@ impl JobQueue {
                     .await?;
             } else if !self.pool.note_ready(found.kvs.len(), before) {
                 // The claims in flight may get these jobs, or may have got others.
-                self.client.after(pause).await?;
-                pause = PAUSE_MAX.min(pause * 2);
+                self.client.after(backoff.next_pause()).await?;
             }
         }
     }

@@ -86,9 +86,7 @@ impl JobClaim {
         if self.attempt >= self.queue.attempts_max {
             return JobEnding::bury(reason);
         }
-        let (first, max) = self.queue.backoff;
-        let factor = 2_u32.saturating_pow(self.attempt.saturating_sub(1));
-        let wait_ms = whole_millis(first.saturating_mul(factor).min(max));
+        let wait_ms = whole_millis(self.queue.backoff.pause_at(self.attempt.saturating_sub(1)));
         let spread_ms = self.queue.client.random() % (wait_ms / 4 + 1);
         let delay = delay.unwrap_or(Duration::from_millis(wait_ms.saturating_add(spread_ms)));
         JobEnding::Retry(delay.max(Duration::from_millis(1)), shortened(reason))

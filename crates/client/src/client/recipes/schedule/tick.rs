@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{Compare, TxnResponse};
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 use tracing::{Span, info_span};
 
 use super::Schedule;
@@ -140,8 +140,8 @@ impl TickPlan {
     pub(super) fn counted(&self) -> RunRecord {
         let Schedule { client, cadence, claim_timeout, .. } = &self.schedule;
         let first_ms = whole_millis(*claim_timeout).min(cadence.gap_ms(self.time_ms));
-        let wait_ms =
-            first_ms.saturating_mul(2_u64.saturating_pow(self.before.attempts)).min(BACKOFF_MS_MAX);
+        let backoff = Backoff::new(Duration::from_millis(first_ms), BACKOFF_MAX);
+        let wait_ms = whole_millis(backoff.pause_at(self.before.attempts));
         let mut record = self.before.clone();
         record.tick_ms = self.time_ms;
         record.claimed_ms = self.claimed.0;
@@ -205,4 +205,4 @@ impl std::fmt::Debug for Tick {
     }
 }
 
-const BACKOFF_MS_MAX: u64 = 3_600_000;
+const BACKOFF_MAX: Duration = Duration::from_secs(3_600);

@@ -11,7 +11,7 @@ use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, T
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{KvError, TxnRequest};
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 
 use super::request::PreparedTxn;
 use crate::client::error::Error;
@@ -53,7 +53,7 @@ pub(super) async fn send_in_turn(
     let needs_ms = (NEEDS_MIN + took * 3).as_millis().min(TURN_MS_MAX.into()) as u32;
     let mut turn = Turn { waiter, needs_ms, overtakes: false };
     let mut since = None;
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, NEEDS_MIN);
     loop {
         let sent = client.now();
         let (verdicts, wait) = send(client, group, turn).await;
@@ -67,14 +67,14 @@ pub(super) async fn send_in_turn(
         let (_, begun) = *since.insert(moved.unwrap_or((wait.ahead, client.now())));
         let end = begun + Duration::from_millis(wait.wait_ms.into());
         // A waiter may leave without changing the key, so this asks again from time to time.
-        let per_waiter = pause + *round_trip * 2;
+        let per_waiter = backoff.peek() + *round_trip * 2;
         let limit = (per_waiter * wait.ahead).min(end.saturating_since(client.now()));
         let done = pin!(others_done(client, &wait, *revision, per_waiter));
         match TimeLimit::new(client, Some(limit)).wait(client, done).await {
             Ok(Some(revision)) => {
                 return vec![conflict(&wait.key, revision, true); group.len()];
             }
-            Ok(None) => pause = NEEDS_MIN.min(pause * 2),
+            Ok(None) => backoff.grow(),
             Err(error) => return vec![CommitVerdict::Failed(error); group.len()],
         }
         turn.overtakes = client.now() >= end;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::KeyValue;
+use quorate_types::Backoff;
 
 use super::state::{IndexState, unless_denied};
 use super::view::{PinnedView, rest_of};
@@ -118,7 +119,7 @@ impl OpenIndex {
         timeout: Duration,
     ) -> Result<(PinnedView, IndexState, IndexCoverage), Error> {
         let until = self.client.now() + timeout;
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         loop {
             let (view, state) = self.state(0).await?;
             let coverage = self.coverage(&view, &state).await?;
@@ -130,15 +131,15 @@ impl OpenIndex {
                 // This fails, and names the missing permission.
                 view.list(Range::prefix(self.keys.states.clone()), 1).await?;
             }
+            let pause = backoff.next_pause();
             if self.client.now() + pause >= until {
-                let reason = match state.cursor.filter(|it| !it.is_tidying) {
+                let reason = match state.cursor.filter(|cursor| !cursor.is_tidying) {
                     Some(cursor) => format!("it is being built, and has {} values", cursor.count),
                     None => "it has not caught up with writers that lack it".to_owned(),
                 };
                 return Err(self.not_ready(self.obstacle().unwrap_or(reason)));
             }
             self.client.after(pause).await?;
-            pause = PAUSE_MAX.min(pause * 2);
         }
     }
 
