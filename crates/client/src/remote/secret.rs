@@ -182,3 +182,21 @@ impl ClientCertVerifier for KnownKeys {
 const ED25519_KEY_HEAD: &[u8] = &[
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients and members of different versions must derive the same key. The value is from
+    /// OpenSSL.
+    #[test]
+    fn the_key_of_a_secret_never_changes() {
+        let key = derive(b"0123456789abcdef0123456789abcdef").unwrap();
+        let public: String = key.cert[0].iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(
+            public,
+            "302a300506032b6570032100\
+             ba45f95ffc8d7a583aed28516c2edaef078264d83eeaf86c237881c228bfd388"
+        );
+    }
+}

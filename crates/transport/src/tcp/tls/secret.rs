@@ -204,3 +204,26 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
 /// The largest tolerated difference between the clocks of two members. Members need the correct
 /// time for nothing else.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(7 * 86_400);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Members of different versions must derive the same keys. The values are from OpenSSL.
+    #[test]
+    fn what_a_secret_yields_never_changes() {
+        let secret = SharedSecret::new("0123456789abcdef0123456789abcdef");
+        assert_eq!(
+            hex(secret.authority_key().unwrap().public_key_raw()),
+            "32455208074fc0754a3bfd963256b48f9b9e9c6218ce7c5e16c314618f7a6a05"
+        );
+        assert_eq!(
+            hex(&secret.for_replicas()),
+            "19d55984e4eb5833a610ffac501719041f460bfa885d390613eaaaa4d18c8426"
+        );
+    }
+}
