@@ -4,7 +4,11 @@
 pub(crate) mod pem;
 mod reload;
 mod secret;
+#[cfg(feature = "secret-keys")]
+mod secret_key;
 
 pub use self::pem::{PemTexts, TlsFileError};
 pub use self::reload::ReloadedTls;
 pub use self::secret::{NEWLINE_HINT, check_secret, ends_with_newline, weakness};
+#[cfg(feature = "secret-keys")]
+pub use self::secret_key::{KeyPurpose, derive_key};

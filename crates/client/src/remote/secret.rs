@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ring::hkdf::{HKDF_SHA256, Salt};
+use quorate_streams::tls::{KeyPurpose, derive_key};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
 use rustls::crypto::{
@@ -25,7 +25,7 @@ use rustls::{
 ///
 /// If the secret is too short, or there is no suitable crypto provider.
 pub fn server_config(secrets: &[Vec<u8>]) -> Result<ServerConfig, Error> {
-    let (key, verifier) = derive_all(secrets)?;
+    let (key, verifier) = own_key_and_verifier(secrets)?;
     Ok(ServerConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
@@ -33,7 +33,7 @@ pub fn server_config(secrets: &[Vec<u8>]) -> Result<ServerConfig, Error> {
 }
 
 pub(super) fn client_config(secrets: &[Vec<u8>]) -> Result<ClientConfig, Error> {
-    let (key, verifier) = derive_all(secrets)?;
+    let (key, verifier) = own_key_and_verifier(secrets)?;
     let mut config = ClientConfig::builder_with_provider(provider()?)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -47,30 +47,25 @@ pub(super) fn client_config(secrets: &[Vec<u8>]) -> Result<ClientConfig, Error> 
 /// most of the time of a handshake, and all clients of a member reconnect together.
 pub(super) fn provider() -> Result<Arc<CryptoProvider>, Error> {
     let mut provider = quorate_streams::crypto_provider()?;
-    Arc::make_mut(&mut provider).kx_groups.sort_by_key(|it| it.name() == NamedGroup::secp384r1);
+    Arc::make_mut(&mut provider)
+        .kx_groups
+        .sort_by_key(|group| group.name() == NamedGroup::secp384r1);
     Ok(provider)
 }
 
-fn derive_all(secrets: &[Vec<u8>]) -> Result<(Arc<CertifiedKey>, Arc<KnownKeys>), Error> {
-    let keys = secrets.iter().map(|secret| derive(secret)).collect::<Result<Vec<_>, _>>()?;
+fn own_key_and_verifier(secrets: &[Vec<u8>]) -> Result<(Arc<CertifiedKey>, Arc<KnownKeys>), Error> {
+    let keys = secrets.iter().map(|secret| certified_key(secret)).collect::<Result<Vec<_>, _>>()?;
     let public = keys.iter().flat_map(|key| key.cert.clone()).collect();
     let algorithms = provider()?.signature_verification_algorithms;
     let own = keys.into_iter().next().ok_or(Error::NoCertificatesPresented)?;
     Ok((Arc::new(own), Arc::new(KnownKeys { public, algorithms })))
 }
 
-fn derive(secret: &[u8]) -> Result<CertifiedKey, Error> {
-    let invalid = |(found, expected)| Error::General(format!("found {found}, expected {expected}"));
-    quorate_streams::tls::check_secret(secret).map_err(invalid)?;
-    let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
-    Salt::new(HKDF_SHA256, b"quorate")
-        .extract(secret)
-        .expand(&[b"key of clients, version 1"], HKDF_SHA256)
-        .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
-        .expect("HKDF yields 32 bytes");
+fn certified_key(secret: &[u8]) -> Result<CertifiedKey, Error> {
+    let key = derive_key(secret, KeyPurpose::Clients).map_err(Error::General)?;
     let provider = provider()?;
     let unsupported = || Error::General("a secret needs a crypto provider with Ed25519".into());
-    let key = provider.key_provider.load_private_key(PrivateKeyDer::Pkcs8(key.into()));
+    let key = provider.key_provider.load_private_key(PrivateKeyDer::Pkcs8(key));
     let key = key.map_err(|_| unsupported())?;
     let public = key.public_key().ok_or_else(unsupported)?.to_vec();
     Ok(CertifiedKey::new(vec![public.into()], key))
@@ -88,7 +83,7 @@ type Signed = Result<HandshakeSignatureValid, Error>;
 impl KnownKeys {
     fn check(&self, key: &[u8]) -> Result<(), Error> {
         let other = CertificateError::ApplicationVerificationFailure;
-        if self.public.iter().any(|it| it[..] == *key) { Ok(()) } else { Err(other.into()) }
+        if self.public.iter().any(|known| known[..] == *key) { Ok(()) } else { Err(other.into()) }
     }
 
     fn verify(&self, message: &[u8], key: &[u8], signature: &DigitallySignedStruct) -> Signed {
@@ -178,11 +173,6 @@ impl ClientCertVerifier for KnownKeys {
     }
 }
 
-/// What precedes the seed in PKCS #8.
-const ED25519_KEY_HEAD: &[u8] = &[
-    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
-];
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,7 +181,7 @@ mod tests {
     /// OpenSSL.
     #[test]
     fn the_key_of_a_secret_never_changes() {
-        let key = derive(b"0123456789abcdef0123456789abcdef").unwrap();
+        let key = certified_key(b"0123456789abcdef0123456789abcdef").unwrap();
         let public: String = key.cert[0].iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
             public,

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use quorate_streams::tls::{NEWLINE_HINT, check_secret, ends_with_newline, weakness};
+use quorate_streams::tls::{KeyPurpose, NEWLINE_HINT, derive_key, ends_with_newline, weakness};
 use quorate_types::{ClusterId, MemberId};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer,
     KeyPair, KeyUsagePurpose, PKCS_ED25519, SanType, date_time_ymd,
 };
-use ring::hkdf::{HKDF_SHA256, Salt};
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::PrivateKeyDer;
 use tracing::warn;
 
 use super::credentials::{Credentials, PemParts};
@@ -72,16 +71,9 @@ impl SharedSecret {
 
     /// Returns the key of the authority that all members share.
     fn authority_key(&self) -> Result<KeyPair, String> {
-        check_secret(&self.0.own)
-            .map_err(|(found, expected)| format!("found {found}, expected {expected}"))?;
-        let mut key = [ED25519_KEY_HEAD, &[0; 32]].concat();
-        Salt::new(HKDF_SHA256, b"quorate")
-            .extract(&self.0.own)
-            .expand(&[b"authority of members, version 1"], HKDF_SHA256)
-            .and_then(|material| material.fill(&mut key[ED25519_KEY_HEAD.len()..]))
-            .map_err(|_| "cannot derive a key from it".to_owned())?;
-        let key = PrivatePkcs8KeyDer::from(key);
-        KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519).map_err(|e| e.to_string())
+        let key = derive_key(&self.0.own, KeyPurpose::MemberAuthority)?;
+        KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519)
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -143,7 +135,7 @@ fn issue(
     let credentials = secret
         .authority_key()
         .and_then(|key| {
-            let accepted = secret.accepted().map(|it| it.authority_key()).transpose()?;
+            let accepted = secret.accepted().map(|further| further.authority_key()).transpose()?;
             certify(key, accepted, member, at).map_err(|error| error.to_string())
         })
         .and_then(|parts| Credentials::new(parts, Vec::new()))
@@ -192,11 +184,6 @@ fn certify(
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     Ok(PemParts { trust: quorate_pki::Trust::new(authorities)?, chain, key, as_client: None })
 }
-
-/// The bytes before the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
-const ED25519_KEY_HEAD: &[u8] = &[
-    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
-];
 
 /// How long a certificate is used. A stolen one expires soon, and does not contain the secret.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
