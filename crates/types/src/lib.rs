@@ -41,6 +41,7 @@ mod throttle;
 mod time;
 #[doc(hidden)]
 pub mod time_slice;
+mod wait_queue;
 #[doc(hidden)]
 pub mod wakers;
 
@@ -61,3 +62,5 @@ pub use snapshot::SnapshotPart;
 pub use task::Task;
 pub use throttle::Throttle;
 pub use time::Instant;
+#[doc(hidden)]
+pub use wait_queue::{WaitQueue, WaitTicket};

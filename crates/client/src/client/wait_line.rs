@@ -1,35 +1,30 @@
 //! Tasks of one process that wait for each other, or for a change.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
+use quorate_types::{WaitQueue, WaitTicket};
 
 use crate::client::backend::Runtime;
 
 /// Waiting tasks in the order of their arrival. It reads no clock, so it runs in the simulator.
+///
+/// A waiter has no waker from when it is woken until it is polled.
 #[derive(Clone, Default)]
-pub(super) struct WaitLine(Arc<Mutex<LineState>>);
-
-#[derive(Default)]
-struct LineState {
-    /// A waiter has no waker from when it is woken until it is polled.
-    waiters: BTreeMap<u64, Option<Waker>>,
-    number_last: u64,
-}
+pub(super) struct WaitLine(Arc<Mutex<WaitQueue<Option<Waker>>>>);
 
 /// A position in a [`WaitLine`]. Dropping it leaves the line.
 pub(super) struct LineTicket {
     line: WaitLine,
-    number: u64,
-    /// Whether the next waiter waits for its end.
+    ticket: WaitTicket,
+    /// Whether the next waiter waits until this ticket is dropped.
     holds_up: bool,
 }
 
 impl WaitLine {
-    /// Waits until `check` returns a value. It is called again after each [`Self::wake_all`].
+    /// Waits until `check` returns a value. Each further check follows a [`Self::wake_all`].
     pub(super) async fn until<T>(&self, check: impl FnMut() -> Option<T>) -> T {
         self.listen().until(check).await
     }
@@ -42,40 +37,40 @@ impl WaitLine {
     }
 
     pub(super) fn join(&self) -> LineTicket {
-        let mut state = self.0.lock();
-        state.number_last += 1;
-        let number = state.number_last;
-        state.waiters.insert(number, None);
-        LineTicket { line: self.clone(), number, holds_up: true }
+        let mut waiters = self.0.lock();
+        let ticket = waiters.draw_ticket();
+        waiters.insert(ticket, None);
+        LineTicket { line: self.clone(), ticket, holds_up: true }
     }
 
     /// Passes over the first waiters if they were woken and not polled since, and wakes the next.
     pub(super) fn skip_stalled(&self, runtime: &dyn Runtime) {
-        let mut state = self.0.lock();
-        while let Some(first) = state.waiters.first_entry().filter(|first| first.get().is_none()) {
-            first.remove();
+        let mut waiters = self.0.lock();
+        while let (Some(stalled), Some(None)) = (waiters.first_ticket(), waiters.first()) {
+            waiters.remove(stalled);
         }
-        let first = state.waiters.values_mut().next().and_then(Option::take);
-        drop(state);
-        first.into_iter().for_each(|waker| runtime.wake(waker));
+        let first = take_first_waker(&mut waiters);
+        drop(waiters);
+        if let Some(waker) = first {
+            runtime.wake(waker);
+        }
     }
 
     /// Lets all waiters check their conditions again.
     pub(super) fn wake_all(&self, runtime: &dyn Runtime) {
-        let wakers: Vec<Waker> =
-            self.0.lock().waiters.values_mut().filter_map(Option::take).collect();
+        let wakers: Vec<Waker> = self.0.lock().iter_mut().filter_map(Option::take).collect();
         wakers.into_iter().for_each(|waker| runtime.wake(waker));
     }
 }
 
 impl LineTicket {
     pub(super) fn is_first(&self) -> bool {
-        self.line.0.lock().waiters.keys().next() == Some(&self.number)
+        self.line.0.lock().first_ticket() == Some(self.ticket)
     }
 
     /// Notes that the task is still waiting. One that was passed over gets its position back.
     pub(super) fn note_poll(&self, waker: &Waker) {
-        let _earlier = self.line.0.lock().waiters.insert(self.number, Some(waker.clone()));
+        let _earlier = self.line.0.lock().insert(self.ticket, Some(waker.clone()));
     }
 
     /// Waits until all earlier tickets are dropped.
@@ -95,12 +90,17 @@ impl LineTicket {
 
 impl Drop for LineTicket {
     fn drop(&mut self) {
-        let mut state = self.line.0.lock();
-        let _own = state.waiters.remove(&self.number);
-        let next =
-            state.waiters.first_entry().filter(|next| self.holds_up && *next.key() > self.number);
-        let next = next.and_then(|next| next.into_mut().take());
-        drop(state);
-        next.into_iter().for_each(Waker::wake);
+        let mut waiters = self.line.0.lock();
+        let _dropped_unlocked = waiters.remove(self.ticket);
+        let frees_next = self.holds_up && !waiters.has_waiter_before(self.ticket);
+        let next = if frees_next { take_first_waker(&mut waiters) } else { None };
+        drop(waiters);
+        if let Some(waker) = next {
+            waker.wake();
+        }
     }
+}
+
+fn take_first_waker(waiters: &mut WaitQueue<Option<Waker>>) -> Option<Waker> {
+    waiters.iter_mut().next()?.take()
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_raft_node::driver::Signal;
-use quorate_types::{ByteSize, Instant};
+use quorate_types::{ByteSize, Instant, WaitQueue, WaitTicket};
 
 /// Decides which reads may go on. It reads no clock.
 pub(crate) struct ResponsePool {
@@ -26,12 +26,12 @@ pub(crate) struct ResponsePool {
 
 #[derive(Default)]
 struct PoolState {
-    next_number: u64,
     /// When each read last asked, oldest read first. One that is no longer polled drops out.
-    reads: BTreeMap<u64, Instant>,
-    /// Those of them that were refused.
-    waiting: BTreeMap<u64, Arc<Signal>>,
+    reads: BTreeMap<WaitTicket, Instant>,
+    /// The reads that were refused. The tickets of all reads come from this queue.
+    waiting: WaitQueue<Arc<Signal>>,
     reserved_size: u64,
+    accounts_opened: u64,
     /// The size and the number of each account with unsent responses.
     unsent: BTreeSet<(u64, u64)>,
     unsent_size: u64,
@@ -40,9 +40,9 @@ struct PoolState {
 /// The position of a read among the others, and the memory that it has reserved.
 pub(crate) struct ReadTurn {
     pool: Arc<ResponsePool>,
-    number: u64,
+    ticket: WaitTicket,
     size: u64,
-    /// Fires when it should ask again.
+    /// Fires when the read should ask again.
     pub(crate) signal: Arc<Signal>,
 }
 
@@ -85,21 +85,22 @@ impl ResponsePool {
         (ByteSize::new(state.reserved_size + state.unsent_size), state.waiting.len())
     }
 
-    fn next_number(&self) -> u64 {
+    fn next_account_number(&self) -> u64 {
         let mut state = self.state.lock();
-        state.next_number += 1;
-        state.next_number
+        state.accounts_opened += 1;
+        state.accounts_opened
     }
 
     /// Ends a change. If that `may_help`, the first read that waits asks again.
     fn publish(&self, state: MutexGuard<'_, PoolState>, may_help: bool) {
-        let is_tight = !state.waiting.is_empty()
-            || state.reserved_size > 0 && state.reserved_size + STEP_SIZE > self.half()
-            || state.unsent_size > self.half();
+        let lacks_step = state.reserved_size > 0 && state.reserved_size + STEP_SIZE > self.half();
+        let is_tight = !state.waiting.is_empty() || lacks_step || state.unsent_size > self.half();
         self.is_tight.store(is_tight, Ordering::Relaxed);
-        let first = state.waiting.values().next().filter(|_| may_help).cloned();
+        let first = if may_help { state.waiting.first().cloned() } else { None };
         drop(state);
-        first.into_iter().for_each(|signal| signal.fire());
+        if let Some(signal) = first {
+            signal.fire();
+        }
     }
 }
 
@@ -108,18 +109,24 @@ impl PoolState {
     /// position back when they ask again.
     fn skip_abandoned(&mut self, now: Instant) {
         loop {
-            let first = self.reads.keys().next().into_iter().chain(self.waiting.keys().next());
-            let is_abandoned = |number: &u64| now >= self.reads[number] + ABANDONED_AFTER;
-            let Some(number) = first.copied().find(is_abandoned) else { return };
-            self.reads.remove(&number);
-            self.waiting.remove(&number);
+            let firsts = [self.reads.keys().next().copied(), self.waiting.first_ticket()];
+            let is_abandoned = |ticket: &WaitTicket| now >= self.reads[ticket] + ABANDONED_AFTER;
+            let Some(ticket) = firsts.into_iter().flatten().find(is_abandoned) else { return };
+            self.reads.remove(&ticket);
+            self.waiting.remove(ticket);
         }
+    }
+
+    /// Returns the size of the largest account with unsent responses.
+    fn largest_unsent_size(&self) -> u64 {
+        self.unsent.last().map_or(0, |(size, _)| *size)
     }
 }
 
 impl ReadTurn {
     pub(crate) fn new(pool: Arc<ResponsePool>) -> Self {
-        Self { number: pool.next_number(), pool, size: 0, signal: Arc::default() }
+        let ticket = pool.state.lock().waiting.draw_ticket();
+        Self { pool, ticket, size: 0, signal: Arc::default() }
     }
 
     /// Reserves a further step for a response that has `size` bytes. If that returns `false`, ask
@@ -128,21 +135,21 @@ impl ReadTurn {
         let half = self.pool.half();
         let wanted = size + STEP_SIZE;
         let mut state = self.pool.state.lock();
-        state.reads.insert(self.number, now);
+        state.reads.insert(self.ticket, now);
         state.skip_abandoned(now);
         let reserved = state.reserved_size - self.size + wanted;
-        let is_oldest = state.reads.keys().next() == Some(&self.number);
-        let is_next = state.waiting.keys().next().is_none_or(|first| *first >= self.number);
+        let is_oldest = state.reads.keys().next() == Some(&self.ticket);
+        let is_next = !state.waiting.has_waiter_before(self.ticket);
         // One slow caller does not stop a read that stays within its half.
-        let largest = state.unsent.last().filter(|_| wanted <= half).map_or(0, |it| it.0);
-        let is_granted =
-            state.unsent_size - largest <= half && (is_oldest || is_next && reserved <= half);
+        let largest = if wanted <= half { state.largest_unsent_size() } else { 0 };
+        let has_turn = is_oldest || (is_next && reserved <= half);
+        let is_granted = has_turn && state.unsent_size - largest <= half;
         let has_waited = if is_granted {
             state.reserved_size = reserved;
             self.size = wanted;
-            state.waiting.remove(&self.number).is_some()
+            state.waiting.remove(self.ticket).is_some()
         } else {
-            state.waiting.insert(self.number, self.signal.clone());
+            state.waiting.insert(self.ticket, self.signal.clone());
             false
         };
         self.pool.publish(state, has_waited);
@@ -153,8 +160,8 @@ impl ReadTurn {
 impl Drop for ReadTurn {
     fn drop(&mut self) {
         let mut state = self.pool.state.lock();
-        state.reads.remove(&self.number);
-        state.waiting.remove(&self.number);
+        state.reads.remove(&self.ticket);
+        state.waiting.remove(self.ticket);
         state.reserved_size -= self.size;
         self.pool.publish(state, true);
     }
@@ -168,7 +175,7 @@ impl UnsentResponses {
     pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
     pub(crate) fn new(pool: Arc<ResponsePool>) -> Self {
-        Self { number: pool.next_number(), pool, size: 0, progressed: Instant::ZERO }
+        Self { number: pool.next_account_number(), pool, size: 0, progressed: Instant::ZERO }
     }
 
     /// Sets the memory of the responses.
@@ -195,12 +202,13 @@ impl UnsentResponses {
     /// Returns whether the responses must be dropped, because their caller does not take them and
     /// other reads wait for the memory, or responses that never wait have taken twice the pool.
     pub fn is_in_the_way(&self, now: Instant) -> bool {
-        self.size > 0 && now >= self.progressed + STALLED_AFTER && {
-            let state = self.pool.state.lock();
-            let beside_largest = state.unsent_size - state.unsent.last().map_or(0, |it| it.0);
-            state.unsent_size > self.pool.half() && !state.waiting.is_empty()
-                || beside_largest > 4 * self.pool.half()
+        if self.size == 0 || now < self.progressed + STALLED_AFTER {
+            return false;
         }
+        let state = self.pool.state.lock();
+        let holds_up_reads = state.unsent_size > self.pool.half() && !state.waiting.is_empty();
+        let beside_largest = state.unsent_size - state.largest_unsent_size();
+        holds_up_reads || beside_largest > 4 * self.pool.half()
     }
 
     /// Returns whether nothing is counted.

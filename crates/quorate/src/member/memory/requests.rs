@@ -3,12 +3,11 @@
 //! A write is copied several times on its way through consensus, so it waits for its turn before
 //! that. It never waits for a response's memory, and holds none of the pool while it waits.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
-use quorate_types::ByteSize;
+use quorate_types::{ByteSize, WaitQueue, WaitTicket};
 
 use crate::config::budget::MemoryBudget;
 
@@ -23,8 +22,7 @@ struct RequestPoolState {
     /// What has arrived at a gateway before its turn.
     received_size: usize,
     received_size_max: usize,
-    ticket_last: u64,
-    waiting: BTreeMap<u64, Waker>,
+    waiting: WaitQueue<Waker>,
 }
 
 /// The part of the pool that one request or connection has. Not for applications.
@@ -32,7 +30,7 @@ struct RequestPoolState {
 pub struct RequestAccount {
     pool: Arc<RequestPool>,
     /// Its position, while it waits.
-    ticket: Option<u64>,
+    ticket: Option<WaitTicket>,
     active_size: usize,
     received_size: usize,
 }
@@ -45,7 +43,7 @@ impl RequestPool {
     }
 
     pub(crate) fn resize(&self, budget: MemoryBudget) {
-        let size = |it: ByteSize| usize::try_from(it.bytes()).unwrap_or(usize::MAX);
+        let size = |share: ByteSize| usize::try_from(share.bytes()).unwrap_or(usize::MAX);
         self.change(|state| {
             state.active_size_max = size(budget.for_requests());
             state.received_size_max = size(budget.for_waiting_requests());
@@ -61,20 +59,23 @@ impl RequestPool {
     /// Makes a change, and wakes the first account if it can go on then.
     fn change<T>(&self, change: impl FnOnce(&mut RequestPoolState) -> T) -> T {
         let mut state = self.0.lock();
-        let before = state.next();
+        let before = state.ticket_in_turn();
         let result = change(&mut state);
-        let next = state.next().filter(|it| Some(*it) != before);
-        let waker = next.map(|ticket| state.waiting[&ticket].clone());
+        let after = state.ticket_in_turn();
+        let has_new_turn = after.is_some() && after != before;
+        let first = if has_new_turn { state.waiting.first().cloned() } else { None };
         drop(state);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = first {
+            waker.wake();
+        }
         result
     }
 }
 
 impl RequestPoolState {
     /// Returns the ticket whose turn it is. One request may exceed the pool, so all sizes succeed.
-    fn next(&self) -> Option<u64> {
-        self.waiting.keys().next().copied().filter(|_| self.active_size < self.active_size_max)
+    fn ticket_in_turn(&self) -> Option<WaitTicket> {
+        if self.active_size < self.active_size_max { self.waiting.first_ticket() } else { None }
     }
 }
 
@@ -120,13 +121,12 @@ impl RequestAccount {
     /// Waits until it is the turn of this account, which then has `size` bytes.
     pub fn poll_turn(&mut self, size: usize, waker: &Waker) -> Poll<()> {
         self.pool.change(|state| {
-            state.ticket_last += 1;
-            let ticket = *self.ticket.get_or_insert(state.ticket_last);
+            let ticket = *self.ticket.get_or_insert_with(|| state.waiting.draw_ticket());
             state.waiting.insert(ticket, waker.clone());
-            if state.next() != Some(ticket) {
+            if state.ticket_in_turn() != Some(ticket) {
                 return Poll::Pending;
             }
-            state.waiting.remove(&ticket);
+            state.waiting.remove(ticket);
             state.received_size -= std::mem::take(&mut self.received_size);
             state.active_size += size;
             self.active_size += size;
@@ -154,7 +154,7 @@ impl Drop for RequestAccount {
         let _waker = self.pool.change(|state| {
             state.active_size -= self.active_size;
             state.received_size -= self.received_size;
-            state.waiting.remove(&self.ticket?)
+            state.waiting.remove(self.ticket?)
         });
     }
 }
