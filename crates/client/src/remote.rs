@@ -18,9 +18,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::threads::draw_number;
 use quorate_streams::Dialer;
 use quorate_types::ByteSize;
-use quorate_types::threads::draw_number;
 
 use self::credentials::ClientCredentials;
 use self::dial::Dialing;

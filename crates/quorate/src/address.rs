@@ -24,7 +24,7 @@ pub(crate) fn are_same_addresses(one: &str, other: &str) -> bool {
         return true;
     }
     // A simulated machine has one name.
-    if quorate_types::threads::is_simulated() {
+    if quorate_runtime::threads::is_simulated() {
         return false;
     }
     let resolve = |addresses: &str| -> Vec<BTreeSet<SocketAddr>> {

@@ -1,7 +1,7 @@
 //! Ids that are drawn, or derived from a digest.
 
+pub(crate) use quorate_runtime::threads::draw_number;
 use quorate_types::DataId;
-pub(crate) use quorate_types::threads::draw_number;
 
 /// Returns an id that no other folder has.
 pub(crate) fn draw_data_id() -> DataId {

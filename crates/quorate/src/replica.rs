@@ -12,10 +12,10 @@ pub(crate) mod source;
 use std::sync::Arc;
 
 use quorate_raft_node::driver::Duty;
+use quorate_runtime::threads::is_simulated;
 use quorate_streams::Socket;
 use quorate_supervisor::Readiness;
 use quorate_transport::TransportError;
-use quorate_types::threads::is_simulated;
 
 use self::process::{Shared, StopMode, VOTERS_KEY};
 use self::settings::Replicas;

@@ -224,7 +224,7 @@ impl<'a> World<'a> {
             return Ok(true);
         }
         self.note(&event);
-        let _counted = quorate_types::time_slice::counted();
+        let _counted = quorate_runtime::time_slice::counted();
         self.dispatch(event)?;
         self.after_event();
         Ok(true)

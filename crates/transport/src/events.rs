@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use quorate_types::threads::is_simulated;
+use quorate_runtime::threads::is_simulated;
 use tracing::level_filters::LevelFilter;
 use tracing::{Dispatch, Level, dispatcher, warn};
 

@@ -10,9 +10,9 @@ compile_error!(
      connect to members that run elsewhere, or build in WSL"
 );
 
-mod backoff;
 #[doc(hidden)]
 pub mod addresses;
+mod backoff;
 #[doc(hidden)]
 pub mod backports;
 #[doc(hidden)]
@@ -20,8 +20,6 @@ pub mod codec;
 mod command;
 mod compat;
 pub mod errors;
-#[doc(hidden)]
-pub mod executor;
 mod ids;
 #[doc(hidden)]
 pub mod lineage;
@@ -35,15 +33,9 @@ mod size;
 mod snapshot;
 pub mod status;
 mod task;
-#[doc(hidden)]
-pub mod threads;
 mod throttle;
 mod time;
-#[doc(hidden)]
-pub mod time_slice;
 mod wait_queue;
-#[doc(hidden)]
-pub mod wakers;
 
 #[doc(hidden)]
 pub use backoff::Backoff;

@@ -168,16 +168,17 @@ const UNPUBLISHED: [&str; 3] = ["examples", "tests", "benches"];
 const DEPENDENCY_KINDS: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
 /// Lower layers first; the rows of one layer do not import each other.
-const LAYERS: [Layer; 21] = [
+const LAYERS: [Layer; 22] = [
     Layer { folder: "streams", package: "quorate-streams", may_import: &[] },
     Layer { folder: "pki", package: "quorate-pki", may_import: &["quorate-streams"] },
     Layer { folder: "mutate", package: "quorate-mutate", may_import: &[] },
     Layer { folder: "types", package: "quorate-types", may_import: &["quorate-mutate"] },
+    Layer { folder: "runtime", package: "quorate-runtime", may_import: &["quorate-types"] },
     Layer { folder: "storage", package: "quorate-storage", may_import: &["quorate-types"] },
     Layer {
         folder: "transport",
         package: "quorate-transport",
-        may_import: &["quorate-types", "quorate-pki", "quorate-streams"],
+        may_import: &["quorate-types", "quorate-runtime", "quorate-pki", "quorate-streams"],
     },
     Layer {
         folder: "discovery",
@@ -195,7 +196,13 @@ const LAYERS: [Layer; 21] = [
     Layer {
         folder: "client",
         package: "quorate-client",
-        may_import: &["quorate-types", "quorate-kv-api", "quorate-streams", "quorate-pki"],
+        may_import: &[
+            "quorate-types",
+            "quorate-runtime",
+            "quorate-kv-api",
+            "quorate-streams",
+            "quorate-pki",
+        ],
     },
     Layer {
         folder: "mvcc",
@@ -205,7 +212,7 @@ const LAYERS: [Layer; 21] = [
     Layer {
         folder: "raft-node",
         package: "quorate-raft-node",
-        may_import: &["quorate-types", "quorate-storage", "quorate-transport"],
+        may_import: &["quorate-types", "quorate-runtime", "quorate-storage", "quorate-transport"],
     },
     Layer {
         folder: "supervisor",
@@ -217,6 +224,7 @@ const LAYERS: [Layer; 21] = [
         package: "quorate",
         may_import: &[
             "quorate-types",
+            "quorate-runtime",
             "quorate-storage",
             "quorate-transport",
             "quorate-kv-api",
@@ -234,18 +242,25 @@ const LAYERS: [Layer; 21] = [
     Layer {
         folder: "gateway",
         package: "quorate-gateway",
-        may_import: &["quorate-types", "quorate-pki", "quorate-kv-api", "quorate"],
+        may_import: &[
+            "quorate-types",
+            "quorate-runtime",
+            "quorate-pki",
+            "quorate-kv-api",
+            "quorate",
+        ],
     },
     Layer {
         folder: "workloads",
         package: "quorate-workloads",
-        may_import: &["quorate-types", "quorate-kv-api", "quorate"],
+        may_import: &["quorate-types", "quorate-runtime", "quorate-kv-api", "quorate"],
     },
     Layer {
         folder: "testkit",
         package: "quorate-testkit",
         may_import: &[
             "quorate-types",
+            "quorate-runtime",
             "quorate-storage",
             "quorate-transport",
             "quorate-kv-api",

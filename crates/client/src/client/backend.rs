@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
+use quorate_runtime::executor::{Executor, TaskFuture};
 use quorate_types::Instant;
-use quorate_types::executor::{Executor, TaskFuture};
 
 use crate::client::error::Error;
 use crate::client::pending::Pending;

@@ -164,7 +164,7 @@ impl<T: Send> Sequence<T> {
         }
         // A short wait must not end with a yield.
         if until.is_some() {
-            quorate_types::time_slice::restart();
+            quorate_runtime::time_slice::restart();
         }
         let mut result = None;
         let steps = &mut self.steps;

@@ -14,7 +14,7 @@ use crate::client::Client;
 /// The state of all handles that are derived from one.
 #[derive(Default)]
 pub(super) struct LocalState {
-    pub(super) owner: quorate_types::threads::HandleOwner,
+    pub(super) owner: quorate_runtime::threads::HandleOwner,
     /// The highest cluster version of a successful command.
     pub(super) version_accepted: AtomicU32,
     /// The cluster version that a quorum has confirmed when it was not rising; 0 before that.

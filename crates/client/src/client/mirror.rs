@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
+use quorate_runtime::wakers::contain;
 use quorate_types::errors::StopCause;
-use quorate_types::wakers::contain;
 
 use crate::client::Client;
 use crate::client::backend::{TaskHandle, TaskKind};

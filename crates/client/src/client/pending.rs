@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
-use quorate_types::time_slice::{self, YieldPoint};
+use quorate_runtime::time_slice::{self, YieldPoint};
 
 use crate::client::error::Error;
 use crate::client::refusals;

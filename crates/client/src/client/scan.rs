@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::vec;
 
 use quorate_kv_api::{KeyValue, RangeResponse};
-use quorate_types::time_slice::YieldPoint;
+use quorate_runtime::time_slice::YieldPoint;
 
 use crate::client::Client;
 use crate::client::error::Error;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Event, ResponseHeader, WatchQuery, WatchUpdate};
-use quorate_types::time_slice::YieldPoint;
+use quorate_runtime::time_slice::YieldPoint;
 
 pub use self::events::Events;
 pub use self::selection::Watch;

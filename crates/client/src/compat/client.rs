@@ -10,7 +10,7 @@ use quorate_kv_api::{
     AuthChange, AuthInfo, AuthQuery, Caller, Constraint, KeySpan, KvError, Limits, NativeCommand,
     NativeQuery, NativeResponse, Restored, TxnResponse,
 };
-use quorate_types::executor::TaskFuture;
+use quorate_runtime::executor::TaskFuture;
 use quorate_types::{Instant, Task};
 
 use super::seam::{Promise, Request, Response, Seam};

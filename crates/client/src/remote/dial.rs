@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
+use quorate_runtime::threads::draw_number;
 use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Dialer};
-use quorate_types::threads::draw_number;
 
 use super::channel::Channel;
 use super::credentials::ClientCredentials;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::Response;
+use quorate_runtime::threads::Condvar;
 use quorate_types::errors::StopCause;
-use quorate_types::threads::Condvar;
 
 use super::wakers::{WakerQueue, assert_may_block};
 use crate::client::backend::ResponsePromise;

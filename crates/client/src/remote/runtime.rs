@@ -7,11 +7,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
+use quorate_runtime::executor::{Executor, TaskFuture};
+use quorate_runtime::threads::{self, Parker, draw_number};
+use quorate_runtime::wakers::direct;
 use quorate_types::Instant;
 use quorate_types::errors::StopCause;
-use quorate_types::executor::{Executor, TaskFuture};
-use quorate_types::threads::{self, Parker, draw_number};
-use quorate_types::wakers::direct;
 
 use super::wakers::{WakerQueue, assert_may_block};
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};

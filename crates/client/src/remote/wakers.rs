@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::{Condvar, Mutex};
-use quorate_types::threads::is_simulated;
-use quorate_types::wakers::{contain, is_direct};
+use quorate_runtime::threads::is_simulated;
+use quorate_runtime::wakers::{contain, is_direct};
 
 /// Wakers to be called. Their thread is started with the first one.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use quorate::monitoring::MetricSet;
 /// Adds the metrics of the process to a set.
 pub(crate) fn add_metrics(set: &mut MetricSet) {
     // The real process would differ between two runs of a seed.
-    if quorate_types::threads::is_simulated() {
+    if quorate_runtime::threads::is_simulated() {
         return;
     }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -165,7 +165,7 @@ impl Config {
         self.remote_clients.iter().try_for_each(|clients| clients.limits.validate())?;
         match (&self.remote_clients, &self.network) {
             (None, _) => Ok(()),
-            (_, Network::Custom(_)) if quorate_types::threads::is_simulated() => Ok(()),
+            (_, Network::Custom(_)) if quorate_runtime::threads::is_simulated() => Ok(()),
             #[cfg(feature = "tls-no-provider")]
             (Some(clients), Network::Tcp(security)) => clients.check_beside(security),
             #[cfg(not(feature = "tls-no-provider"))]

@@ -10,7 +10,8 @@ use prost::Message;
 use quorate_kv_api::protocol::{Proposal, Response};
 use quorate_kv_api::{AlarmMember, AuthError, Credentials, KvError, Secret};
 use quorate_mvcc::AuditOutcome;
-use quorate_types::{ByteSize, MemberId, threads};
+use quorate_runtime::threads;
+use quorate_types::{ByteSize, MemberId};
 
 use crate::error::Error;
 use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile};

@@ -22,13 +22,13 @@ use quorate_client::backend::ResponsePromise;
 use quorate_client::remote::switch::Switch;
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::contain;
+use quorate_runtime::threads::{self, Condvar};
 use quorate_supervisor::internal::{
     Mailbox, ReplicaHost as _, ReplicaNote, STEP_INTERVAL, StopDeadlines, Supervisor,
     SupervisorSettings,
 };
 use quorate_supervisor::{Listing, Readiness, WaitCause};
 use quorate_transport::tcp::TcpTransport;
-use quorate_types::threads::{self, Condvar};
 use tracing::{error, info, warn};
 
 use self::addresses::AddressKeeper;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
-use quorate_types::wakers::is_direct;
+use quorate_runtime::wakers::is_direct;
 
 use super::sync::channel::{self, Receiver, Sender};
 use super::sync::{Mutex, thread_local};

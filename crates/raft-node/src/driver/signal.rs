@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use quorate_types::wakers::direct;
+use quorate_runtime::wakers::direct;
 
 use super::clock::Deadline;
 use super::relay::wake;

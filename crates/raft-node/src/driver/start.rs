@@ -140,7 +140,7 @@ impl<R: Send + 'static> Driver<R> {
         machine.bootstrap().into_iter().for_each(|command| core.set_bootstrap(command));
         let is_urgent = machine.is_urgent();
         core.set_urgent(is_urgent);
-        core.seed_eras(quorate_types::threads::draw_number());
+        core.seed_eras(quorate_runtime::threads::draw_number());
         core.set_own_address(address, clock.now());
         machine.lineage().into_iter().for_each(|lineage| core.learn_lineage(lineage));
         monitor.lineage.lock().clone_from(core.lineage());

@@ -9,7 +9,7 @@ pub(super) mod channel;
 #[cfg(not(test))]
 pub(super) use parking_lot::{Mutex, MutexGuard};
 #[cfg(not(test))]
-pub(super) use quorate_types::threads::{Condvar, JoinHandle, spawn};
+pub(super) use quorate_runtime::threads::{Condvar, JoinHandle, spawn};
 #[cfg(not(test))]
 pub(super) use std::{sync::atomic, thread, thread_local};
 

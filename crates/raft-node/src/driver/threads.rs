@@ -103,7 +103,7 @@ impl ThreadState {
 
 /// Runs application code, and catches panics. `None` if it panicked.
 pub fn contain<T>(foreign: impl FnOnce() -> T) -> Option<T> {
-    quorate_types::wakers::contain(foreign)
+    quorate_runtime::wakers::contain(foreign)
 }
 
 /// # Panics

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Context;
 
+use quorate_runtime::executor::{Executor, Sleep};
 use quorate_types::Instant;
 pub use quorate_types::Task;
-use quorate_types::executor::{Executor, Sleep};
 
 use super::clock::Clock;
 use super::relay::wake;

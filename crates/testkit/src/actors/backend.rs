@@ -20,8 +20,8 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan};
 use quorate_mvcc::Members;
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion, wake};
+use quorate_runtime::executor::TaskFuture;
 use quorate_types::Instant;
-use quorate_types::executor::TaskFuture;
 
 use super::stage::{ActorHub, ActorOp, CallKind, current};
 

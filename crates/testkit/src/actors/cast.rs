@@ -92,7 +92,7 @@ impl ActorSet {
             let body = move || {
                 #[cfg(feature = "mutants")]
                 let _entered = inherited.map(|inherited| inherited.enter());
-                let _counted = quorate_types::time_slice::counted();
+                let _counted = quorate_runtime::time_slice::counted();
                 let actor = Actor::new(Arc::new(scene), notebook, number, nodes, seed);
                 let how =
                     if stage.enter(slot) { play(&part, &actor) } else { PartOutcome::Unfinished };

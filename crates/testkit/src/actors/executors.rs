@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_raft_node::driver::wake;
-use quorate_types::executor::Executor;
-use quorate_types::wakers::direct;
+use quorate_runtime::executor::Executor;
+use quorate_runtime::wakers::direct;
 
 /// The position of a member, and its incarnation.
 pub(crate) type ProcessKey = (usize, u64);

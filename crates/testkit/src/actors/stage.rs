@@ -19,8 +19,8 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
 use quorate_mvcc::{LimitedPrefixes, Members};
 use quorate_raft_node::driver::Completer;
+use quorate_runtime::executor::TaskFuture;
 use quorate_types::Instant;
-use quorate_types::executor::TaskFuture;
 
 /// The state shared by the simulator and the actors of one run.
 pub(crate) struct ActorHub {

@@ -6,7 +6,7 @@ use std::io::{self, Cursor, ErrorKind, Read};
 use std::time::Duration;
 
 use quorate::simulation::machine::{ArchiveStore, ObjectContent};
-use quorate_types::threads;
+use quorate_runtime::threads;
 
 use super::executor::{self, SIMULATION, current};
 use super::local::run_local;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::threads;
 use quorate_storage::space::Disk;
 use quorate_storage::{LogBatch, LogEntry, LogReader, LogState, LogStore, StorageError};
-use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term, threads};
+use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};
 
 use super::executor::{self, current};
 use super::journal::ensure;

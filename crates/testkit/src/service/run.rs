@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate::simulation::machine::{set_driver, set_machine, set_observer};
-use quorate_types::threads::set_scheduler;
+use quorate_runtime::threads::set_scheduler;
 use tokio::sync::oneshot;
 
 use super::builder::Scenario;

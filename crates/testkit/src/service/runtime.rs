@@ -82,7 +82,7 @@ impl ProcessRuntime {
         #[cfg(tokio_unstable)]
         builder
             .rng_seed(tokio::runtime::RngSeed::from_bytes(
-                &quorate_types::threads::draw_number().to_be_bytes(),
+                &quorate_runtime::threads::draw_number().to_be_bytes(),
             ))
             .unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime)
             .on_after_task_poll(|_| count_poll());

@@ -42,7 +42,7 @@ pub mod unix {
     ///
     /// As [`tokio::signal::unix::signal`].
     pub fn signal(kind: SignalKind) -> io::Result<Signal> {
-        if kind != SignalKind::terminate() || !quorate_types::threads::is_simulated() {
+        if kind != SignalKind::terminate() || !quorate_runtime::threads::is_simulated() {
             return tokio::signal::unix::signal(kind).map(SignalSource::Real).map(Signal);
         }
         let mut signal = machines::handle_signal(executor::current());

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use generator::{Generator, Gn};
 use quorate_raft_node::driver::{ThreadState, contain};
-use quorate_types::threads::Scheduler;
+use quorate_runtime::threads::Scheduler;
 
 use super::executor::{self, ProcessId};
 use super::system::on_run_thread;

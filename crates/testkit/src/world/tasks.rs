@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_runtime::executor::{Executor, TaskFuture};
 use quorate_types::Instant;
-use quorate_types::executor::{Executor, TaskFuture};
 
 use super::World;
 use super::parked::SHORTEST_STEP;

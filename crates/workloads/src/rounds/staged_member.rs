@@ -185,7 +185,7 @@ pub(super) async fn on_thread<T: Send + 'static>(
     calls: impl FnOnce() -> Tried<T> + Send + 'static,
 ) -> Tried<T> {
     let (sender, result) = oneshot::channel();
-    let started = quorate_types::threads::spawn("caller", move || drop(sender.send(calls())));
+    let started = quorate_runtime::threads::spawn("caller", move || drop(sender.send(calls())));
     drop(started.expect("a coroutine starts"));
     result.await.unwrap_or(Err(Error::TimedOut))
 }

@@ -4,7 +4,7 @@ use std::iter::FusedIterator;
 use std::task::{Context, Poll, ready};
 use std::vec;
 
-use quorate_types::time_slice::YieldPoint;
+use quorate_runtime::time_slice::YieldPoint;
 
 use crate::client::error::Error;
 use crate::client::pending::Pending;

@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use quorate_types::executor::TaskFuture;
+use quorate_runtime::executor::TaskFuture;
 
 use self::attempt::{KeptClaim, RunContext, attempt};
 use self::pump::{ClaimPump, RunSettings};

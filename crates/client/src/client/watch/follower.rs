@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_kv_api::{KeyValue, KvError};
-use quorate_types::time_slice::YieldPoint;
+use quorate_runtime::time_slice::YieldPoint;
 use quorate_types::{ByteSize, Instant};
 
 pub(in crate::client) use self::progress::{ProgressDemand, ProgressTracker};

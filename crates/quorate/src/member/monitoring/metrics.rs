@@ -12,10 +12,10 @@ use quorate_kv_api::Usage;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_mvcc::StoreMetrics;
 use quorate_raft_node::driver::DriverMetrics;
+use quorate_runtime::threads::is_simulated;
 use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
 use quorate_types::ByteSize;
-use quorate_types::threads::is_simulated;
 
 use crate::client::status::Status;
 use crate::client::work_report::WorkReport;

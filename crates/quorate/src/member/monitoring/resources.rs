@@ -49,7 +49,7 @@ impl ResourceMeter {
 
 /// Returns the resident memory of the process, on Linux.
 fn resident_memory() -> Option<ByteSize> {
-    if quorate_types::threads::is_simulated() {
+    if quorate_runtime::threads::is_simulated() {
         return None;
     }
     let status = std::fs::read_to_string("/proc/self/status").ok()?;

@@ -123,7 +123,7 @@ impl Authenticator for LocalMember {
             member.record_login(failed, AuditOutcome::Denied(AuthError::LoginFailed));
             promise(Err(KvError::Auth(AuthError::LoginFailed).into()));
         };
-        if quorate_types::threads::spawn("quorate-login", compare).is_err() {
+        if quorate_runtime::threads::spawn("quorate-login", compare).is_err() {
             return Pending::ready(Err(Error::Overloaded));
         }
         let client = Client::over(backend, self.client.runtime(), self.client.timeout());

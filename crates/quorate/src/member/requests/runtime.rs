@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
 use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
-use quorate_types::executor::TaskFuture;
-use quorate_types::{Instant, threads};
+use quorate_runtime::executor::TaskFuture;
+use quorate_runtime::threads;
+use quorate_types::Instant;
 
 use super::MemberBackend;
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use quorate_archive::{ArchiveError, BackupName, ObjectContent, OpenArchive};
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_raft_node::driver::contain;
+use quorate_runtime::threads;
 use quorate_storage::memory::MemoryEngine;
 use quorate_supervisor::internal::{ArchiveFault, ArchiveOutcome, ArchiveTask, Continuation};
-use quorate_types::threads;
 use tracing::info;
 
 use crate::config::Config;

@@ -7,14 +7,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
+use quorate_runtime::threads;
 use quorate_supervisor::internal::{
     ArchiveOutcome, ArchiveTask, Arrivals, Continuation, DataFault, Mailbox, MemberView,
     MovedMembers, NewMember, Publication, RemotePath, ReplicaHost, ReplicaNote, RouteChoice,
     StoredMember,
 };
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
+use quorate_types::MemberId;
 use quorate_types::lineage::{Era, Lineage};
-use quorate_types::{MemberId, threads};
 use tracing::warn;
 
 use super::archive::ArchiveWorker;

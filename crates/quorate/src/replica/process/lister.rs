@@ -5,8 +5,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use quorate_raft_node::driver::contain;
+use quorate_runtime::threads;
 use quorate_supervisor::Listing;
-use quorate_types::threads;
 
 use super::Shared;
 use crate::address::interface_ips;

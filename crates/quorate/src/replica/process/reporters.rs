@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_runtime::threads::{self, Parker};
 use quorate_streams::resolver;
 use quorate_supervisor::internal::{AskFailure, Mailbox};
 use quorate_transport::tcp::{ContactCaller, KeptContact};
 use quorate_transport::{TlsFault, TransportError};
-use quorate_types::threads::{self, Parker};
 
 use crate::address;
 use crate::config::{Config, Network};

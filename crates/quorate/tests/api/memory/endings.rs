@@ -9,7 +9,7 @@ use quorate::error::StopCause;
 use quorate::recipes::{Instance, LiveConfig, ServiceRegistry, Session, transact};
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
 use quorate_kv_api::protocol::Response;
-use quorate_types::executor::TaskFuture;
+use quorate_runtime::executor::TaskFuture;
 
 use crate::memory::{attempts, eventually, open, open_three};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{self, RecvError, Select, SendError, TryIter, TryRecvError};
-use quorate_types::threads::scheduler;
+use quorate_runtime::threads::scheduler;
 
 pub(in crate::driver) struct Sender<T>(channel::Sender<T>, WaitKey);
 

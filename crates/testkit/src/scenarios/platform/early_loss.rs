@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use quorate::simulation::machine::{ReplicaMachine as _, open_member};
 use quorate::{Cluster, Config, Operator};
+use quorate_runtime::threads;
 use quorate_storage::LogStore as _;
-use quorate_types::threads;
 use tokio::sync::oneshot;
 
 use super::ledger::{self, ledger};

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate::monitoring::Consensus;
 use quorate::replicas::{Listing, Readiness};
-use quorate_types::{ClusterId, threads};
+use quorate_runtime::threads;
+use quorate_types::ClusterId;
 
 use super::shape::{PODS_MAX, SHAPE};
 use crate::rng::Stream;

@@ -108,7 +108,7 @@ impl Consumer {
             for event in response.events.iter().filter(|event| delivery.receives(&event.kv.key)) {
                 if seen.pass(event.revision()) > turn.position {
                     self.handle(turn, event, seen).await?;
-                    quorate_types::time_slice::step().await;
+                    quorate_runtime::time_slice::step().await;
                 }
             }
             let has_delivered = turn.position > before;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::jobs::{JobStep, PAYLOAD};
-use quorate_types::executor::TaskFuture;
+use quorate_runtime::executor::TaskFuture;
 use tracing::{Span, info_span};
 
 use super::claiming::JobSource;

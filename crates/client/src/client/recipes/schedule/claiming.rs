@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_kv_api::TxnResponse;
-use quorate_types::executor::TaskFuture;
+use quorate_runtime::executor::TaskFuture;
 
 use super::record::{CLAIM, CadenceStart, ScheduleState};
 use super::tick::{Tick, TickPlan};

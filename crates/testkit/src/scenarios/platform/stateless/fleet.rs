@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use quorate::replicas::Listing;
-use quorate_types::threads;
+use quorate_runtime::threads;
 
 use super::shape;
 use crate::scenarios::platform::ledger;

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn only_our_wakers_and_their_clones_are_direct() {
-        let clones = std::iter::successors(Some(direct(Box::new(|| {}))), |it| Some(it.clone()));
+        let clones =
+            std::iter::successors(Some(direct(Box::new(|| {}))), |waker| Some(waker.clone()));
         assert!(clones.take(3).all(|waker| is_direct(&waker)));
         assert!(!is_direct(Waker::noop()) && !is_direct(&Parker::new().into()));
     }

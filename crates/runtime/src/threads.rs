@@ -46,7 +46,9 @@ impl HandleOwner {
     /// Fails a simulation unless the present process is the owner.
     #[inline]
     pub fn check(&self) {
-        if let Some(scheduler) = scheduler().filter(|it| Some(it.process()) != self.0) {
+        if let Some(scheduler) = scheduler()
+            && Some(scheduler.process()) != self.0
+        {
             scheduler.refuse_handle();
         }
     }
@@ -113,7 +115,7 @@ pub fn sleep(duration: Duration) {
 pub enum JoinHandle {
     /// A thread of the operating system.
     Real(thread::JoinHandle<()>),
-    /// A coroutine, which wakes this at its end.
+    /// A coroutine, which wakes this parker at its end.
     Simulated(Arc<Parker>),
 }
 
@@ -140,12 +142,12 @@ pub struct Parker {
 }
 
 impl Parker {
-    /// Creates one for the calling thread.
+    /// Creates a parker for the calling thread.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { thread: thread::current(), is_woken: AtomicBool::new(false) })
     }
 
-    /// Blocks until it is woken or `timeout` is over. A real thread may return earlier.
+    /// Blocks until the parker is woken or `timeout` is over. A real thread may return earlier.
     pub fn park(&self, timeout: Duration) {
         let Some(scheduler) = scheduler() else { return thread::park_timeout(timeout) };
         let begun = Instant::now();
@@ -171,7 +173,7 @@ impl Wake for Parker {
 pub struct Condvar(parking_lot::Condvar);
 
 impl Condvar {
-    /// Creates one.
+    /// Creates a condition variable.
     pub const fn new() -> Self {
         Self(parking_lot::Condvar::new())
     }

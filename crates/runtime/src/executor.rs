@@ -1,7 +1,7 @@
 //! The tasks and timers of members, workers, replicas and the simulator. Applications must not use
 //! this module.
 //!
-//! It has no thread and no clock. Its *host* has both, and is woken when there is earlier work.
+//! An executor has no thread and no clock. Its *host* has both, and is woken when there is earlier work.
 
 #[cfg(test)]
 mod tests;
@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
+use quorate_types::Instant;
 
+use crate::time_slice;
 use crate::wakers::{contain, direct};
-use crate::{Instant, time_slice};
 
 /// The work of a task. It is dropped when it ends, panics or is cancelled, and at the stop.
 pub type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -48,7 +49,7 @@ pub struct Sleep {
 }
 
 impl Executor {
-    /// Creates one that passes the wakers of its timers to `wake`.
+    /// Creates an executor that passes the wakers of its timers to `wake`.
     pub fn new(wake: impl Fn(Waker) + Send + Sync + 'static) -> Arc<Self> {
         let state = ExecutorState { next_look: Instant::MAX, ..ExecutorState::default() };
         Arc::new(Self { state: Mutex::new(state), wake: Box::new(wake) })
@@ -70,7 +71,9 @@ impl Executor {
     pub fn spawn_as(self: &Arc<Self>, number: u64, future: TaskFuture) {
         let executor = Arc::downgrade(self);
         let waker = direct(Box::new(move || {
-            executor.upgrade().into_iter().for_each(|executor| executor.schedule(number));
+            if let Some(executor) = executor.upgrade() {
+                executor.schedule(number);
+            }
         }));
         let mut state = self.state.lock();
         if !state.is_stopped {
@@ -90,7 +93,7 @@ impl Executor {
         let mut state = self.state.lock();
         let key = (at, state.next_number());
         state.timers.insert(key, None);
-        call_host(state, at);
+        wake_host_for(state, at);
         Sleep { executor: self.clone(), key }
     }
 
@@ -154,12 +157,14 @@ impl Executor {
         let wakers: Vec<Waker> = state.timers.values_mut().filter_map(Option::take).collect();
         let host = state.host.take();
         drop(state);
-        host.into_iter().for_each(Waker::wake);
+        if let Some(host) = host {
+            host.wake();
+        }
         tasks.into_values().for_each(|task| _ = contain(|| drop(task)));
         wakers.into_iter().for_each(&self.wake);
     }
 
-    /// Returns whether it has stopped.
+    /// Returns whether the executor has stopped.
     pub fn is_stopped(&self) -> bool {
         self.state.lock().is_stopped
     }
@@ -168,7 +173,7 @@ impl Executor {
         let mut state = self.state.lock();
         if state.tasks.contains_key(&number) {
             state.ready.insert(number);
-            call_host(state, Instant::ZERO);
+            wake_host_for(state, Instant::ZERO);
         }
     }
 }
@@ -181,12 +186,14 @@ impl ExecutorState {
 }
 
 /// Wakes the host if it would come back after `at`.
-fn call_host(mut state: MutexGuard<'_, ExecutorState>, at: Instant) {
+fn wake_host_for(mut state: MutexGuard<'_, ExecutorState>, at: Instant) {
     if at < state.next_look {
         state.next_look = Instant::ZERO;
         let host = state.host.clone();
         drop(state);
-        host.into_iter().for_each(Waker::wake);
+        if let Some(host) = host {
+            host.wake();
+        }
     }
 }
 
