@@ -1,7 +1,8 @@
 //! The tasks and timers of members, workers, replicas and the simulator. Applications must not use
 //! this module.
 //!
-//! An executor has no thread and no clock. Its *host* has both, and is woken when there is earlier work.
+//! An executor has no thread and no clock. Its *host* has both, and is woken when there is
+//! earlier work.
 
 #[cfg(test)]
 mod tests;

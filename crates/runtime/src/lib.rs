@@ -1,12 +1,43 @@
 //! The threads, tasks, timers and wakers that members and remote clients of Quorate share.
 //!
-//! This crate is for the other crates of Quorate. Applications must not use it.
+//! This crate is for the other crates of Quorate. Applications must not depend on it.
+//!
+//! | module | content |
+//! |---|---|
+//! | `threads` | starts and blocks threads, which are coroutines in a simulation |
+//! | `duty` | what a member uses a thread for |
+//! | `clock` | the clock, and deadlines |
+//! | `signal` | wakes one waiter, and blocks a thread on a future |
+//! | `oneshot` | passes one response to a thread or a task |
+//! | `wakers` | tells our wakers from those of the application, and catches panics |
+//! | `relay`, `wake_queue` | the thread that calls the application's wakers, and its batches |
+//! | `executor` | tasks and timers, without a thread or a clock |
+//! | `timers` | an executor with a clock, and the loop of its thread |
+//! | `foreign_tasks` | the thread for tasks that call application code |
+//! | `time_slice` | lets a task yield whose reads are always ready |
 
 #[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
+pub mod duty;
+#[doc(hidden)]
 pub mod executor;
+#[doc(hidden)]
+pub mod foreign_tasks;
+#[doc(hidden)]
+pub mod oneshot;
+#[doc(hidden)]
+pub mod relay;
+#[doc(hidden)]
+pub mod signal;
+mod sync;
 #[doc(hidden)]
 pub mod threads;
 #[doc(hidden)]
 pub mod time_slice;
+#[doc(hidden)]
+pub mod timers;
+#[doc(hidden)]
+pub mod wake_queue;
 #[doc(hidden)]
 pub mod wakers;

@@ -11,7 +11,9 @@ use std::{io, ptr, thread};
 
 use parking_lot::MutexGuard;
 
-/// Runs threads in turns on the calling thread. It also controls the clocks of `std`.
+use crate::clock::Deadline;
+
+/// Runs threads in turns on the calling thread.
 pub trait Scheduler {
     /// Adds a thread.
     fn spawn(&self, body: Box<dyn FnOnce() + Send>);
@@ -21,6 +23,9 @@ pub trait Scheduler {
 
     /// Wakes all threads that block on `key`.
     fn notify(&self, key: usize);
+
+    /// Returns the time of the monotonic clock.
+    fn now(&self) -> Instant;
 
     /// Returns a number that depends only on the seed of the simulation.
     fn draw(&self) -> u64;
@@ -73,6 +78,12 @@ pub fn scheduler() -> Option<&'static dyn Scheduler> {
 #[inline]
 pub fn is_simulated() -> bool {
     scheduler().is_some()
+}
+
+/// Returns the time of the monotonic clock, which a scheduler may replace.
+#[inline]
+pub(crate) fn now() -> Instant {
+    scheduler().map_or_else(Instant::now, Scheduler::now)
 }
 
 /// Returns a number that no process is likely to have drawn before. It may be predictable.
@@ -150,10 +161,10 @@ impl Parker {
     /// Blocks until the parker is woken or `timeout` is over. A real thread may return earlier.
     pub fn park(&self, timeout: Duration) {
         let Some(scheduler) = scheduler() else { return thread::park_timeout(timeout) };
-        let begun = Instant::now();
+        let begun = now();
         while !self.is_woken.swap(false, Ordering::Relaxed) {
-            scheduler.block(ptr::from_ref(self).addr(), timeout.saturating_sub(begun.elapsed()));
-            if begun.elapsed() >= timeout {
+            scheduler.block(ptr::from_ref(self).addr(), timeout.saturating_sub(now() - begun));
+            if now() - begun >= timeout {
                 return;
             }
         }
@@ -207,9 +218,20 @@ impl Condvar {
         let Some(scheduler) = scheduler() else {
             return self.0.wait_until(guard, deadline).timed_out();
         };
-        let timeout = deadline.saturating_duration_since(Instant::now());
+        let timeout = deadline.saturating_duration_since(now());
         MutexGuard::unlocked(guard, || scheduler.block(self.key(), timeout));
-        Instant::now() >= deadline
+        now() >= deadline
+    }
+
+    /// Does the same with a deadline that may never pass.
+    pub fn wait_deadline<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Deadline) -> bool {
+        match deadline.instant() {
+            Some(instant) => self.wait_until(guard, instant),
+            None => {
+                self.wait(guard);
+                false
+            }
+        }
     }
 
     fn key(&self) -> usize {

@@ -32,8 +32,8 @@ pub fn is_direct(waker: &Waker) -> bool {
     SAMPLES.iter().any(|sample| std::ptr::eq(sample.vtable(), waker.vtable()))
 }
 
-/// Runs application code, or drops an application's value, on a thread of a member, and catches
-/// panics. `None` if it panicked.
+/// Runs application code, or drops an application's value, and catches panics. Returns `None` if
+/// the code panicked.
 pub fn contain<T>(foreign: impl FnOnce() -> T) -> Option<T> {
     let payload = match catch_unwind(AssertUnwindSafe(foreign)) {
         Ok(value) => return Some(value),
@@ -44,6 +44,11 @@ pub fn contain<T>(foreign: impl FnOnce() -> T) -> Option<T> {
         std::mem::forget(again);
     }
     None
+}
+
+/// Calls a waker on this thread, and catches its panic.
+pub(crate) fn call(waker: Waker) {
+    let _panicked = contain(|| waker.wake());
 }
 
 #[cfg(test)]

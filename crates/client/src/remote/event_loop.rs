@@ -20,7 +20,7 @@ use crate::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, Link
 pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Arc<Dispatcher>> {
     let poll = Poll::new()?;
     let waker = Arc::new(LoopWaker::new(poll.registry())?);
-    let runtime = Arc::new(ThreadRuntime::new(Waker::from(waker.clone())));
+    let runtime = Arc::new(ThreadRuntime::on_event_loop(Waker::from(waker.clone())));
     let dispatcher = Dispatcher::new(options, runtime.clone(), Waker::from(waker.clone()));
     let (dial_sender, dialed) = mpsc::channel();
     let event_loop = EventLoop {
@@ -71,7 +71,7 @@ impl EventLoop {
             runtime.wakers.batch(|| self.read(&mut buffer));
             self.waker.set_awake(false);
             self.adopt_dialed();
-            let task_due = runtime.own.run_due(runtime.now()).unwrap_or(Instant::MAX);
+            let task_due = runtime.executor().run_due(runtime.now()).unwrap_or(Instant::MAX);
             let Some(due) = self.send(&mut actions) else { return };
             let timeout = match self.links.values().any(|link| link.is_readable) {
                 true => Duration::ZERO,

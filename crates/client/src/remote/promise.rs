@@ -1,93 +1,77 @@
-//! A response that one thread delivers and another one waits for.
+//! The response to a request of a remote client, as a promise and a [`Pending`].
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_kv_api::protocol::Response;
-use quorate_runtime::threads::Condvar;
+use quorate_runtime::clock::Deadline;
+use quorate_runtime::oneshot::{self, ResponseReceiver, ResponseSender};
 use quorate_types::errors::StopCause;
 
-use super::wakers::{WakerQueue, assert_may_block};
+use super::wakers::{LazyRelay, assert_may_block};
 use crate::client::backend::ResponsePromise;
 use crate::client::error::Error;
 use crate::client::pending::{Pending, Wait};
 
-pub(super) fn promise(wakers: Arc<WakerQueue>) -> (ResponsePromise, Pending<Response>) {
-    let slot = Arc::new(Slot::default());
-    let mut sender = SlotSender { slot: Some(slot.clone()), wakers };
-    (Box::new(move |result| sender.send(result)), Pending::waiting(Box::new(SlotReceiver(slot))))
+pub(super) fn promise(wakers: Arc<LazyRelay>) -> (ResponsePromise, Pending<Response>) {
+    let (sender, receiver) = oneshot::channel();
+    let mut sender = PromiseSender { sender: Some(sender), wakers };
+    let pending = Pending::waiting(Box::new(PromiseReceiver(receiver)));
+    (Box::new(move |result| sender.send(result)), pending)
 }
 
-#[derive(Default)]
-struct Slot {
-    state: Mutex<SlotState>,
-    filled: Condvar,
+/// Dropping it without a response sends [`Error::Stopped`].
+struct PromiseSender {
+    sender: Option<ResponseSender<Result<Response, Error>>>,
+    wakers: Arc<LazyRelay>,
 }
 
-#[derive(Default)]
-struct SlotState {
-    result: Option<Result<Response, Error>>,
-    waker: Option<Waker>,
-}
-
-struct SlotSender {
-    slot: Option<Arc<Slot>>,
-    wakers: Arc<WakerQueue>,
-}
-
-impl SlotSender {
+impl PromiseSender {
     fn send(&mut self, result: Result<Response, Error>) {
-        let Some(slot) = self.slot.take() else { return };
-        let mut state = slot.state.lock();
-        state.result = Some(result);
-        let waker = state.waker.take();
-        drop(state);
-        slot.filled.notify_one();
-        if let Some(waker) = waker {
-            self.wakers.push(waker);
+        if let Some(sender) = self.sender.take()
+            && let Some(waker) = sender.send(result)
+        {
+            self.wakers.wake(waker);
         }
     }
 }
 
-impl Drop for SlotSender {
+impl Drop for PromiseSender {
     fn drop(&mut self) {
         self.send(Err(Error::Stopped(StopCause::Closed)));
     }
 }
 
-struct SlotReceiver(Arc<Slot>);
+struct PromiseReceiver(ResponseReceiver<Result<Response, Error>>);
 
-impl SlotReceiver {
-    fn wait_until(&self, deadline: Option<Instant>) -> Option<Result<Response, Error>> {
-        let mut state = self.0.state.lock();
-        while state.result.is_none() && deadline.is_none_or(|at| Instant::now() < at) {
-            assert_may_block();
-            match deadline {
-                Some(deadline) => _ = self.0.filled.wait_until(&mut state, deadline),
-                None => self.0.filled.wait(&mut state),
-            }
+impl PromiseReceiver {
+    fn wait_until(&self, deadline: Deadline) -> Option<Result<Response, Error>> {
+        // Even a waker may take a response for which it need not block.
+        let result = self.0.try_take();
+        if result.is_some() || deadline.is_over() {
+            return result;
         }
-        state.result.take()
+        assert_may_block();
+        self.0.wait(deadline)
     }
 }
 
-impl Wait<Response> for SlotReceiver {
+impl Wait<Response> for PromiseReceiver {
     fn wait(self: Box<Self>) -> Result<Response, Error> {
-        self.wait_until(None).expect("a wait without a deadline ends with a result")
+        self.wait_until(Deadline::NEVER).expect("a wait without a deadline ends with a result")
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
-        self.wait_until(Instant::now().checked_add(timeout))
+        self.wait_until(Deadline::after(timeout))
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
-        // Wakers are cloned and dropped outside the lock, because that is the application's code.
-        let waker = context.waker();
-        let mut waker = (!waker.will_wake(Waker::noop())).then(|| waker.clone());
-        let mut state = self.0.state.lock();
-        std::mem::swap(&mut state.waker, &mut waker);
-        state.result.take().map_or(Poll::Pending, Poll::Ready)
+        // A waker that does nothing is not worth a switch to the thread for wakers.
+        if context.waker().will_wake(Waker::noop()) {
+            self.0.release_waker();
+            return self.0.try_take().map_or(Poll::Pending, Poll::Ready);
+        }
+        self.0.poll(context.waker())
     }
 }

@@ -1,87 +1,82 @@
 //! The time, the tasks and the promises of a remote client.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_kv_api::protocol::Response;
+use quorate_runtime::clock::{Clock, Deadline};
 use quorate_runtime::executor::{Executor, TaskFuture};
-use quorate_runtime::threads::{self, Parker, draw_number};
-use quorate_runtime::wakers::direct;
+use quorate_runtime::foreign_tasks::ForeignTasks;
+use quorate_runtime::signal::block_on_guarded;
+use quorate_runtime::threads::{self, draw_number};
+use quorate_runtime::timers::Timers;
 use quorate_types::Instant;
 use quorate_types::errors::StopCause;
 
-use super::wakers::{WakerQueue, assert_may_block};
+use super::wakers::{LazyRelay, assert_may_block};
 use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
 use crate::client::error::Error;
 use crate::client::pending::Pending;
 
 pub(super) struct ThreadRuntime {
-    start: std::time::Instant,
-    /// The tasks that the event loop runs.
-    pub(super) own: Arc<Executor>,
-    foreign: OnceLock<Arc<Executor>>,
-    pub(super) wakers: Arc<WakerQueue>,
+    clock: Clock,
+    /// The timers, and the tasks that call no application code.
+    own: Arc<Timers>,
+    foreign: ForeignTasks,
+    pub(super) wakers: Arc<LazyRelay>,
     /// The random part of all unique names.
     name: Unique,
     uniques: AtomicU64,
 }
 
 impl ThreadRuntime {
-    pub(super) fn new(event_loop: Waker) -> Self {
-        let wakers = Arc::<WakerQueue>::default();
-        let queue = wakers.clone();
-        let own = Executor::new(move |waker| queue.push(waker));
-        own.set_host(event_loop);
+    /// Creates a runtime whose [executor](Self::executor) is run by an event loop.
+    pub(super) fn on_event_loop(event_loop: Waker) -> Self {
+        let runtime = Self::new();
+        runtime.executor().set_host(event_loop);
+        runtime
+    }
+
+    /// Creates a runtime, and starts a thread that runs its executor.
+    pub(super) fn on_own_thread() -> io::Result<Arc<Self>> {
+        let runtime = Self::new();
+        let timers = runtime.own.clone();
+        threads::spawn("quorate-timers", move || timers.run())?;
+        Ok(Arc::new(runtime))
+    }
+
+    fn new() -> Self {
+        let clock = Clock::start();
+        let wakers = Arc::<LazyRelay>::default();
+        let relay = wakers.clone();
         Self {
-            start: std::time::Instant::now(),
-            own,
-            foreign: OnceLock::new(),
+            clock,
+            own: Arc::new(Timers::waking_with(clock, move |waker| relay.wake(waker))),
+            foreign: ForeignTasks::of_remote_client(),
             wakers,
             name: Unique { member: draw_number(), life: draw_number(), number: 0 },
             uniques: AtomicU64::new(0),
         }
     }
 
-    /// Creates one without an event loop.
-    pub(super) fn on_own_thread() -> io::Result<Arc<Self>> {
-        let runtime = Self::new(Waker::noop().clone());
-        run_on_thread("quorate-timers", runtime.own.clone(), runtime.start)?;
-        Ok(Arc::new(runtime))
+    /// Returns the executor of the timers and of the client's own tasks.
+    pub(super) fn executor(&self) -> &Arc<Executor> {
+        self.own.executor()
     }
 
     /// Drops all tasks, and ends the threads.
     pub(super) fn stop(&self) {
-        self.own.stop();
-        self.foreign.get_or_init(|| self.own.clone()).stop();
+        self.foreign.stop(&self.own);
         self.wakers.stop();
     }
-
-    /// Starts the thread for foreign tasks. Without it, the event loop runs them.
-    fn start_foreign(&self) -> Arc<Executor> {
-        let queue = Executor::new(Waker::wake);
-        let started = run_on_thread("quorate-foreign", queue.clone(), self.start);
-        if started.is_ok() { queue } else { self.own.clone() }
-    }
-}
-
-/// Starts a thread that runs `tasks` until they are stopped.
-fn run_on_thread(name: &str, tasks: Arc<Executor>, start: std::time::Instant) -> io::Result<()> {
-    let body = move || {
-        let parker = Parker::new();
-        tasks.set_host(parker.clone().into());
-        while let Some(next) = tasks.run_due(since(start)) {
-            parker.park(next.saturating_since(since(start)));
-        }
-    };
-    threads::spawn(name, body).map(drop)
 }
 
 impl Runtime for ThreadRuntime {
     fn now(&self) -> Instant {
-        since(self.start)
+        self.clock.now()
     }
 
     fn sleep(&self, duration: Duration) {
@@ -89,17 +84,17 @@ impl Runtime for ThreadRuntime {
     }
 
     fn spawn(&self, kind: TaskKind, task: TaskFuture) -> TaskHandle {
-        let queue = match kind {
+        let timers = match kind {
             TaskKind::Own => &self.own,
-            TaskKind::Foreign => self.foreign.get_or_init(|| self.start_foreign()),
+            TaskKind::Foreign => self.foreign.timers(&self.own),
         };
-        TaskHandle::spawn(queue, task)
+        TaskHandle::spawn(timers.executor(), task)
     }
 
     fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
-        let sleep = self.own.sleep_until(at);
+        let sleep = self.executor().sleep_until(at);
         Pending::steps(self, async {
-            sleep.await.then_some(()).ok_or(Error::Stopped(StopCause::Closed))
+            if sleep.await { Ok(()) } else { Err(Error::Stopped(StopCause::Closed)) }
         })
     }
 
@@ -108,22 +103,12 @@ impl Runtime for ThreadRuntime {
         until: Option<Instant>,
         poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
     ) -> bool {
-        let parker = Parker::new();
-        let unparker = Waker::from(parker.clone());
-        let waker = direct(Box::new(move || unparker.wake_by_ref()));
-        while poll(&mut Context::from_waker(&waker)).is_pending() {
-            let left = until.unwrap_or(Instant::MAX).saturating_since(self.now());
-            if left.is_zero() {
-                return false;
-            }
-            assert_may_block();
-            parker.park(left);
-        }
-        true
+        let deadline = until.map_or(Deadline::NEVER, |until| self.clock.deadline(until));
+        block_on_guarded(deadline, assert_may_block, poll)
     }
 
     fn wake(&self, waker: Waker) {
-        self.wakers.push(waker);
+        self.wakers.wake(waker);
     }
 
     fn promise(&self) -> (ResponsePromise, Pending<Response>) {
@@ -133,8 +118,4 @@ impl Runtime for ThreadRuntime {
     fn unique(&self) -> Unique {
         Unique { number: self.uniques.fetch_add(1, Ordering::Relaxed), ..self.name }
     }
-}
-
-fn since(start: std::time::Instant) -> Instant {
-    Instant::from_nanos(0) + start.elapsed()
 }

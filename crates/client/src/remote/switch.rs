@@ -307,7 +307,7 @@ impl RequestOrder {
 /// Ends parked requests at their deadlines, and sends them when a former route has drained.
 async fn tend_parked(switch: Arc<Switch>) {
     while let Some(next) = look_at_parked(&switch)
-        && switch.runtime.own.sleep_until(next).await
+        && switch.runtime.executor().sleep_until(next).await
     {}
 }
 

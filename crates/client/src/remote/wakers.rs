@@ -1,87 +1,68 @@
-//! The thread that calls the wakers of the application, so that a slow one delays no renewal.
+//! Starts and stops the thread on which a remote client calls the wakers of the application.
 
 use std::cell::Cell;
 use std::sync::Arc;
 use std::task::Waker;
+use std::thread;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+use quorate_runtime::relay::{OpenRelay, WakeRelay};
 use quorate_runtime::threads::is_simulated;
-use quorate_runtime::wakers::{contain, is_direct};
+use quorate_runtime::wakers::is_direct;
 
-/// Wakers to be called. Their thread is started with the first one.
+/// A relay whose thread is started with the first waker of the application. A simulation has no
+/// such thread.
 #[derive(Default)]
-pub(super) struct WakerQueue {
-    state: Mutex<QueueState>,
-    filled: Condvar,
+pub(super) struct LazyRelay {
+    relay: Arc<WakeRelay>,
+    phase: Mutex<RelayPhase>,
 }
 
 #[derive(Default)]
-struct QueueState {
-    /// At most one for each request in flight.
-    wakers: Vec<Waker>,
-    is_started: bool,
-    is_stopped: bool,
-    /// Whether the event loop is in a round, whose wakers are passed on together.
-    is_held: bool,
+enum RelayPhase {
+    #[default]
+    Unstarted,
+    Running {
+        _open: OpenRelay,
+    },
+    Stopped,
 }
 
 thread_local! {
     static CALLS_WAKERS: Cell<bool> = const { Cell::new(false) };
 }
 
-impl WakerQueue {
-    pub(super) fn push(self: &Arc<Self>, waker: Waker) {
-        if is_direct(&waker) {
-            return waker.wake();
+impl LazyRelay {
+    pub(super) fn wake(&self, waker: Waker) {
+        if !is_direct(&waker) && !is_simulated() {
+            self.start_if_unstarted();
         }
-        let mut state = self.state.lock();
-        if !state.is_started && !state.is_stopped && !is_simulated() {
-            let queue = self.clone();
-            let thread = std::thread::Builder::new().name("quorate-wakers".to_owned());
-            state.is_started = thread.spawn(move || queue.run()).is_ok();
-        }
-        if state.is_stopped || !state.is_started {
-            drop(state);
-            return call(waker);
-        }
-        state.wakers.push(waker);
-        if !state.is_held {
-            self.filled.notify_one();
-        }
+        self.relay.wake(waker);
     }
 
     /// Runs `work`, and passes on its wakers with one switch of threads.
     pub(super) fn batch<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.state.lock().is_held = true;
-        let result = work();
-        let mut state = self.state.lock();
-        state.is_held = false;
-        if !state.wakers.is_empty() {
-            drop(state);
-            self.filled.notify_one();
-        }
-        result
+        self.relay.batch(work)
     }
 
     pub(super) fn stop(&self) {
-        self.state.lock().is_stopped = true;
-        self.filled.notify_one();
+        *self.phase.lock() = RelayPhase::Stopped;
     }
 
-    fn run(&self) {
-        CALLS_WAKERS.set(true);
-        let mut batch = Vec::new();
-        loop {
-            let mut state = self.state.lock();
-            while state.wakers.is_empty() {
-                if state.is_stopped {
-                    return;
-                }
-                self.filled.wait(&mut state);
-            }
-            std::mem::swap(&mut batch, &mut state.wakers);
-            drop(state);
-            batch.drain(..).for_each(call);
+    /// Starts the thread. If that fails, the relay stays closed until the next waker tries again.
+    fn start_if_unstarted(&self) {
+        let mut phase = self.phase.lock();
+        if !matches!(*phase, RelayPhase::Unstarted) {
+            return;
+        }
+        let relay = self.relay.clone();
+        let open = relay.open();
+        let body = move || {
+            CALLS_WAKERS.set(true);
+            relay.run();
+        };
+        if thread::Builder::new().name("quorate-wakers".to_owned()).spawn(body).is_ok() {
+            *phase = RelayPhase::Running { _open: open };
         }
     }
 }
@@ -89,8 +70,4 @@ impl WakerQueue {
 /// Panics in a waker, where a wait might never end.
 pub(super) fn assert_may_block() {
     assert!(!CALLS_WAKERS.get(), "a waker must not wait for a request");
-}
-
-fn call(waker: Waker) {
-    let _panicked = contain(|| waker.wake());
 }

@@ -10,6 +10,7 @@ use quorate_client::remote::switch::Route;
 use quorate_kv_api::Member as MemberRecord;
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::driver::{Driver, DriverConfig, Duty};
+use quorate_runtime::foreign_tasks::ForeignTasks;
 use quorate_transport::tcp::{TcpConfig, TcpTransport};
 use quorate_transport::{PeerAddress, Transport};
 use quorate_types::{ClusterId, DataId, MemberId};
@@ -26,7 +27,6 @@ use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
 use crate::member::client_server::{Acceptor, ClientServer};
-use crate::member::foreign_tasks::{self, ForeignTasks};
 use crate::member::leadership::hand_over;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
@@ -161,7 +161,7 @@ impl Node {
             is_of_replica: config.replica.is_some(),
             election_timeout: config.election_timeout,
             timers: driver.timers().clone(),
-            housekeeping: foreign_tasks::beside(driver.timers()),
+            housekeeping: driver.timers().dependent(),
             driver,
             tcp,
             acceptor,
@@ -175,7 +175,7 @@ impl Node {
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),
-            foreign_tasks: ForeignTasks::default(),
+            foreign_tasks: ForeignTasks::of_member(),
             hashing: Mutex::default(),
             collection_due: Mutex::default(),
             watches: AtomicU32::new(0),

@@ -6,10 +6,11 @@
 
 use std::collections::VecDeque;
 
-use super::clock::Deadline;
+use quorate_runtime::clock::Deadline;
+use quorate_runtime::duty::Duty;
+
 use super::stop::{StopCause, StopSignal};
 use super::sync::{Condvar, Mutex, MutexGuard};
-use super::threads::Duty;
 
 /// The work of an [`Actor`].
 pub(super) trait ActorWork<J> {
@@ -140,7 +141,7 @@ impl<W: ActorWork<J> + ?Sized, J> Actor<W, J> {
                 // The thread that runs the worker now checks for new jobs before it returns it.
                 let sleeps_until = if is_free { state.due } else { Deadline::NEVER };
                 state.sleeps_until = sleeps_until;
-                sleeps_until.wait(&self.changed, &mut state);
+                self.changed.wait_deadline(&mut state, sleeps_until);
             }
         }
         state.idle.take().expect("just seen")

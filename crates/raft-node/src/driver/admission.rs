@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use quorate_runtime::wake_queue::WakeQueue;
 use quorate_types::{ByteSize, MemberId};
-
-use super::wake_queue::WakeQueue;
 
 /// Callers that wait for a response, wherever in the member their requests are.
 pub(super) struct CallerLimit {

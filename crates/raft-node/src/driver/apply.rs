@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_runtime::clock::Deadline;
 use quorate_storage::LogEntry;
 use quorate_types::{CommittedEntry, LogPosition, MemberId};
 
 use super::actor::{Actor, ActorWork};
-use super::clock::Deadline;
 use super::completion::Completer;
 use super::damage::DamageReporter;
 use super::mailbox::{CoreEvent, Mailbox};

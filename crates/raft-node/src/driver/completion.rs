@@ -2,90 +2,70 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use quorate_runtime::clock::Deadline;
+use quorate_runtime::duty::assert_may_wait;
+use quorate_runtime::oneshot::{self, ResponseReceiver, ResponseSender};
+use quorate_runtime::relay::wake;
+
 use super::admission::CallerGuard;
-use super::clock::Deadline;
-use super::relay::wake;
-use super::sync::{Condvar, Mutex};
-use super::threads::assert_may_wait;
 
 /// The member stopped before it sent a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member stopped before it responded")]
 pub struct Abandoned;
 
-struct CompletionCell<T> {
-    state: Mutex<HandoffState<T>>,
-    changed: Condvar,
-}
-
-enum HandoffState<T> {
-    Waiting(Option<Waker>),
-    Done(Result<T, Abandoned>),
-    Taken,
-}
-
 /// The sending half. Dropping it without a response sends [`Abandoned`].
-pub struct Completer<T>(Option<Arc<CompletionCell<T>>>);
+pub struct Completer<T>(Option<ResponseSender<Result<T, Abandoned>>>);
 
 /// The receiving half: a `Future` for any runtime, or block with [`Self::wait`]. Dropping it ends
 /// the wait, not the request.
 pub struct Completion<T> {
-    shared: Arc<CompletionCell<T>>,
+    receiver: ResponseReceiver<Result<T, Abandoned>>,
     expectation: Option<CallerGuard>,
     /// The caller's span, for events about the request.
-    span: Option<std::sync::Arc<tracing::Span>>,
+    span: Option<Arc<tracing::Span>>,
 }
 
 /// Creates a connected pair.
 pub fn completion<T>() -> (Completer<T>, Completion<T>) {
-    let state = Mutex::new(HandoffState::Waiting(None));
-    let shared = Arc::new(CompletionCell { state, changed: Condvar::new() });
-    (Completer(Some(shared.clone())), Completion { shared, expectation: None, span: None })
+    let (sender, receiver) = oneshot::channel();
+    (Completer(Some(sender)), Completion { receiver, expectation: None, span: None })
 }
 
 impl<T> Completer<T> {
     /// Sends the response.
     pub fn complete(self, value: T) {
-        self.complete_without_waking(value).into_iter().for_each(wake);
+        if let Some(waker) = self.complete_without_waking(value) {
+            wake(waker);
+        }
     }
 
     /// Sends the response, and returns the waker of the task that waits for it.
     pub(super) fn complete_without_waking(mut self, value: T) -> Option<Waker> {
-        self.0.take()?.finish(Ok(value))
+        self.0.take()?.send(Ok(value))
     }
 }
 
 impl<T> Drop for Completer<T> {
     fn drop(&mut self) {
-        if let Some(shared) = self.0.take() {
-            shared.finish(Err(Abandoned)).into_iter().for_each(wake);
-        }
-    }
-}
-
-impl<T> CompletionCell<T> {
-    fn finish(&self, result: Result<T, Abandoned>) -> Option<Waker> {
-        let mut state = self.state.lock();
-        let before = std::mem::replace(&mut *state, HandoffState::Done(result));
-        drop(state);
-        self.changed.notify_one();
-        match before {
-            HandoffState::Waiting(waker) => waker,
-            HandoffState::Done(_) | HandoffState::Taken => None,
+        if let Some(sender) = self.0.take()
+            && let Some(waker) = sender.send(Err(Abandoned))
+        {
+            wake(waker);
         }
     }
 }
 
 impl<T> Completion<T> {
-    /// Keeps the span of the calling task open as long as this exists.
-    pub(super) fn keep_current_span(&mut self) -> std::sync::Weak<tracing::Span> {
+    /// Keeps the span of the calling task open as long as this completion exists.
+    pub(super) fn keep_current_span(&mut self) -> Weak<tracing::Span> {
         self.span =
             Some(tracing::Span::current()).filter(|span| !span.is_disabled()).map(Into::into);
-        self.span.as_ref().map(std::sync::Arc::downgrade).unwrap_or_default()
+        self.span.as_ref().map(Arc::downgrade).unwrap_or_default()
     }
 
     /// Creates a completion that already has its response.
@@ -128,41 +108,13 @@ impl<T> Completion<T> {
 
     fn wait_until(&mut self, deadline: Deadline) -> Option<Result<T, Abandoned>> {
         assert_may_wait();
-        let mut state = self.shared.state.lock();
-        loop {
-            if let Some(result) = state.take() {
-                return Some(result);
-            }
-            if deadline.wait(&self.shared.changed, &mut state) {
-                return state.take();
-            }
-        }
+        self.receiver.wait(deadline)
     }
 }
 
 impl<T> Drop for Completion<T> {
     fn drop(&mut self) {
-        // A task that no longer waits is not woken, and its waker is released.
-        let mut state = self.shared.state.lock();
-        let waker = match &mut *state {
-            HandoffState::Waiting(waker) => waker.take(),
-            HandoffState::Done(_) | HandoffState::Taken => None,
-        };
-        drop(state);
-        drop(waker);
-    }
-}
-
-impl<T> HandoffState<T> {
-    fn take(&mut self) -> Option<Result<T, Abandoned>> {
-        match self {
-            Self::Waiting(_) => None,
-            Self::Done(_) => match std::mem::replace(self, Self::Taken) {
-                Self::Done(result) => Some(result),
-                _ => None,
-            },
-            Self::Taken => panic!("the response was already taken"),
-        }
+        self.receiver.release_waker();
     }
 }
 
@@ -170,19 +122,10 @@ impl<T> Future for Completion<T> {
     type Output = Result<T, Abandoned>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut state = self.shared.state.lock();
-        if let Some(result) = state.take() {
-            drop(state);
-            self.expectation.iter().for_each(|caller| caller.wakers().help(context.waker()));
-            return Poll::Ready(result);
+        let result = ready!(self.receiver.poll(context.waker()));
+        if let Some(caller) = &self.expectation {
+            caller.wakers().help(context.waker());
         }
-        let former = match &mut *state {
-            HandoffState::Waiting(Some(known)) if known.will_wake(context.waker()) => None,
-            HandoffState::Waiting(waker) => waker.replace(context.waker().clone()),
-            HandoffState::Done(_) | HandoffState::Taken => None,
-        };
-        drop(state);
-        drop(former);
-        Poll::Pending
+        Poll::Ready(result)
     }
 }

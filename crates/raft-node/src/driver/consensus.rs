@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_runtime::clock::Deadline;
+use quorate_runtime::relay::OpenRelay;
 use quorate_storage::LogEntry;
 use quorate_transport::Transport;
 use quorate_types::Instant;
@@ -11,11 +13,9 @@ use super::Leadership;
 use super::actor::{Actor, ActorWork};
 use super::admission::Backlog;
 use super::apply::{self, ApplyActor, ApplyJob, FlushJob};
-use super::clock::Deadline;
 use super::log::LogJob;
 use super::mailbox::{CoreEvent, Ticket};
 use super::monitor::Monitor;
-use super::relay::OpenRelay;
 use super::snapshot::SnapshotExchange;
 use super::stop::{StopCause, StopSignal};
 use super::sync::Mutex;

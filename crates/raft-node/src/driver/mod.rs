@@ -18,7 +18,6 @@
 mod actor;
 mod admission;
 mod apply;
-mod clock;
 mod completion;
 mod consensus;
 mod damage;
@@ -34,9 +33,7 @@ mod metered;
 mod metrics;
 mod monitor;
 mod pacer;
-mod relay;
 mod resources;
-mod signal;
 mod snapshot;
 mod start;
 mod stop;
@@ -44,32 +41,39 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod threads;
-mod timers;
 mod traffic;
-mod wake_queue;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+#[doc(inline)]
+pub use quorate_runtime::clock::{Clock, Deadline};
+#[doc(inline)]
+pub use quorate_runtime::duty::Duty;
+#[doc(inline)]
+pub use quorate_runtime::relay::wake;
+#[doc(inline)]
+pub use quorate_runtime::signal::{Signal, block_on};
+#[doc(inline)]
+pub use quorate_runtime::timers::{Timer, Timers};
+#[doc(inline)]
+pub use quorate_runtime::wakers::contain;
+pub use quorate_types::Task;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ByteSize, Instant, MemberId, Term};
 
-pub use self::clock::{Clock, Deadline};
 pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::{Durations, Histogram};
 pub use self::inbox::JoinHandler;
 pub use self::leadership::Leadership;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
 pub use self::pacer::Pacer;
-pub use self::relay::wake;
-pub use self::signal::{Signal, block_on};
 pub use self::start::{DriverConfig, StartError};
 pub use self::stop::StopCause;
-pub use self::threads::{Duty, contain, spawn};
+pub use self::threads::spawn;
 #[doc(hidden)]
-pub use self::threads::{ThreadState, start_thread};
-pub use self::timers::{Task, Timer, Timers};
+pub use self::threads::start_thread;
 pub use self::traffic::{PeerMetrics, RoundTrips};
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::Receptionist;

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use quorate_runtime::clock::Clock;
+use quorate_runtime::relay::WakeRelay;
+use quorate_runtime::signal::Signal;
 use quorate_types::lineage::Lineage;
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
-use super::clock::Clock;
 use super::logger::{Logger, TimeSpent};
 use super::metrics::{LiveMetrics, TransferMeter};
-use super::relay::WakeRelay;
-use super::signal::Signal;
 use super::sync::Mutex;
 use crate::core::{MemberResources, Observations, RoleChange};
 
@@ -89,7 +89,9 @@ impl Monitor {
         Self {
             clock,
             metrics: Arc::default(),
-            relay: WakeRelay::new(decides_alone.clone()),
+            // A lone voter calls wakers directly: no peer waits for it, and the switch of threads
+            // would be a large part of its latency.
+            relay: WakeRelay::bypassed_while(decides_alone.clone()),
             decides_alone,
             serves_reads_at_once: Arc::default(),
             lease_end: Arc::default(),

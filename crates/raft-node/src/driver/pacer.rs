@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::clock::Clock;
 use quorate_types::Instant;
 
-use super::clock::Clock;
 use super::metrics::LiveMetrics;
 use super::monitor::Monitor;
 

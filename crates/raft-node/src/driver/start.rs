@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::relay::OpenRelay;
 use quorate_storage::{LogStore, StorageError};
 use quorate_transport::{PeerAddress, Transport, TransportError};
 use quorate_types::{ClusterId, DataId, MemberId};
@@ -14,7 +15,6 @@ use super::damage::DamageReporter;
 use super::mailbox::{Mailbox, Ticket};
 use super::metered::MeteredTransport;
 use super::monitor::Monitor;
-use super::relay::{self, OpenRelay};
 use super::snapshot::SnapshotExchange;
 use super::stop::{StopCause, StopSignal};
 use super::sync::{Mutex, channel};
@@ -111,7 +111,7 @@ impl<R: Send + 'static> Driver<R> {
         let tuning = &config.tuning;
         let (count_max, size_max) = (tuning.commands_pending_max, tuning.commands_pending_size_max);
         let monitor = Monitor::new(clock, config.member, config.slow_request);
-        let wakers = monitor.relay.calling.clone();
+        let wakers = monitor.relay.calling().clone();
         let callers = || CallerLimit::new(count_max, size_max.bytes(), wakers.clone());
         let signal = StopSignal::default();
         let mailbox = Mailbox::new(signal.clone());
@@ -238,10 +238,10 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     fn spawn_relay(&self) -> Result<OpenRelay, StartError> {
-        let (open, wakers) = self.monitor.relay.open();
-        let calling = self.monitor.relay.calling.clone();
+        let relay = self.monitor.relay.clone();
+        let open = relay.open();
         self.spawn("quorate-wake", move || {
-            relay::run(&wakers, &calling);
+            relay.run();
             Ok(())
         })?;
         Ok(open)

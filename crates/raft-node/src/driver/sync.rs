@@ -16,12 +16,13 @@ pub(super) use std::{sync::atomic, thread, thread_local};
 #[cfg(test)]
 mod model;
 #[cfg(test)]
-pub(super) use model::{Condvar, JoinHandle, Mutex, MutexGuard, channel, now, spawn};
+#[path = "../../../runtime/src/sync/model.rs"]
+pub(super) mod shared_model;
+#[cfg(test)]
+pub(super) use model::{JoinHandle, channel, spawn};
+#[cfg(test)]
+use quorate_runtime::clock::Deadline;
+#[cfg(test)]
+pub(super) use shared_model::{Condvar, Mutex, MutexGuard};
 #[cfg(test)]
 pub(super) use shuttle::{sync::atomic, thread, thread_local};
-
-/// Returns the time of the system's monotonic clock.
-#[cfg(not(test))]
-pub(super) fn now() -> std::time::Instant {
-    std::time::Instant::now()
-}

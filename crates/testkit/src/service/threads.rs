@@ -5,11 +5,12 @@ use std::future::poll_fn;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use generator::{Generator, Gn};
-use quorate_raft_node::driver::{ThreadState, contain};
+use quorate_runtime::duty::ThreadState;
 use quorate_runtime::threads::Scheduler;
+use quorate_runtime::wakers::contain;
 
 use super::executor::{self, ProcessId};
 use super::system::on_run_thread;
@@ -44,9 +45,16 @@ impl Scheduler for Coroutines {
     fn notify(&self, key: usize) {
         // A thread-local value of the service may be dropped after this one.
         let wake = |blocked: &RefCell<Vec<(usize, Waker)>>| {
-            blocked.borrow().iter().filter(|it| it.0 == key).for_each(|it| it.1.wake_by_ref());
+            for (_, waker) in blocked.borrow().iter().filter(|(own, _)| *own == key) {
+                waker.wake_by_ref();
+            }
         };
         let _ended = on_run_thread(|| BLOCKED.try_with(wake));
+    }
+
+    fn now(&self) -> Instant {
+        // The simulation controls the clocks of `std`.
+        Instant::now()
     }
 
     fn process(&self) -> u64 {
@@ -123,7 +131,9 @@ struct Coroutine(Option<Generator<'static, (), ()>>);
 impl Coroutine {
     fn resume(&mut self) -> Poll<()> {
         self.0.iter_mut().for_each(|generator| _ = generator.resume());
-        let Some(ended) = self.0.take_if(|it| it.is_done()) else { return Poll::Pending };
+        let Some(ended) = self.0.take_if(|generator| generator.is_done()) else {
+            return Poll::Pending;
+        };
         SPARE.with_borrow_mut(|spare| spare.push(ended));
         Poll::Ready(())
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_runtime::duty::Duty;
 use quorate_transport::{BulkSink, Transport};
 use quorate_types::{Instant, MemberId, SnapshotPart};
 
@@ -13,7 +14,7 @@ use crate::core::{Input, SnapshotEnd};
 use crate::driver::metrics::TransferMeter;
 use crate::driver::pacer::Pacer;
 use crate::driver::stop::{StopCause, StopSignal};
-use crate::driver::threads::{Duty, start_thread};
+use crate::driver::threads::start_thread;
 use crate::machine::{MachineError, SnapshotSource, go_on_after};
 
 impl<R: Send + 'static> SnapshotExchange<R> {
@@ -177,7 +178,7 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let mut shelf = self.shelf.lock();
         while shelf.is_wanted(to) {
             let Some(turn) = turn.filter(|turn| clock.now() < *turn) else { return true };
-            let _turn_or_end = clock.deadline(turn).wait(&self.ended, &mut shelf);
+            let _turn_or_end = self.ended.wait_deadline(&mut shelf, clock.deadline(turn));
         }
         false
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use quorate_runtime::clock::Clock;
 use quorate_transport::{BulkSink, Inbox, PeerAddress, Transport};
 use quorate_types::{LogIndex, SnapshotPart, Term};
 
 use super::*;
 use crate::core::SnapshotEnd;
-use crate::driver::clock::Clock;
 use crate::driver::mailbox::{CoreEvent, Ticket};
 use crate::driver::metrics::SnapshotProgress;
 use crate::driver::stop::StopSignal;

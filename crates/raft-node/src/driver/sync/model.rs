@@ -1,81 +1,4 @@
-//! Locks and channels with the production interface, built on `shuttle`. Time stands still: a
-//! timeout passes at once or never.
-
-use std::ops::{Deref, DerefMut};
-use std::sync::LazyLock;
-use std::time::Instant;
-
-use shuttle::sync;
-
-/// Returns the same time on every call.
-pub(in crate::driver) fn now() -> Instant {
-    static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
-    *NOW
-}
-
-#[derive(Default)]
-pub(in crate::driver) struct Mutex<T>(sync::Mutex<T>);
-
-impl<T> Mutex<T> {
-    pub(in crate::driver) fn new(value: T) -> Self {
-        Self(sync::Mutex::new(value))
-    }
-
-    pub(in crate::driver) fn lock(&self) -> MutexGuard<'_, T> {
-        MutexGuard(Some(unpoisoned(self.0.lock())))
-    }
-}
-
-/// A held lock. It is empty while a [`Condvar`] waits.
-pub(in crate::driver) struct MutexGuard<'a, T>(Option<sync::MutexGuard<'a, T>>);
-
-impl<T> Deref for MutexGuard<'_, T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        self.0.as_ref().expect(HELD)
-    }
-}
-
-impl<T> DerefMut for MutexGuard<'_, T> {
-    fn deref_mut(&mut self) -> &mut T {
-        self.0.as_mut().expect(HELD)
-    }
-}
-
-#[derive(Default)]
-pub(in crate::driver) struct Condvar(sync::Condvar);
-
-impl Condvar {
-    pub(in crate::driver) fn new() -> Self {
-        Self::default()
-    }
-
-    pub(in crate::driver) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
-        let held = guard.0.take().expect(HELD);
-        guard.0 = Some(unpoisoned(self.0.wait(held)));
-    }
-
-    pub(in crate::driver) fn wait_until<T>(
-        &self,
-        guard: &mut MutexGuard<'_, T>,
-        until: Instant,
-    ) -> bool {
-        if until <= now() {
-            return true;
-        }
-        self.wait(guard);
-        false
-    }
-
-    pub(in crate::driver) fn notify_one(&self) {
-        self.0.notify_one();
-    }
-
-    pub(in crate::driver) fn notify_all(&self) {
-        self.0.notify_all();
-    }
-}
+//! Threads and channels with the production interface, built on `shuttle`.
 
 pub(in crate::driver) type JoinHandle = shuttle::thread::JoinHandle<()>;
 
@@ -86,13 +9,6 @@ pub(in crate::driver) fn spawn(
     shuttle::thread::Builder::new().name(name.to_owned()).spawn(body)
 }
 
-/// Ignores poisoning: as in production, a panic under a lock does not affect the lock.
-fn unpoisoned<T>(result: sync::LockResult<T>) -> T {
-    result.unwrap_or_else(sync::PoisonError::into_inner)
-}
-
-const HELD: &str = "the lock is held";
-
 /// Unbounded channels.
 pub(in crate::driver) mod channel {
     use std::collections::VecDeque;
@@ -100,7 +16,7 @@ pub(in crate::driver) mod channel {
 
     pub(in crate::driver) use crossbeam::channel::{RecvError, SendError, TryRecvError};
 
-    use super::{Condvar, Mutex};
+    use crate::driver::sync::{Condvar, Mutex};
 
     struct Shared<T> {
         state: Mutex<State<T>>,

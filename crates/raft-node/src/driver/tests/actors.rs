@@ -4,14 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::clock::Deadline;
+use quorate_runtime::duty::Duty;
+
 use super::check;
 use crate::driver::StopCause;
 use crate::driver::actor::{Actor, ActorWork};
-use crate::driver::clock::Deadline;
 use crate::driver::stop::StopSignal;
 use crate::driver::sync::channel::{self, Sender};
 use crate::driver::sync::thread;
-use crate::driver::threads::Duty;
 
 enum Job {
     /// Is recorded: the sender, and the number of the job.

@@ -10,16 +10,6 @@ use crate::driver::sync::thread;
 use crate::driver::{Abandoned, Deadline, Duty, block_on, completion, spawn};
 
 #[test]
-fn a_response_reaches_a_waiting_thread() {
-    check(|| {
-        let (completer, mut completion) = completion();
-        let waiting = thread::spawn(move || completion.wait());
-        completer.complete(7);
-        assert_eq!(waiting.join().unwrap(), Ok(7));
-    });
-}
-
-#[test]
 fn dropping_the_completer_ends_the_wait() {
     check(|| {
         let (completer, mut completion) = completion::<u8>();
@@ -36,18 +26,6 @@ fn a_wait_can_time_out_and_be_resumed() {
         assert_eq!(completion.wait_timeout(Duration::ZERO), None);
         completer.complete("late");
         assert_eq!(completion.wait_timeout(Duration::ZERO), Some(Ok("late")));
-    });
-}
-
-#[test]
-fn any_timeout_is_accepted() {
-    check(|| {
-        for timeout in [Duration::MAX, Duration::from_secs(1 << 62)] {
-            let (completer, mut completion) = completion();
-            let waiting = thread::spawn(move || completion.wait_timeout(timeout));
-            completer.complete(());
-            assert_eq!(waiting.join().unwrap(), Some(Ok(())));
-        }
     });
 }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate_types::Instant;
+use quorate_types::{Instant, Task};
 
-use super::check;
-use crate::driver::sync::thread;
-use crate::driver::{Clock, Completer, Deadline, Signal, Task, Timers, completion};
+use super::Timers;
+use crate::clock::{Clock, Deadline};
+use crate::signal::Signal;
+use crate::sync::{check, thread};
 
 /// A time that never comes, because time stands still.
 const LATER: Instant = Instant::from_nanos(1_000_000);
@@ -23,13 +24,19 @@ fn timers() -> Arc<Timers> {
     Arc::new(Timers::new(Clock::start()))
 }
 
-/// A task that drops its completer when it ends or is dropped.
-struct CompleterTask {
-    _completer: Completer<()>,
+/// A task that fires a signal when it ends or is dropped.
+struct SignalTask {
+    dropped: Arc<Signal>,
     next: Option<Instant>,
 }
 
-impl Task for CompleterTask {
+impl Drop for SignalTask {
+    fn drop(&mut self) {
+        self.dropped.fire();
+    }
+}
+
+impl Task for SignalTask {
     fn step(&mut self, _now: Instant) -> Option<Instant> {
         self.next
     }
@@ -64,9 +71,9 @@ fn a_task_is_dropped_when_it_ends_and_when_the_timers_stop() {
         let waiting = [None, Some(LATER), Some(Instant::MAX)].map(|next| {
             let timers = timers.clone();
             thread::spawn(move || {
-                let (completer, mut completion) = completion();
-                timers.spawn(Box::new(CompleterTask { _completer: completer, next }));
-                assert!(completion.wait().is_err());
+                let dropped = Arc::<Signal>::default();
+                timers.spawn(Box::new(SignalTask { dropped: dropped.clone(), next }));
+                assert!(dropped.wait(Deadline::NEVER));
             })
         });
         timers.stop();
@@ -80,9 +87,9 @@ fn due_tasks_run_without_a_clock_tick() {
     check(|| {
         let timers = timers();
         let serving = serve(&timers);
-        let (completer, mut completion) = completion();
-        timers.spawn(Box::new(CompleterTask { _completer: completer, next: None }));
-        assert!(completion.wait().is_err());
+        let dropped = Arc::<Signal>::default();
+        timers.spawn(Box::new(SignalTask { dropped: dropped.clone(), next: None }));
+        assert!(dropped.wait(Deadline::NEVER));
         let signal = Arc::new(Signal::default());
         let _timer = Timers::set(&timers, Instant::ZERO, &signal);
         assert!(signal.wait(Deadline::NEVER));
@@ -135,9 +142,9 @@ fn a_panicking_task_ends_alone() {
         let living = Arc::new(AtomicUsize::new(3));
         let serving = serve(&timers);
         timers.spawn(Box::new(CountedTask(living.clone())));
-        let (completer, mut completion) = completion();
-        timers.spawn(Box::new(CompleterTask { _completer: completer, next: None }));
-        assert!(completion.wait().is_err());
+        let dropped = Arc::<Signal>::default();
+        timers.spawn(Box::new(SignalTask { dropped: dropped.clone(), next: None }));
+        assert!(dropped.wait(Deadline::NEVER));
         assert_eq!(living.load(Ordering::Relaxed), 2);
         timers.stop();
         serving.join().unwrap();

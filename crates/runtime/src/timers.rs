@@ -1,20 +1,23 @@
-//! The executor of a member, with its clock and the wait of its thread.
+//! An executor with its clock and the wait of its thread.
 
+#[cfg(test)]
+mod tests;
+
+use std::future::pending;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Context;
+use std::task::{Context, Waker};
 
-use quorate_runtime::executor::{Executor, Sleep};
-use quorate_types::Instant;
-pub use quorate_types::Task;
+use quorate_types::{Instant, Task};
 
-use super::clock::Clock;
-use super::relay::wake;
-use super::signal::Signal;
+use crate::clock::Clock;
+use crate::executor::{Executor, Sleep};
+use crate::relay;
+use crate::signal::Signal;
 
-/// The timers and tasks of a member. One thread runs them, see [`Self::run_due`] and
-/// [`Self::wait`]. Once they are stopped, no timer delays a wait any more.
+/// The timers and tasks of a member or a remote client. One thread runs them, see
+/// [`Self::run_due`] and [`Self::wait`]. Once they are stopped, no timer delays a wait any more.
 pub struct Timers {
     clock: Clock,
     executor: Arc<Executor>,
@@ -26,6 +29,12 @@ pub struct Timers {
 impl Timers {
     /// Creates an empty set of timers that uses `clock`.
     pub fn new(clock: Clock) -> Self {
+        Self::waking_with(clock, relay::wake)
+    }
+
+    /// Creates timers that pass their wakers to `wake`. Applications must not use it.
+    #[doc(hidden)]
+    pub fn waking_with(clock: Clock, wake: impl Fn(Waker) + Send + Sync + 'static) -> Self {
         let executor = Executor::new(wake);
         let thread = Arc::<Signal>::default();
         executor.set_host(thread.clone().into());
@@ -35,6 +44,16 @@ impl Timers {
     /// Creates another set of timers with the same clock.
     pub fn beside(&self) -> Self {
         Self::new(self.clock)
+    }
+
+    /// Creates another set of timers with the same clock, which stops with this one. Applications
+    /// must not use it.
+    #[doc(hidden)]
+    pub fn dependent(&self) -> Arc<Self> {
+        let timers = Arc::new(self.beside());
+        let guard = StopGuard(timers.clone());
+        self.executor.spawn(Box::pin(async { drop((guard, pending::<()>().await)) }));
+        timers
     }
 
     /// Returns the executor. Applications must not use it.
@@ -104,6 +123,15 @@ impl Timers {
 impl Drop for Timers {
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+/// Stops timers when it is dropped.
+struct StopGuard(Arc<Timers>);
+
+impl Drop for StopGuard {
+    fn drop(&mut self) {
+        self.0.stop();
     }
 }
 

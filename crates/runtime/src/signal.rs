@@ -1,14 +1,13 @@
-//! A signal that wakes a thread or future waiting for a member.
+//! A signal that wakes one thread or task, and the way in which a thread blocks on a future.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use quorate_runtime::wakers::direct;
-
-use super::clock::Deadline;
-use super::relay::wake;
-use super::sync::{Condvar, Mutex};
-use super::threads::assert_may_wait;
+use crate::clock::Deadline;
+use crate::duty::assert_may_wait;
+use crate::relay::wake;
+use crate::sync::{Condvar, Mutex};
+use crate::wakers::direct;
 
 /// Wakes one waiting thread or task. It may be fired before the wait. Only one may wait at a time.
 #[derive(Default)]
@@ -31,11 +30,13 @@ impl Signal {
         let waker = state.waker.take();
         drop(state);
         self.changed.notify_one();
-        waker.into_iter().for_each(wake);
+        if let Some(waker) = waker {
+            wake(waker);
+        }
     }
 
-    /// Returns a waker that fires it without a switch of threads.
-    pub(super) fn waker(self: &Arc<Self>) -> Waker {
+    /// Returns a waker that fires the signal without a switch of threads.
+    pub(crate) fn waker(self: &Arc<Self>) -> Waker {
         let signal = self.clone();
         direct(Box::new(move || signal.fire()))
     }
@@ -44,12 +45,16 @@ impl Signal {
     ///
     /// # Panics
     ///
-    /// On a thread that the member cannot work without, see [`Completion`](super::Completion).
+    /// On a thread that the member cannot work without, such as one that calls a waker.
     pub fn wait(&self, deadline: Deadline) -> bool {
         assert_may_wait();
+        self.block(deadline)
+    }
+
+    fn block(&self, deadline: Deadline) -> bool {
         let mut state = self.state.lock();
         while !state.fired {
-            if deadline.wait(&self.changed, &mut state) {
+            if self.changed.wait_deadline(&mut state, deadline) {
                 break;
             }
         }
@@ -82,6 +87,16 @@ impl Wake for Signal {
 ///
 /// As [`Signal::wait`].
 pub fn block_on(deadline: Deadline, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) -> bool {
+    block_on_guarded(deadline, assert_may_wait, poll)
+}
+
+/// Blocks as [`block_on`] does, but `guard` decides which threads may block. It is called before
+/// each wait, and panics on a thread that must not block.
+pub fn block_on_guarded(
+    deadline: Deadline,
+    guard: fn(),
+    poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>,
+) -> bool {
     let signal = Arc::new(Signal::default());
     let waker = signal.waker();
     let mut context = Context::from_waker(&waker);
@@ -90,7 +105,11 @@ pub fn block_on(deadline: Deadline, poll: &mut dyn FnMut(&mut Context<'_>) -> Po
             return true;
         }
         // A future that works in steps wakes itself each time.
-        if deadline.is_over() || !signal.wait(deadline) {
+        if deadline.is_over() {
+            return false;
+        }
+        guard();
+        if !signal.block(deadline) {
             return false;
         }
     }

@@ -1,10 +1,10 @@
-//! The production clock. This module contains all arithmetic with system time.
+//! The clock of a member or a remote client, and deadlines on the clock of the system.
 
 use std::time::Duration;
 
 use quorate_types::Instant;
 
-use super::sync::{Condvar, MutexGuard, now};
+use crate::sync::now;
 
 /// A clock that counts from its creation. Monotonic; it stops while the machine sleeps, as the
 /// system's monotonic clock does.
@@ -24,7 +24,8 @@ impl Clock {
 
     /// Returns the deadline at `instant`. If that is later than the system can represent, the
     /// deadline never passes.
-    pub(super) fn deadline(self, instant: Instant) -> Deadline {
+    #[doc(hidden)]
+    pub fn deadline(self, instant: Instant) -> Deadline {
         Deadline(self.0.checked_add(instant.saturating_since(Instant::ZERO)))
     }
 }
@@ -37,13 +38,14 @@ impl Deadline {
     /// A deadline that never passes.
     pub const NEVER: Self = Self(None);
 
-    /// Whether it has passed.
+    /// Returns whether the deadline has passed.
     pub fn is_over(self) -> bool {
         self.0.is_some_and(|until| now() >= until)
     }
 
-    /// Whether it is earlier than `other`.
-    pub(super) fn is_before(self, other: Self) -> bool {
+    /// Returns whether this deadline is earlier than `other`.
+    #[doc(hidden)]
+    pub fn is_before(self, other: Self) -> bool {
         self.0.is_some_and(|this| other.0.is_none_or(|other| this < other))
     }
 
@@ -53,14 +55,8 @@ impl Deadline {
         Self(now().checked_add(timeout))
     }
 
-    /// Blocks until notified or until the deadline; returns whether the deadline has passed.
-    pub(super) fn wait<T>(self, changed: &Condvar, guard: &mut MutexGuard<'_, T>) -> bool {
-        match self.0 {
-            Some(until) => changed.wait_until(guard, until),
-            None => {
-                changed.wait(guard);
-                false
-            }
-        }
+    /// Returns the time of the system's clock; `None` if the deadline never passes.
+    pub(crate) fn instant(self) -> Option<std::time::Instant> {
+        self.0
     }
 }

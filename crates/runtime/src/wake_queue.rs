@@ -8,24 +8,25 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
-use super::sync::Mutex;
-use super::threads::{Duty, contain};
+use crate::duty::Duty;
+use crate::sync::Mutex;
+use crate::wakers::call;
 
 /// The wakers that are about to be called.
 #[derive(Default)]
-pub(super) struct WakeQueue {
+pub struct WakeQueue {
     wakers: Mutex<VecDeque<Waker>>,
     /// Set by a batch, and cleared at its end or by the first task that helps.
     wants_help: AtomicBool,
 }
 
 impl WakeQueue {
-    /// Calls the wakers, except those that a task takes meanwhile.
-    pub(super) fn call_all(&self, wakers: Vec<Waker>) {
+    /// Empties `wakers` and calls them, except those that a task takes meanwhile.
+    pub(crate) fn call_all(&self, wakers: &mut Vec<Waker>) {
         if wakers.len() <= 1 {
-            return wakers.into_iter().for_each(call);
+            return wakers.drain(..).for_each(call);
         }
-        self.wakers.lock().extend(wakers);
+        self.wakers.lock().extend(wakers.drain(..));
         self.wants_help.store(true, Ordering::Relaxed);
         std::iter::from_fn(|| self.wakers.lock().pop_front()).for_each(call);
         self.wants_help.store(false, Ordering::Relaxed);
@@ -33,7 +34,7 @@ impl WakeQueue {
 
     /// Calls waiting wakers from the task with the waker `own`, but only those of other tasks of
     /// the same kind of executor. Foreign ones may block.
-    pub(super) fn help(&self, own: &Waker) {
+    pub fn help(&self, own: &Waker) {
         if !self.wants_help.load(Ordering::Relaxed) || Duty::of_this_thread() == Duty::Consensus {
             return;
         }
@@ -49,19 +50,14 @@ impl WakeQueue {
     }
 }
 
-/// Calls a waker, and catches its panic.
-pub(super) fn call(waker: Waker) {
-    let _panicked = contain(|| waker.wake());
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
     use std::task::Wake;
 
     use super::*;
-    use crate::driver::sync::thread::{self, ThreadId};
-    use crate::driver::tests::check;
+    use crate::sync::check;
+    use crate::sync::thread::{self, ThreadId};
 
     /// The threads that have called a waker.
     #[derive(Default)]
@@ -79,7 +75,7 @@ mod tests {
         check(|| {
             let queue = Arc::new(WakeQueue::default());
             let tasks: [Arc<Callers>; 4] = Default::default();
-            let wakers = tasks.clone().map(Waker::from).to_vec();
+            let mut wakers = tasks.clone().map(Waker::from).to_vec();
             let [sibling, foreign] = [wakers[2].clone(), Waker::noop().clone()].map(|own| {
                 let queue = queue.clone();
                 thread::spawn(move || {
@@ -87,10 +83,11 @@ mod tests {
                     thread::current().id()
                 })
             });
-            queue.call_all(wakers);
-            let [sibling, foreign] = [sibling, foreign].map(|it| it.join().expect("no panic"));
+            queue.call_all(&mut wakers);
+            let [sibling, foreign] =
+                [sibling, foreign].map(|helper| helper.join().expect("no panic"));
             let callers = tasks.map(|task| task.0.lock().clone());
-            assert!(callers.iter().all(|it| it.len() == 1 && it[0] != foreign));
+            assert!(callers.iter().all(|threads| threads.len() == 1 && threads[0] != foreign));
             assert_ne!(callers[2], [sibling]);
             HAS_HELPED.fetch_or(callers.concat().contains(&sibling), Ordering::Relaxed);
         });
