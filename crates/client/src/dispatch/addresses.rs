@@ -48,7 +48,8 @@ impl AddressBook {
     /// Replaces the addresses of the members.
     pub(super) fn set_members(&mut self, members: &[MemberContact]) {
         self.entries.retain(|address, record| {
-            let member = members.iter().find(|it| it.address == *address).map(|it| it.id);
+            let member =
+                members.iter().find(|known| known.address == *address).map(|known| known.id);
             if record.member != member {
                 record.zone = None;
             }
@@ -66,7 +67,7 @@ impl AddressBook {
             record.failures = 0;
             record.failure = None;
         }
-        for record in self.entries.values_mut().filter(|it| it.member == Some(member)) {
+        for record in self.entries.values_mut().filter(|record| record.member == Some(member)) {
             record.zone = Some(zone.cloned());
         }
     }
@@ -121,7 +122,7 @@ impl AddressBook {
 
     /// Returns whether every address has refused the client.
     pub(super) fn have_all_refused(&self) -> bool {
-        self.entries.values().all(|it| matches!(it.failure, Some(LinkFailure::Refused(_))))
+        self.entries.values().all(|record| matches!(record.failure, Some(LinkFailure::Refused(_))))
     }
 
     /// Returns an address that has refused the client, and the reason.

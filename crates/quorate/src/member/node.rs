@@ -365,7 +365,9 @@ impl Node {
         let member = Arc::downgrade(self.member());
         let mut closing = self.close();
         closing.wait_timeout(timeout).unwrap_or_else(|| {
-            member.upgrade().into_iter().for_each(|it| it.driver.halt());
+            if let Some(member) = member.upgrade() {
+                member.driver.halt();
+            }
             closing.wait()
         })
     }

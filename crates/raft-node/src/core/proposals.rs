@@ -175,8 +175,9 @@ impl<T> Proposals<T> {
         choose: fn(&[u8]) -> bool,
         now: Instant,
     ) -> Vec<WireCommand> {
-        let is_chosen =
-            |sequence: &u64| self.pending.get(*sequence).is_some_and(|it| choose(&it.payload));
+        let is_chosen = |sequence: &u64| {
+            self.pending.get(*sequence).is_some_and(|pending| choose(&pending.payload))
+        };
         let (chosen, rest): (VecDeque<_>, _) =
             self.urgent_queue.iter().copied().partition(is_chosen);
         self.urgent_queue = rest;
@@ -339,7 +340,9 @@ const CHEAP_SIZE_MAX: usize = 1_024;
 
 /// Splits commands into batches of at most `size_max` bytes, but at least one command each.
 pub(super) fn split(commands: Vec<WireCommand>, size_max: u64) -> Vec<CommandBatch> {
-    if !commands.is_empty() && commands.iter().map(|it| it.size() as u64).sum::<u64>() <= size_max {
+    if !commands.is_empty()
+        && commands.iter().map(|command| command.size() as u64).sum::<u64>() <= size_max
+    {
         return vec![CommandBatch { commands }];
     }
     let mut batches: Vec<CommandBatch> = Vec::new();

@@ -89,7 +89,7 @@ impl<R: Send + 'static> ActorWork<CoreEvent<R>> for ConsensusLoop<R> {
             CoreEvent::Input(Input::Read { ticket, deadline, by_clock }) => {
                 (self.core.collects_reads(*by_clock, ticket.begun_at()), deadline)
             }
-            CoreEvent::Requests(all) => return all.iter().all(|it| self.can_defer(it)),
+            CoreEvent::Requests(all) => return all.iter().all(|request| self.can_defer(request)),
             _ => return false,
         };
         is_collected && self.due.is_some_and(|due| due <= *deadline)
@@ -170,7 +170,9 @@ impl<R: Send + 'static> ConsensusLoop<R> {
                 completer.complete(core.on_contact_at(request, now))
             }
             CoreEvent::Input(input) => core.handle(input, now).map_err(StopCause::Core)?,
-            CoreEvent::Requests(all) => all.into_iter().try_for_each(|it| self.take(it, now))?,
+            CoreEvent::Requests(all) => {
+                all.into_iter().try_for_each(|request| self.take(request, now))?
+            }
             CoreEvent::RequestHealthReport => core.request_health_report(now),
             CoreEvent::Resources(state, memory) => core.set_resources(state, memory),
             CoreEvent::Room(room, log_bytes) => core.set_room(room, log_bytes),

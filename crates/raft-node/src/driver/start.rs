@@ -109,10 +109,10 @@ impl<R: Send + 'static> Driver<R> {
             .map_err(StartError::Recovery)?;
         let incarnation = begin(log.as_mut(), config.data).map_err(StartError::Log)?;
         let tuning = &config.tuning;
-        let (count_max, size_max) = (tuning.commands_pending_max, tuning.commands_pending_size_max);
+        let count_max = tuning.commands_pending_max;
+        let size_max = tuning.commands_pending_size_max.bytes();
         let monitor = Monitor::new(clock, config.member, config.slow_request);
-        let wakers = monitor.relay.calling().clone();
-        let callers = || CallerLimit::new(count_max, size_max.bytes(), wakers.clone());
+        let callers = || CallerLimit::new(count_max, size_max, monitor.relay.calling().clone());
         let signal = StopSignal::default();
         let mailbox = Mailbox::new(signal.clone());
         let snapshots = SnapshotExchange::new(

@@ -206,7 +206,7 @@ impl JobCounts {
     /// Reads the counts of [`STATES`].
     fn of(txn: &TxnResponse) -> Self {
         let [ready, claimed, delayed, dead, blocked] =
-            [0, 1, 2, 3, 4].map(|it| txn.count(it).unsigned_abs());
+            [0, 1, 2, 3, 4].map(|position| txn.count(position).unsigned_abs());
         Self { ready, claimed, delayed, dead, blocked }
     }
 }

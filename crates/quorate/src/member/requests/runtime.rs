@@ -36,7 +36,7 @@ impl Runtime for MemberBackend {
     fn timer(self: Arc<Self>, at: Instant) -> Pending<()> {
         let sleep = self.member.timers.executor().sleep_until(at);
         Pending::steps(self.clone(), async move {
-            sleep.await.then_some(()).ok_or_else(|| self.member.stopped())
+            if sleep.await { Ok(()) } else { Err(self.member.stopped()) }
         })
     }
 

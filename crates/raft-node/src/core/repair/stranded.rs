@@ -39,7 +39,7 @@ impl<T, R> Core<T, R> {
     /// Strands the member when each peer has had its turn, and asks all peers from then on.
     pub(super) fn pump_stranding(&mut self, now: Instant) {
         let is_over = |since: Instant| now - since >= self.snapshot_wait_max();
-        if self.repairs.own.as_ref().is_some_and(|it| it.may_strand && is_over(it.waits_since))
+        if self.repairs.own.as_ref().is_some_and(|own| own.may_strand && is_over(own.waits_since))
             && self.snapshots.incoming.sender().is_none()
             && !self.snapshots.incoming.has_staged()
             && !self.appends.replacing()

@@ -127,7 +127,7 @@ impl SnapshotParts {
     /// Returns how much of a snapshot this member has. `None` while that is unknown, because the
     /// member has not noticed yet that the stream broke, or has received everything.
     pub(crate) fn held(&self, from: MemberId, name: &ViewName) -> Option<SnapshotPart> {
-        let collects = self.collecting.get(&from).is_some_and(|it| it.name == Some(*name));
+        let collects = self.collecting.get(&from).is_some_and(|stream| stream.name == Some(*name));
         if collects || self.staged.is_some() {
             return None;
         }

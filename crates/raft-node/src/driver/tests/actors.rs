@@ -98,7 +98,7 @@ fn each_job_runs_once_and_in_order_on_any_thread() {
             })
         };
         let bringing = [0, 1, 2].map(bring);
-        bringing.into_iter().for_each(|it| it.join().expect("no panic"));
+        bringing.into_iter().for_each(|thread| thread.join().expect("no panic"));
         actor.hand_over(Job::End);
         let notes = thread.join().expect("no panic");
         for from in 0..3 {

@@ -166,8 +166,9 @@ impl Consumer {
         let call = pin!(async move { handler(event.clone()).await });
         let limit = TimeLimit::new(client, delivery.timeout);
         let failure = limit.wait(client, async { Ok(failure_of(call).await) }).await?;
-        let reason =
-            failure.unwrap_or(delivery.timeout.map(WorkFailure::timed_out)).map(|it| it.reason);
+        let reason = failure
+            .unwrap_or(delivery.timeout.map(WorkFailure::timed_out))
+            .map(|failure| failure.reason);
         Ok(reason.inspect(|reason| {
             warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
         }))
@@ -178,7 +179,9 @@ impl Consumer {
 async fn monitor(delivery: Delivery, entry: Arc<WorkEntry>) {
     while delivery.client.after(MONITOR_INTERVAL).await.is_ok() {
         let failed = Range::prefix(delivery.key(FAILED)).count_only().local();
-        if let Ok(count) = delivery.client.range(failed).await.map(|it| it.count.unsigned_abs()) {
+        if let Ok(count) =
+            delivery.client.range(failed).await.map(|found| found.count.unsigned_abs())
+        {
             entry.set_found(Vec::from_iter((count > 0).then_some(WorkFault::FailedChanges(count))));
         }
     }

@@ -161,7 +161,7 @@ pub(super) async fn send_one(
 fn verdict_of(txn: &PreparedTxn, response: &ExtendedResponse) -> CommitVerdict {
     let revision = response.header.revision;
     let compares = &txn.grouped.request.txn.compare;
-    match (response.failed_comparison.map(|it| it as usize), &response.yielded) {
+    match (response.failed_comparison.map(|position| position as usize), &response.yielded) {
         (Some(index), _) if index >= txn.first_required => {
             let key = compares[index].key.to_vec();
             let index = index - txn.first_required;

@@ -102,9 +102,9 @@ impl OpenIndex {
         let mut last = None;
         loop {
             let values = self.next_values(view, last.as_ref()).await?;
-            last = values.get(BATCH_COUNT - 1).map(|it| it.name.clone());
-            let may_match = |it: &TermedValue| {
-                it.terms.as_ref().map_or(true, |terms| span.first_of(terms).is_some())
+            last = values.get(BATCH_COUNT - 1).map(|value| value.name.clone());
+            let may_match = |value: &TermedValue| {
+                value.terms.as_ref().map_or(true, |terms| span.first_of(terms).is_some())
             };
             coverage.values.extend(values.into_iter().filter(may_match));
             if last.is_none() {
@@ -153,7 +153,8 @@ impl OpenIndex {
         view: &PinnedView,
         last: Option<&Bytes>,
     ) -> Result<Vec<TermedValue>, Error> {
-        let range = rest_of(&self.keys.layout.values, last.map(|it| self.keys.value(it)).as_ref());
+        let range =
+            rest_of(&self.keys.layout.values, last.map(|name| self.keys.value(name)).as_ref());
         let mut scan = self.client.scan(view.pinned(range).limit(BATCH_COUNT as i64));
         let mut values = Vec::new();
         while let Some(kv) = poll_fn(|context| scan.poll_next(context)).await {
