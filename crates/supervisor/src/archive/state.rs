@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_archive::{BackupName, Catalog};
 use quorate_kv_api::generation::Generation;
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 use tracing::warn;
 
 use crate::host::{ArchiveFault, ArchiveOutcome, ArchiveTask, ReplicaHost};
@@ -206,8 +206,11 @@ impl ArchiveState {
             ArchiveTask::Restore(..) | ArchiveTask::Verify(_) => READ_BACKOFF_MAX,
             _ => URGENT_BACKOFF_MAX,
         };
-        let backoff = self.failure.as_ref().map_or(BACKOFF_FIRST, |last| last.backoff * 2);
-        let backoff = backoff.min(backoff_max);
+        // The last failure may be that of another task, with another limit.
+let backoff = match &self.failure {
+Some(last) => Backoff::new(last.backoff, backoff_max).pause_at(1),
+None => BACKOFF_FIRST,
+};
         self.failure = Some(TaskFailure { task, cause: shortened(cause), at: now, backoff });
     }
 }
