@@ -1,72 +1,35 @@
 //! What an application holds: the client handle, its requests, and the recipes built on them.
 //!
-//! This part reaches a member only through [`backend`], so it runs unchanged in the simulator.
+//! This part reaches a member only through [`base::backend`], so it runs unchanged in the simulator.
+//! Its modules are layers. Each uses only those above it:
+//!
+//! | layer | content |
+//! |---|---|
+//! | `base` | the backend and the runtime, results in flight, errors |
+//! | `keys` | reads, writes, watches, leases, history |
+//! | `cluster` | users, members, alarms, health |
+//! | `locks` | sessions, locks, elections, barriers, queues, registries |
+//! | `transactions` | read, decide, write |
+//! | `typed` | values of the application's types, and their indexes |
+//! | `work` | jobs, ticks, shards, deliveries |
+//! | `recipes` | the public names of the locks, the transactions and the work |
 
 // The page of `Client` lists its methods in the order of these modules.
-pub mod error;
-pub(crate) mod keys;
-pub(crate) mod recipe_error;
-pub(crate) mod remote_error;
-pub mod status;
-
-pub(crate) mod computed;
-
-pub(crate) mod scan;
-
-pub(crate) mod range_parts;
-
-pub(crate) mod txn;
-
-pub(crate) mod watch;
-
-pub(crate) mod history;
-
-pub(crate) mod cached;
-
-pub(crate) mod lease;
+pub mod keys;
 
 #[cfg(feature = "serde")]
 pub mod typed;
 
-pub mod v2;
+pub(crate) mod transactions;
 
+pub(crate) mod locks;
+
+pub(crate) mod work;
+
+pub mod cluster;
+
+pub mod base;
 pub mod recipes;
-
-pub mod auth;
-
-pub(crate) mod prefix_limits;
-
-pub mod known;
-
-pub(crate) mod compaction;
-
-pub(crate) mod alarm;
-
-mod health;
-
-pub mod members;
-
-pub mod backend;
-pub mod background;
-mod confirmation;
-mod conversions;
-mod features;
-mod http_status;
-pub(crate) mod lazy_call;
-pub mod lazy_request;
-pub mod liveness;
-mod local;
-mod mirror;
-pub mod observer;
-pub mod pending;
-mod refusals;
-pub mod request;
-pub(crate) mod request_counts;
-mod staleness;
-pub mod streamed;
-mod wait_line;
-pub mod work_report;
-mod work_stop;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -75,12 +38,12 @@ use quorate_kv_api::V2_VERSION;
 use quorate_kv_api::protocol::{CommandRow, Query, Response, ViewQuery};
 use quorate_types::{Instant, SplitMix64};
 
-use crate::client::backend::{Backend, Runtime};
+use crate::client::base::backend::{Backend, Runtime};
 #[cfg(doc)]
-use crate::client::error::Error;
-use crate::client::pending::Pending;
-use crate::client::staleness::LastQuorumRead;
-use crate::client::status::Status;
+use crate::client::base::error::Error;
+use crate::client::base::pending::Pending;
+use crate::client::base::status::Status;
+use crate::client::keys::staleness::LastQuorumRead;
 
 /// A handle to the store, from a `Replica`, a `Node` or [`connect`](crate::connect). It is cheap to
 /// clone and can be used from any thread. Every member accepts every call: a follower forwards
@@ -127,7 +90,7 @@ pub struct Client {
     runtime: Arc<dyn Runtime>,
     timeout: Duration,
     confirmed: Arc<LastQuorumRead>,
-    local: Arc<local::LocalState>,
+    local: Arc<base::local::LocalState>,
     /// The prefix that the backend adds to all keys.
     namespace: Option<Arc<[u8]>>,
 }

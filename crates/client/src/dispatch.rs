@@ -26,10 +26,10 @@ pub(crate) use self::replies::shows_lost_history;
 use self::session::Session;
 pub(crate) use self::session::in_own_time;
 use crate::client::Client;
-use crate::client::backend::Runtime;
-use crate::client::error::Error;
-use crate::client::observer;
-use crate::client::pending::Pending;
+use crate::client::base::backend::Runtime;
+use crate::client::base::error::Error;
+use crate::client::base::observer;
+use crate::client::base::pending::Pending;
 
 /// The settings of a [`Dispatcher`].
 #[derive(Clone)]

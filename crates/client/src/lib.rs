@@ -30,34 +30,34 @@ pub mod protocol;
 pub mod remote;
 
 #[doc(inline)]
-pub use client::cached::{Cached, CachedView};
+pub use client::base::error::Error;
 #[doc(inline)]
-pub use client::computed::{add, put_next, put_with_ttl};
+pub use client::base::lazy_call::LazyCall;
 #[doc(inline)]
-pub use client::error::Error;
+pub use client::base::lazy_request::LazyRequest;
 #[doc(inline)]
-pub use client::lazy_call::LazyCall;
+pub use client::base::pending::Pending;
 #[doc(inline)]
-pub use client::lazy_request::LazyRequest;
+pub use client::base::streamed::Streamed;
 #[doc(inline)]
-pub use client::lease::{Lease, LeaseKeeper};
+pub use client::keys::cached::{Cached, CachedView};
 #[doc(inline)]
-pub use client::pending::Pending;
+pub use client::keys::computed::{add, put_next, put_with_ttl};
 #[doc(inline)]
-pub use client::request::{
+pub use client::keys::lease::{Lease, LeaseKeeper};
+#[doc(inline)]
+pub use client::keys::request::{
     Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
 };
 #[doc(inline)]
-pub use client::streamed::Streamed;
+pub use client::keys::txn::{IdempotencyKey, Txn, nested};
 #[doc(inline)]
-pub use client::txn::{IdempotencyKey, Txn, nested};
+pub use client::keys::watch::{Watch, Watcher};
 #[cfg(feature = "serde")]
 #[doc(inline)]
 pub use client::typed;
 #[doc(inline)]
-pub use client::watch::{Watch, Watcher};
-#[doc(inline)]
-pub use client::{Client, members, recipes, v2};
+pub use client::{Client, cluster::members, keys::v2, recipes};
 #[doc(hidden)]
 pub use compat::seam;
 pub use quorate_kv_api::{Event, KeyValue};
@@ -77,21 +77,21 @@ pub mod api {
         ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse, prefix_end,
     };
 
-    pub use crate::client::computed::AddOp;
-    pub use crate::client::range_parts::RangeParts;
-    pub use crate::client::request::{Comparand, TxnOp};
-    pub use crate::client::scan::Scan;
-    pub use crate::client::txn::TxnOutcome;
-    pub use crate::client::watch::{Events, WatchResponse};
+    pub use crate::client::keys::computed::AddOp;
+    pub use crate::client::keys::range_parts::RangeParts;
+    pub use crate::client::keys::request::{Comparand, TxnOp};
+    pub use crate::client::keys::scan::Scan;
+    pub use crate::client::keys::txn::TxnOutcome;
+    pub use crate::client::keys::watch::{Events, WatchResponse};
 }
 
 /// What a [`Client`] stands on. For the crates of this workspace; applications must not use it.
 #[doc(hidden)]
 pub mod backend {
-    pub use crate::client::backend::{
+    pub use crate::client::base::backend::{
         Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit, is_local_txn,
     };
-    pub use crate::client::pending::Wait;
+    pub use crate::client::base::pending::Wait;
     pub use crate::dispatch;
 }
 
@@ -101,8 +101,8 @@ pub mod backend {
 pub mod auth {
     pub use quorate_kv_api::{Access, AuthError, Caller, Constraint, Permission};
 
-    pub use crate::client::auth::Auth;
-    pub use crate::client::auth::password::{PasswordError, PasswordHash};
+    pub use crate::client::cluster::auth::Auth;
+    pub use crate::client::cluster::auth::password::{PasswordError, PasswordHash};
 }
 
 /// Errors of requests.
@@ -110,8 +110,8 @@ pub mod error {
     pub use quorate_kv_api::KvError;
     pub use quorate_types::errors::{StopCause, StoreError};
 
-    pub use crate::client::error::Error;
-    pub use crate::client::remote_error::RemoteError;
+    pub use crate::client::base::error::Error;
+    pub use crate::client::base::remote_error::RemoteError;
 }
 
 /// The history of keys.
@@ -120,7 +120,7 @@ pub mod error {
 pub mod history {
     pub use quorate_kv_api::{Change, ChangeKind, Difference, Restored};
 
-    pub use crate::client::history::{At, History, Keys, Paged, Revisions, Undo, UndoPlan};
+    pub use crate::client::keys::history::{At, History, Keys, Paged, Revisions, Undo, UndoPlan};
 }
 
 /// Limits and usage by prefix.
@@ -141,8 +141,8 @@ pub mod monitoring {
     pub use quorate_types::status::{Counters, HealthReport, MemberReport, Role, SnapshotProgress};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
-    pub use crate::client::known::Known;
-    pub use crate::client::status::{Consensus, Progress, Status};
+    pub use crate::client::base::status::{Consensus, Progress, Status};
+    pub use crate::client::cluster::known::Known;
     #[cfg(feature = "metrics")]
     pub use crate::metrics::bridge::MetricsBridge;
     #[doc(hidden)]

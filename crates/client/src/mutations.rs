@@ -2,10 +2,10 @@
 
 use quorate_types::seed;
 
-// client/background.rs
+// client/base/background.rs
 seed! { in persist: if !mutant!(M109, is_open, false) }
 
-// client/lease.rs
+// client/keys/lease.rs
 seed! { in is_lost_at: mutant!(M90, now >= self.alive_until(), false) }
 seed! { in take:
     let until = (mutant!(M156, asked, now) + self.ttl).max(self.shared.alive_until());
@@ -15,62 +15,62 @@ seed! { in take:
     self.next = self.next.min(now + RETRY_INTERVAL);
 }
 
-// client/range_parts.rs
+// client/keys/range_parts.rs
 seed! { in accept: mutant!(M114, response.header.revision, 0) }
 seed! { in accept: mutant!(M106, key_after(&last.key), last.key.clone()) }
 
-// client/staleness.rs
+// client/keys/staleness.rs
 seed! { in read_within: mutant!(M221, age < staleness_max, age < Duration::MAX) }
 
-// client/recipes/double_barrier.rs
+// client/locks/double_barrier.rs
 seed! { in come: mutant!(M111, barrier.no_round_but(seen.round), entry.held()) }
 seed! { in begin: mutant!(M110, mod_revision(self.left_key()).less(seen + 1), entry.held()) }
 
-// client/recipes/election.rs
+// client/locks/election.rs
 seed! { in take:
     mutant!(M100, { self.undelivered.clear() });
     self.undelivered.push_back((response.header, event.kv));
 }
 
-// client/recipes/items.rs
+// client/locks/items.rs
 seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
 seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
 seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
 seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
 
-// client/recipes/ownership.rs
+// client/locks/ownership.rs
 seed! { in check_lost: mutant!(M261, self.is_gone(found), false) }
 
-// client/recipes/queue_entry.rs
+// client/locks/queue_entry.rs
 seed! { in take_only: mutant!(M260, entry.queued.is_tied(prefix.as_bytes()).await?, false) }
 seed! { in served: mutant!(M107, self.give_up().await?, drop(self)) }
 
-// client/recipes/queue_key.rs
+// client/locks/queue_key.rs
 seed! { in wait_turn: mutant!(M35, self.confirm(session).await, Ok(Some(Default::default()))) }
 seed! { in wait_turn:
     wait_departures(changes, before, allowed).await?;
     mutant!(M88, { return self.confirm(session).await });
 }
 
-// client/recipes/registry.rs
+// client/locks/registry.rs
 seed! { in take_back: if let Some(making) = mutant!(M118, making, None) }
 
-// client/recipes/rw_lock.rs
+// client/locks/rw_lock.rs
 seed! { in in_the_way:
     LockMode::Read => mutant!(M157, format!("{}/write/", self.name), format!("{}/", self.name)),
     LockMode::Write => mutant!(M105, format!("{}/", self.name), format!("{}/write/", self.name)),
 }
 
-// client/recipes/semaphore.rs
+// client/locks/semaphore.rs
 seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
 
-// client/recipes/session.rs
+// client/locks/session.rs
 seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 
-// client/recipes/transact/request.rs
+// client/transactions/transact/request.rs
 seed! { in request: mutant!(M115, txn.when(is_unchanged), txn) }
 
-// client/backend.rs
+// client/base/backend.rs
 seed! { in is_local_txn:
     mutant!(M191, {
         return txn.is_serializable() || txn.success.is_empty() && txn.failure.is_empty();
@@ -78,13 +78,13 @@ seed! { in is_local_txn:
     txn.is_serializable()
 }
 
-// client/txn.rs
+// client/keys/txn.rs
 seed! { in once_reached: let Some(revision) = mutant!(M113, at_least, None) else }
 
-// client/liveness.rs
+// client/cluster/liveness.rs
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
 
-// client/members.rs
+// client/cluster/members.rs
 seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }
 
 // dispatch/replies.rs
@@ -104,7 +104,7 @@ seed! { in send_one:
 }
 seed! { in send_one: Query(head, mutant!(M403, self.revision_seen, 0), query.clone()) }
 
-// client/recipes/transact/commit.rs
+// client/transactions/transact/commit.rs
 seed! { in send:
     GroupedResult::Skipped =>
         mutant!(M436, CommitVerdict::Repeat, CommitVerdict::Committed(header.revision)),
@@ -117,22 +117,22 @@ seed! { in send:
     )
 }
 
-// client/recipes/transact/group.rs
+// client/transactions/transact/group.rs
 seed! { in add: if mutant!(M453, draft.has_unknown_writes(), false) }
 
-// client/recipes/transact/lane/state.rs
+// client/transactions/transact/lane/state.rs
 seed! { in settle: *it <= mutant!(M452, self.ticket_last_current, u64::MAX) }
 
-// client/recipes/schedule/record.rs
+// client/work/schedule/record.rs
 seed! { in updating: mutant!(M437, unchanged.into_iter().fold(txn, Txn::when), txn) }
 
-// client/recipes/runner/claim.rs
+// client/work/runner/claim.rs
 seed! { in keep_renewing: mutant!(M482, RETRY_INTERVAL.min(interval), *timeout) }
 
-// client/recipes/runner/attempt.rs
+// client/work/runner/attempt.rs
 seed! { in drop: mutant!(M483, self.end.take(), None) }
 
-// client/recipes/assignment/participant.rs
+// client/work/assignment/participant.rs
 seed! { in send_moves:
     mutant!(M438, client.txn().when(version(key(number)).equals(0)), client.txn())
 }
@@ -140,10 +140,10 @@ seed! { in send_moves:
 // remote/switch.rs
 seed! { in enter: mutant!(M455, !self.is_draining(), true) }
 
-// client/confirmation.rs
+// client/keys/confirmation.rs
 seed! { in time_of: it.0 <= mutant!(M460, revision, i64::MAX) }
 
-// client/watch/follower.rs
+// client/keys/watch/follower.rs
 seed! { in advance: from_revision(mutant!(M461, next, next + 1)) }
 
 // client/typed/index/writing.rs

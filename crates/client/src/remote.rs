@@ -25,7 +25,7 @@ use quorate_types::ByteSize;
 use self::credentials::ClientCredentials;
 use self::dial::Dialing;
 use crate::client::Client;
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
 use crate::dispatch::{DispatchOptions, Dispatcher};
 
 /// Connects to a cluster whose members serve remote clients. One address is enough, and a DNS name
@@ -130,7 +130,7 @@ impl Connector {
             Ok(dispatcher) => dispatcher.connected(),
             Err(error) => {
                 tracing::warn!(%error, "cannot start the thread of a remote client");
-                Pending::ready(Err(crate::client::error::Error::Overloaded))
+                Pending::ready(Err(crate::client::base::error::Error::Overloaded))
             }
         }
     }

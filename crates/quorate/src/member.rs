@@ -47,7 +47,7 @@ use quorate_runtime::foreign_tasks::ForeignTasks;
 use quorate_transport::tcp::TcpTransport;
 use quorate_types::{ClusterId, Instant, MemberId};
 
-use crate::client::status::{Consensus, Progress, Status};
+use crate::client::base::status::{Consensus, Progress, Status};
 use crate::data::given_addresses::GivenAddresses;
 use crate::error::Error;
 use crate::member::admission::PrefixAdmission;

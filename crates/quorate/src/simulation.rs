@@ -31,7 +31,9 @@ pub use crate::member::space_quota::SpaceQuota;
 #[doc(hidden)]
 pub mod machine {
     pub use quorate_archive::{ArchiveStore, BackupName, ObjectContent};
-    pub use quorate_client::client::observer::{ClientObserver, RecipeIncident, set_observer};
+    pub use quorate_client::client::base::observer::{
+        ClientObserver, RecipeIncident, set_observer,
+    };
     pub use quorate_client::remote::simulated::{OwnedRuntime, set_driver};
     pub use quorate_client::remote::switch::{Route, Switch};
 

@@ -1,5 +1,5 @@
-//! The order of the parts of a crate. A part is a module of the crate's root, and may use only the
-//! parts before it. Test code may use all of them.
+//! The order of the parts of a crate, or of one of its modules. A part is a module directly below
+//! that root, and may use only the parts before it. Test code may use all of them.
 
 mod names;
 
@@ -12,18 +12,45 @@ use super::project::{Project, Violation};
 use super::rust_file::RustFile;
 use super::tokens::Pattern;
 
-/// The source folders of the crates, each with its parts, lowest first.
-const ORDERS: [(&str, &str); 2] = [
-    (
-        "crates/mvcc/src/",
-        "error budget tables lease keys expiry watch members usage history auth v2 snapshot read \
-         apply store transfer compat mutations",
-    ),
-    (
-        "crates/quorate/src/",
-        "address ids client error config data member tools replica compat simulation mutations",
-    ),
+/// The parts below one root.
+struct PartOrder {
+    /// The source folder of the crate.
+    sources: &'static str,
+    /// The module that is the root; `None` for the crate itself.
+    module: Option<&'static str>,
+    /// Lowest first.
+    parts: &'static str,
+}
+
+const ORDERS: [PartOrder; 4] = [
+    PartOrder {
+        sources: "crates/mvcc/src/",
+        module: None,
+        parts: "error budget tables lease keys expiry watch members usage history auth v2 \
+                snapshot read apply store transfer compat mutations",
+    },
+    PartOrder {
+        sources: "crates/quorate/src/",
+        module: None,
+        parts: "address ids client error config data member tools replica compat simulation \
+                mutations",
+    },
+    PartOrder {
+        sources: CLIENT_SOURCES,
+        module: None,
+        parts: "metrics client protocol dispatch remote compat mutations",
+    },
+    PartOrder { sources: CLIENT_SOURCES, module: Some("client"), parts: CLIENT_LAYERS },
 ];
+
+const CLIENT_SOURCES: &str = "crates/client/src/";
+
+/// The layers of a `Client`. `metrics` lies outside of its module, and below all of them.
+const CLIENT_LAYERS: &str = "metrics base keys cluster locks transactions typed work recipes";
+
+/// The parts that connect a `Client` to members elsewhere. They stand beside its layers, and use
+/// only `base`.
+const REMOTE_PARTS: [&str; 3] = ["protocol", "dispatch", "remote"];
 
 /// The crates that only a member needs. The part `client` may not name them.
 const MEMBER_CRATES: [&str; 4] =
@@ -33,16 +60,32 @@ const MEMBER_CRATES: [&str; 4] =
 /// re-exports, or by a method that the later part adds to a type.
 #[must_use]
 pub fn part_order(project: &Project) -> Vec<Violation> {
-    let mut violations = Vec::new();
-    for (folder, order) in ORDERS {
-        let sources = project.rust_sources().filter(|file| file.path.starts_with(folder));
+    let mut violations: Vec<Violation> =
+        ORDERS.iter().flat_map(|order| order.violations(project)).collect();
+    violations.sort();
+    violations.dedup();
+    violations
+}
+
+impl PartOrder {
+    fn violations(&self, project: &Project) -> Vec<Violation> {
+        let (folder, root_file) = match self.module {
+            Some(module) => (format!("{}{module}/", self.sources), format!("{module}.rs")),
+            None => (self.sources.to_owned(), "lib.rs".to_owned()),
+        };
+        let root_path = format!("{}{root_file}", self.sources);
+        let is_concerned = |path: &str| path.starts_with(&folder) || path == root_path;
+        let sources = project.rust_sources().filter(|file| is_concerned(&file.path));
         let sources = Project::from_files(sources.cloned().collect());
-        let (files, unparsed) = sources.parsed();
-        violations.extend(unparsed);
-        let order: Vec<&str> = order.split_whitespace().collect();
+        let (files, mut violations) = sources.parsed();
+        let order: Vec<&str> = self.parts.split_whitespace().collect();
         let mut root_names = RootNames::new(&order);
         let mut members = Vec::new();
         for file in &files {
+            if file.source.path == root_path {
+                root_names.add(&file.syntax);
+                continue;
+            }
             let path = &file.source.path[folder.len()..];
             let modules = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/');
             let modules: Vec<&str> = modules.collect();
@@ -51,21 +94,21 @@ pub fn part_order(project: &Project) -> Vec<Violation> {
                     let words = file.tokens.iter().map(|token| token.text.as_str()).collect();
                     members.push(PartFile { file, rank, depth: modules.len(), words });
                 }
-                None if path == "lib.rs" => root_names.add(&file.syntax),
                 None => violations.push(file.violation(1, "this part has no rank in `ORDERS`")),
             }
         }
         for member in &members {
-            violations.extend(member.paths_to_later_parts(&root_names, &order));
-            violations.extend(member.calls_by_earlier_parts(&members, &order));
+            violations.extend(member.paths_to_later_parts(self.module, &root_names, &order));
+            violations.extend(member.calls_by_earlier_parts(&members, &root_names, &order));
             if order[member.rank] == "client" {
                 violations.extend(member.crates_of_members());
             }
+            if self.sources == CLIENT_SOURCES && REMOTE_PARTS.contains(&order[member.rank]) {
+                violations.extend(member.client_layers_above_base());
+            }
         }
+        violations
     }
-    violations.sort();
-    violations.dedup();
-    violations
 }
 
 /// A file of a part.
@@ -80,9 +123,14 @@ struct PartFile<'a> {
 }
 
 impl PartFile<'_> {
-    fn paths_to_later_parts(&self, root_names: &RootNames, order: &[&str]) -> Vec<Violation> {
+    fn paths_to_later_parts(
+        &self,
+        module: Option<&str>,
+        root_names: &RootNames,
+        order: &[&str],
+    ) -> Vec<Violation> {
         let mut violations = Vec::new();
-        for name in paths_from_root(self.file, self.depth) {
+        for name in paths_from_root(self.file, module, self.depth) {
             let rule = match root_names.rank(&name.text) {
                 _ if self.file.test_code.contains(name.line) => continue,
                 Some(rank) if rank <= self.rank => continue,
@@ -101,13 +149,30 @@ impl PartFile<'_> {
         names.map(|name| self.file.violation(name.line, &rule(&name.text))).collect()
     }
 
+    fn client_layers_above_base(&self) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for layer in CLIENT_LAYERS.split_whitespace().skip_while(|layer| *layer != "base").skip(1) {
+            let lines = Pattern::new(&format!("client::{layer}")).lines_in(&self.file.tokens);
+            let lines = lines.into_iter().filter(|line| !self.file.test_code.contains(*line));
+            let rule = format!("remote clients may not use `{layer}`");
+            violations.extend(lines.map(|line| self.file.violation(line, &rule)));
+        }
+        violations
+    }
+
     /// Finds calls of the methods that this file adds to types of earlier parts. Tokens have no
     /// types, so a call without the name of the type counts only if no earlier function fits it.
-    fn calls_by_earlier_parts(&self, all: &[Self], order: &[&str]) -> Vec<Violation> {
+    fn calls_by_earlier_parts(
+        &self,
+        all: &[Self],
+        root_names: &RootNames,
+        order: &[&str],
+    ) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (owner, method) in self.shared_methods() {
             let homes = all.iter().filter(|it| it.rank <= self.rank && it.defines(&owner));
-            let Some(home) = homes.map(|it| it.rank).max() else { continue };
+            let of_root = root_names.defines(&owner).then_some(0);
+            let Some(home) = homes.map(|home| home.rank).max().or(of_root) else { continue };
             let naming = all.iter().filter(|it| it.words.contains(method.as_str()));
             for caller in naming.clone().filter(|it| (home..self.rank).contains(&it.rank)) {
                 let (earlier, later) = (order[caller.rank], order[self.rank]);
@@ -235,6 +300,36 @@ mod tests {
         assert_eq!(check("fn start() {} Config::start(&config)"), expected);
         assert!(check("range.start; other.own(); Timer::start()").is_empty());
         assert!(check("impl Timer { fn start(&self) {} } timer.start()").is_empty());
+    }
+
+    #[test]
+    fn the_layers_of_the_client_keep_their_order_and_remote_clients_use_only_the_base() {
+        let check = |path: &str, text: &str| {
+            let files = [
+                ("client.rs", "pub struct Client { work: work::Board }"),
+                ("client/work.rs", "impl Client { pub fn stop_work(&self) {} }"),
+                (path, text),
+            ];
+            let files = files.map(|(path, text)| SourceFile {
+                path: format!("{CLIENT_SOURCES}{path}"),
+                text: text.to_owned(),
+            });
+            let found = part_order(&Project::from_files(files.into()));
+            found.iter().map(|violation| violation.rule.clone()).collect::<Vec<_>>().join("; ")
+        };
+        let refused = "`keys` may not use `locks`";
+        assert_eq!(check("client/keys/a.rs", "use crate::client::locks::Mutex;"), refused);
+        assert_eq!(check("client/keys/a.rs", "use super::super::locks::Mutex;"), refused);
+        assert_eq!(check("client/keys/a.rs", "use crate::client::{Client, base::Error};"), "");
+        assert_eq!(
+            check("client/keys/a.rs", "fn f() { client.stop_work(); }"),
+            "`keys` may not call `Client::stop_work` of `work`"
+        );
+        assert_eq!(
+            check("remote.rs", "use crate::client::keys::Range;"),
+            "remote clients may not use `keys`"
+        );
+        assert_eq!(check("remote.rs", "use crate::client::base::Error;"), "");
     }
 
     #[test]

@@ -38,62 +38,34 @@
 //! Except for the first row, every object needs a name of its own, and no name may be the beginning
 //! of another one up to a slash.
 
-mod agreement;
-mod assignment;
-mod attempt;
-mod barrier;
-mod changes;
-mod delivery;
-mod double_barrier;
-mod election;
-mod guard;
-mod items;
-mod jobs;
-mod limit;
-mod live_config;
-mod making;
-mod mutex;
-mod mutex_line;
-mod namespace;
-mod ownership;
-mod queue;
-mod queue_entry;
-mod queue_key;
-mod rate_limit;
-mod registry;
-mod runner;
-mod rw_lock;
-mod schedule;
-mod semaphore;
-mod session;
-mod transact;
-
-pub use crate::client::recipe_error::RecipeError;
-pub use crate::client::work_report::{WorkFault, WorkProblem, WorkReport};
-pub use assignment::{Assignment, Shard, ShardRoute, Shards};
-pub use barrier::Barrier;
-pub use delivery::{Delivery, FailedChange, Lag};
-pub use double_barrier::{DoubleBarrier, Participation};
-pub use election::{Election, Leadership, Observer};
-pub use guard::Guard;
-pub use jobs::{
+pub use crate::client::base::recipe_error::RecipeError;
+pub use crate::client::base::work_report::{WorkFault, WorkProblem, WorkReport};
+pub use crate::client::locks::barrier::Barrier;
+pub use crate::client::locks::double_barrier::{DoubleBarrier, Participation};
+pub use crate::client::locks::election::{Election, Leadership, Observer};
+pub use crate::client::locks::guard::Guard;
+pub use crate::client::locks::live_config::{LiveConfig, LiveState};
+pub use crate::client::locks::mutex::Mutex;
+pub use crate::client::locks::queue::{PriorityQueue, Queue};
+#[doc(hidden)]
+pub use crate::client::locks::queue_key::QueueKey;
+pub use crate::client::locks::registry::{
+    Instance, InstanceChange, Instances, Registration, ServiceRegistry,
+};
+pub use crate::client::locks::rw_lock::RwLock;
+pub use crate::client::locks::semaphore::Semaphore;
+pub use crate::client::locks::session::Session;
+pub use crate::client::transactions::rate_limit::{RateLimit, RateVerdict};
+pub use crate::client::transactions::transact::{
+    AsyncTransaction, Transacted, Transaction, transact, transact_up_to,
+};
+pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, Shards};
+pub use crate::client::work::delivery::{Delivery, FailedChange, Lag};
+pub use crate::client::work::jobs::{
     DeadJob, EnqueuedJob, Job, JobCounts, JobOptions, JobState, JobStatus, JobTicket, Jobs,
 };
-pub use live_config::{LiveConfig, LiveState};
-pub use mutex::Mutex;
-pub use queue::{PriorityQueue, Queue};
-#[doc(hidden)]
-pub use queue_key::QueueKey;
-pub use rate_limit::{RateLimit, RateVerdict};
-pub use registry::{Instance, InstanceChange, Instances, Registration, ServiceRegistry};
-pub use runner::Runner;
-pub use rw_lock::RwLock;
-pub use schedule::{MissedTicks, Schedule, Tick};
-pub use semaphore::Semaphore;
-pub use session::Session;
-#[cfg(feature = "serde")]
-pub(crate) use transact::TxnDraft;
-pub use transact::{AsyncTransaction, Transacted, Transaction, transact, transact_up_to};
+pub use crate::client::work::runner::Runner;
+pub use crate::client::work::schedule::{MissedTicks, Schedule, Tick};
 
 /// The former name of [`Leadership`].
 #[deprecated(since = "0.1.1", note = "use `Leadership`")]

@@ -8,7 +8,6 @@ mod fields;
 mod finite;
 mod index;
 mod indexed;
-mod json;
 mod page;
 mod query;
 mod removal;
@@ -18,7 +17,6 @@ mod term;
 mod untyped;
 
 use std::marker::PhantomData;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,23 +26,24 @@ use serde::de::DeserializeOwned;
 
 pub use changes::{Change, Changes};
 pub use collection::Collection;
-pub use encoding::{Encoding, Json, Malformed};
+pub use encoding::{Encoding, Json};
 use fields::FieldRules;
-pub(crate) use index::writing::IndexViews;
 pub use indexed::Indexed;
-pub(crate) use json::canonical_json;
 pub use page::{MalformedValue, Page, PageQuery};
 pub use status::{DuplicateTerm, IndexStatus};
 pub use term::{IndexTerm, IndexTerms, TermRange};
 
 use crate::client::Client;
-use crate::client::cached::Cached;
-use crate::client::error::Error;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::pending::Pending;
-use crate::client::recipes::{LiveConfig, RecipeError};
-use crate::client::request::{Range, mod_revision, version};
-use crate::client::watch::Watch;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+pub use crate::client::base::malformed::Malformed;
+use crate::client::base::malformed::malformed;
+use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::cached::Cached;
+use crate::client::keys::request::{Range, mod_revision, version};
+use crate::client::keys::watch::Watch;
+use crate::client::locks::live_config::LiveConfig;
 
 impl Client {
     /// Returns a handle to the values of type `T` below `prefix`; see [`Typed`]. The values are
@@ -403,10 +402,6 @@ impl<E: Encoding> ValueDecoder<E> {
             Err(cause) => Err(malformed(kv.key, revision, cause)),
         }
     }
-}
-
-pub(crate) fn malformed(key: Bytes, revision: i64, cause: Malformed) -> Error {
-    Error::Malformed { key, revision, cause: Arc::from(cause) }
 }
 
 impl<T, E: Clone> Clone for Typed<T, E> {

@@ -14,12 +14,12 @@ use quorate_runtime::executor::TaskFuture;
 use quorate_types::{Instant, Task};
 
 use super::seam::{Promise, Request, Response, Seam};
-use crate::client::backend::{
+use crate::client::base::backend::{
     Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit,
 };
-use crate::client::known::Known;
-use crate::client::pending::Pending;
-use crate::client::status::{Consensus, Status};
+use crate::client::base::pending::Pending;
+use crate::client::base::status::{Consensus, Status};
+use crate::client::cluster::known::Known;
 use crate::client::{Client, IN_KIND};
 
 impl Client {

@@ -3,10 +3,10 @@
 use quorate_types::errors::{MachineError, StopCause, StorageError, StoreError};
 use quorate_types::positional::{Wire as _, is_known, wire_enum, wire_struct};
 
-use crate::client::error::Error;
-use crate::client::recipe_error::RecipeError;
-use crate::client::remote_error::RemoteError;
-use crate::client::status::{Consensus, Progress, Status};
+use crate::client::base::error::Error;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::base::remote_error::RemoteError;
+use crate::client::base::status::{Consensus, Progress, Status};
 use crate::protocol::{
     ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, Message, Refusal, RequestHead,
     Welcome, WriteBody,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_types::{Backoff, Instant, SplitMix64};
 
 use super::LinkFailure;
-use crate::client::error::Error;
-use crate::client::remote_error::RemoteError;
+use crate::client::base::error::Error;
+use crate::client::base::remote_error::RemoteError;
 use crate::protocol::MemberContact;
 
 /// The addresses that the application has given, and those of the members.

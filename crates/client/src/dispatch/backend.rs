@@ -12,9 +12,9 @@ use quorate_types::codec;
 
 use super::Dispatcher;
 use super::requests::{Body, Request, StatusSlot};
-use crate::client::backend::{Backend, WatchPermit};
-use crate::client::pending::Pending;
-use crate::client::status::{Consensus, Status};
+use crate::client::base::backend::{Backend, WatchPermit};
+use crate::client::base::pending::Pending;
+use crate::client::base::status::{Consensus, Status};
 use crate::protocol::shared_payload;
 
 /// Keeps a dispatcher running.

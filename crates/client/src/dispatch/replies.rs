@@ -15,9 +15,9 @@ use tracing::warn;
 
 use super::LinkId;
 use super::requests::{Body, RequestTable, TaggedWrite};
-use crate::client::error::Error;
-use crate::client::remote_error::RemoteError;
-use crate::client::status::Status;
+use crate::client::base::error::Error;
+use crate::client::base::remote_error::RemoteError;
+use crate::client::base::status::Status;
 
 enum ReplyVerdict {
     End(Result<Response, Error>),

@@ -13,10 +13,10 @@ use quorate_types::{Instant, SequenceMap};
 
 use super::LinkId;
 use super::router::Router;
-use crate::client::backend::{ResponsePromise, is_local_txn};
-use crate::client::error::Error;
-use crate::client::request_counts::RequestCounts;
-use crate::client::status::Status;
+use crate::client::base::backend::{ResponsePromise, is_local_txn};
+use crate::client::base::error::Error;
+use crate::client::base::request_counts::RequestCounts;
+use crate::client::base::status::Status;
 use crate::protocol::{
     ClientMessage, Lane, REQUESTS_MAX, REQUESTS_SIZE_MAX, RequestHead, WriteBody,
 };

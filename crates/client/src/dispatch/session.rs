@@ -15,10 +15,10 @@ use super::gathering::Gathering;
 use super::requests::{Body, Request, RequestTable};
 use super::router::Router;
 use super::{DispatchOptions, LinkAction, LinkFailure, LinkId};
-use crate::client::backend::ResponsePromise;
-use crate::client::error::Error;
-use crate::client::remote_error::RemoteError;
-use crate::client::status::Status;
+use crate::client::base::backend::ResponsePromise;
+use crate::client::base::error::Error;
+use crate::client::base::remote_error::RemoteError;
+use crate::client::base::status::Status;
 use crate::protocol::{
     ClientMessage, FrameError, Heartbeat, Hello, Lane, MemberMessage, PROTOCOL_VERSION, Welcome,
 };

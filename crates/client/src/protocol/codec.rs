@@ -14,10 +14,10 @@ use super::messages::{
     ClientMessage, Heartbeat, Hello, MemberContact, MemberMessage, Refusal, RequestHead, Welcome,
     WriteBody,
 };
-use crate::client::error::Error;
-use crate::client::recipe_error::RecipeError;
-use crate::client::remote_error::RemoteError;
-use crate::client::status::{Consensus, Progress, Status};
+use crate::client::base::error::Error;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::base::remote_error::RemoteError;
+use crate::client::base::status::{Consensus, Progress, Status};
 
 /// What one side of a connection sends.
 pub trait Message: Record + Wire {

@@ -7,8 +7,8 @@ use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{Caller, KeySpan, Limits};
 use quorate_types::lineage::Era;
 
-use crate::client::error::Error;
-use crate::client::status::Status;
+use crate::client::base::error::Error;
+use crate::client::base::status::Status;
 
 /// The newest version of the protocol. All earlier ones are spoken, too.
 pub const PROTOCOL_VERSION: u32 = 2;

@@ -14,7 +14,7 @@ use quorate_types::Instant;
 use super::channel::{Channel, LoopWaker};
 use super::dial::Dialing;
 use super::runtime::ThreadRuntime;
-use crate::client::backend::Runtime as _;
+use crate::client::base::backend::Runtime as _;
 use crate::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFailure, LinkId};
 
 pub(super) fn start(options: DispatchOptions, dialing: Dialing) -> io::Result<Arc<Dispatcher>> {

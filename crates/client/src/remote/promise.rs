@@ -10,9 +10,9 @@ use quorate_runtime::oneshot::{self, ResponseReceiver, ResponseSender};
 use quorate_types::errors::StopCause;
 
 use super::wakers::{LazyRelay, assert_may_block};
-use crate::client::backend::ResponsePromise;
-use crate::client::error::Error;
-use crate::client::pending::{Pending, Wait};
+use crate::client::base::backend::ResponsePromise;
+use crate::client::base::error::Error;
+use crate::client::base::pending::{Pending, Wait};
 
 pub(super) fn promise(wakers: Arc<LazyRelay>) -> (ResponsePromise, Pending<Response>) {
     let (sender, receiver) = oneshot::channel();

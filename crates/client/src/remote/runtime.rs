@@ -17,9 +17,9 @@ use quorate_types::Instant;
 use quorate_types::errors::StopCause;
 
 use super::wakers::{LazyRelay, assert_may_block};
-use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
-use crate::client::error::Error;
-use crate::client::pending::Pending;
+use crate::client::base::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use crate::client::base::error::Error;
+use crate::client::base::pending::Pending;
 
 pub(super) struct ThreadRuntime {
     clock: Clock,

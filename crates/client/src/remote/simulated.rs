@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::runtime::ThreadRuntime;
-use crate::client::backend::Runtime;
+use crate::client::base::backend::Runtime;
 use crate::dispatch::{DispatchOptions, Dispatcher};
 
 /// Creates a dispatcher, and carries out its actions.

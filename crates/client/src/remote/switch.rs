@@ -18,12 +18,12 @@ use self::backend::SwitchBackend;
 pub use self::route::Route;
 use super::runtime::ThreadRuntime;
 use crate::client::Client;
-use crate::client::backend::{Runtime as _, TaskKind};
-use crate::client::error::Error;
-use crate::client::observer;
-use crate::client::pending::Pending;
-use crate::client::remote_error::RemoteError;
-use crate::client::request_counts::RequestCounts;
+use crate::client::base::backend::{Runtime as _, TaskKind};
+use crate::client::base::error::Error;
+use crate::client::base::observer;
+use crate::client::base::pending::Pending;
+use crate::client::base::remote_error::RemoteError;
+use crate::client::base::request_counts::RequestCounts;
 
 /// The owner's end of a client that outlives its routes. It has its own clock and tasks.
 ///

@@ -12,7 +12,7 @@ use quorate_kv_api::{KeySpan, KvError, LimitKind};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_types::Instant;
 
-use crate::client::backend::WatchPermit;
+use crate::client::base::backend::WatchPermit;
 
 /// The load of limited prefixes on one member.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use quorate_raft_node::driver::{Signal, StopCause};
 use quorate_raft_node::{DamageHandler, MachineError, RepairOrder};
 use quorate_storage::StorageError;
 
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::parked::{LongPoll, PollResult};

@@ -10,7 +10,7 @@ use quorate_types::MemberId;
 
 use crate::address;
 use crate::client::Client;
-use crate::client::members::NewMember;
+use crate::client::cluster::members::NewMember;
 use crate::config::first_start::ReplicaLink;
 use crate::data::contact;
 use crate::data::join::{JoinRequest, TIMEOUT, joined};

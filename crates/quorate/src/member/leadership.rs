@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_types::MemberId;
 
 use crate::client::Client;
-use crate::client::liveness::Liveness;
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
+use crate::client::cluster::liveness::Liveness;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::maintenance::closing::LastCommands;

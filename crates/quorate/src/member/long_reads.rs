@@ -13,7 +13,7 @@ use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completion, Deadline, Signal, Timer, Timers};
 use quorate_types::Instant;
 
-use crate::client::pending::Wait;
+use crate::client::base::pending::Wait;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::memory::pool::{ASKING_INTERVAL, ReadTurn};

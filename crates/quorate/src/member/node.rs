@@ -17,7 +17,7 @@ use quorate_types::{ClusterId, DataId, MemberId};
 
 use crate::address;
 use crate::client::Client;
-use crate::client::pending::{Pending, Wait as _};
+use crate::client::base::pending::{Pending, Wait as _};
 use crate::config::engine::Engine;
 use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};

@@ -12,7 +12,7 @@ use quorate_transport::TransportError;
 use quorate_types::{ClusterId, MemberId};
 
 use crate::client::Client;
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 
 use crate::member::monitoring::change_stream::{self, ChangeStream, Leader};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_raft_node::driver::{Deadline, Signal, Timer, Timers};
 use quorate_types::Instant;
 
-use crate::client::pending::Wait;
+use crate::client::base::pending::Wait;
 use crate::error::Error;
 use crate::member::Member;
 

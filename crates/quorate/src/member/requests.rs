@@ -22,9 +22,9 @@ use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Abandoned, Completion, Signal};
 
 use crate::client::Client;
-use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
-use crate::client::pending::{Pending, Wait};
-use crate::client::status::{Consensus, Status};
+use crate::client::base::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
+use crate::client::base::pending::{Pending, Wait};
+use crate::client::base::status::{Consensus, Status};
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};

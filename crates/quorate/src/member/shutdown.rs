@@ -13,7 +13,7 @@ use quorate_raft_node::driver::{
 use quorate_transport::events::defer;
 use tracing::{Level, warn};
 
-use crate::client::pending::Wait;
+use crate::client::base::pending::Wait;
 use crate::config::seal::Seal;
 use crate::data::HeldData;
 use crate::error::Error;

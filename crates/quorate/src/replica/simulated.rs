@@ -17,7 +17,7 @@ use quorate_types::{ClusterId, MemberId};
 use super::process::{Shared, StopMode};
 use super::settings::Replicas;
 use super::source::Source;
-use crate::client::status::Status;
+use crate::client::base::status::Status;
 use crate::config::memory::MemoryData;
 use crate::config::remote_clients::RemoteClients;
 use crate::config::seal::Seal;

@@ -207,10 +207,10 @@ impl ArchiveState {
             _ => URGENT_BACKOFF_MAX,
         };
         // The last failure may be that of another task, with another limit.
-let backoff = match &self.failure {
-Some(last) => Backoff::new(last.backoff, backoff_max).pause_at(1),
-None => BACKOFF_FIRST,
-};
+        let backoff = match &self.failure {
+            Some(last) => Backoff::new(last.backoff, backoff_max).pause_at(1),
+            None => BACKOFF_FIRST,
+        };
         self.failure = Some(TaskFailure { task, cause: shortened(cause), at: now, backoff });
     }
 }

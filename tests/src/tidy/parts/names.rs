@@ -14,20 +14,27 @@ pub(super) struct RootNames {
     parts: Vec<String>,
     /// The names that each item of the root is made from.
     sources: BTreeMap<String, Vec<String>>,
+    /// The structs that the root itself defines. All parts may use them.
+    structs: Vec<String>,
 }
 
 impl RootNames {
     pub(super) fn new(order: &[&str]) -> Self {
         let parts = order.iter().map(ToString::to_string).collect();
-        Self { parts, sources: BTreeMap::new() }
+        Self { parts, sources: BTreeMap::new(), structs: Vec::new() }
     }
 
-    /// Adds the items of `lib.rs`.
+    /// Adds the items of the root.
     pub(super) fn add(&mut self, root: &syn::File) {
         for item in &root.items {
             let name = match item {
                 Item::Use(item) => {
                     self.add_import(&item.tree, None);
+                    continue;
+                }
+                Item::Struct(item) => {
+                    self.structs.push(item.ident.to_string());
+                    self.sources.insert(item.ident.to_string(), Vec::new());
                     continue;
                 }
                 Item::Const(item) => &item.ident,
@@ -39,6 +46,10 @@ impl RootNames {
             words.visit_item(item);
             self.sources.insert(name.to_string(), words.0);
         }
+    }
+
+    pub(super) fn defines(&self, name: &str) -> bool {
+        self.structs.iter().any(|defined| defined == name)
     }
 
     /// Returns the rank of the latest part to which a name leads; `None` for an unknown name.
@@ -84,9 +95,13 @@ impl Visit<'_> for Words {
     }
 }
 
-/// Returns the names in the root of the crate through which the paths of a file lead. The file is
-/// `depth` modules below the root.
-pub(super) fn paths_from_root<'a>(file: &'a RustFile<'_>, depth: usize) -> Vec<&'a Token> {
+/// Returns the names in the root through which the paths of a file lead. The root is the crate, or
+/// its `module`, and the file is `depth` modules below that.
+pub(super) fn paths_from_root<'a>(
+    file: &'a RustFile<'_>,
+    module: Option<&str>,
+    depth: usize,
+) -> Vec<&'a Token> {
     let mut inline = InlineModules::default();
     inline.visit_file(&file.syntax);
     let mut names = Vec::new();
@@ -94,7 +109,16 @@ pub(super) fn paths_from_root<'a>(file: &'a RustFile<'_>, depth: usize) -> Vec<&
     while let [token, after @ ..] = rest {
         let is_path = matches!(token.text.as_str(), "crate" | "super" | "self");
         let nested = inline.0.iter().filter(|lines| lines.contains(&token.line)).count();
-        rest = if is_path { follow(rest, depth + nested, &mut names) } else { after };
+        rest = match rest {
+            // Behind `crate::MODULE`, a path goes on as it would behind `self` in the root.
+            [first, _, _, second, colon, _, after @ ..]
+                if first.text == "crate" && Some(&*second.text) == module && colon.text == ":" =>
+            {
+                follow(after, 0, &mut names)
+            }
+            _ if is_path => follow(rest, depth + nested, &mut names),
+            _ => after,
+        };
     }
     names
 }

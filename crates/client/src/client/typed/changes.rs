@@ -7,9 +7,9 @@ use quorate_kv_api::{Event, EventType};
 use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Json, ValueDecoder};
-use crate::client::error::Error;
-use crate::client::streamed::Streamed;
-use crate::client::watch::Events;
+use crate::client::base::error::Error;
+use crate::client::base::streamed::Streamed;
+use crate::client::keys::watch::Events;
 
 /// A change of a value.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 use super::index::Index;
 use super::untyped::CollectionParts;
 use super::{Encoding, Typed};
-use crate::client::error::Error;
-use crate::client::recipes::AsyncTransaction;
+use crate::client::base::error::Error;
 #[cfg(doc)]
-use crate::client::recipes::RecipeError;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::transactions::transact::AsyncTransaction;
 
 /// Values that a transaction can read and write: a [`Typed`] or an [`Indexed`](super::Indexed).
 /// Applications cannot implement it.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_kv_api::{KeyValue, RangeResponse};
 use quorate_runtime::time_slice::YieldPoint;
 
-use crate::client::error::Error;
-use crate::client::pending::{Pending, Wait};
+use crate::client::base::error::Error;
+use crate::client::base::pending::{Pending, Wait};
 
 /// Returns the result that `begin` creates, and to which `add` adds each key.
 pub(super) fn decoded<T: 'static>(

@@ -4,10 +4,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::finite::FiniteCheck;
-use super::json::check_depth;
-
-/// The reason why a value cannot be encoded or decoded.
-pub type Malformed = Box<dyn std::error::Error + Send + Sync>;
+use crate::client::base::json::check_depth;
+use crate::client::base::malformed::Malformed;
 
 /// An encoding of values as bytes. All members, and all versions of the applications that share the
 /// values, must be able to decode what the others have encoded.

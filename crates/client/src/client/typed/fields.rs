@@ -15,13 +15,13 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::merge::RoundTrip;
-use super::json::JsonNode;
 use super::storing::expiring;
 use super::{Json, Malformed, Typed, malformed};
-use crate::client::backend::TaskKind;
-use crate::client::error::Error;
-use crate::client::pending::Pending;
-use crate::client::recipes::AsyncTransaction;
+use crate::client::base::backend::TaskKind;
+use crate::client::base::error::Error;
+use crate::client::base::json::JsonNode;
+use crate::client::base::pending::Pending;
+use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::{Client, IN_KIND};
 
 #[derive(Clone, Default)]

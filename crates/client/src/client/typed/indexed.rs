@@ -10,12 +10,12 @@ use super::index::{Index, IndexKeys, plain_terms, sorted_terms};
 use super::storing::{remove_alone, store_alone};
 use super::term::{IndexTerm as _, IndexTerms, bytes_of};
 use super::{Collection, Encoding, Entry, Json, Page, PageQuery, Typed};
-use crate::client::error::Error;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::pending::Pending;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
 #[cfg(doc)]
-use crate::client::recipes::AsyncTransaction;
-use crate::client::recipes::RecipeError;
+use crate::client::transactions::transact::AsyncTransaction;
 
 /// Typed values that can also be found by *terms*, which functions derive from them. Each write
 /// changes the value and its entries in the indexes in one transaction.

@@ -5,9 +5,9 @@ use quorate_kv_api::{RangeResponse, key_after, prefix_end};
 use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Typed};
-use crate::client::error::Error;
-use crate::client::pending::Pending;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::base::pending::Pending;
+use crate::client::keys::request::Range;
 
 /// Selects a page of values, in the order of their names.
 ///

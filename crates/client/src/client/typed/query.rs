@@ -16,11 +16,11 @@ use self::span::{ResultOrder, ResultPosition};
 use super::index::view::READS_AT_ONCE;
 use super::index::{Index, ValueTerms};
 use super::{Encoding, Entry, Indexed, Page, PageQuery, TermRange, Typed};
-use crate::client::error::Error;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::recipes::AsyncTransaction;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
 #[cfg(doc)]
-use crate::client::recipes::RecipeError;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::transactions::transact::AsyncTransaction;
 
 impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Indexed<T, E> {
     /// Reads a page of the values that have `term` in an index. The result is complete: while the

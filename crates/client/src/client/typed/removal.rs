@@ -16,11 +16,11 @@ use super::index::{IndexKeys, OpenIndex};
 use super::status::IndexSet;
 use super::{Encoding, Indexed};
 use crate::client::Client;
-use crate::client::error::Error;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::recipes::RecipeError;
-use crate::client::request::version;
-use crate::client::txn::Txn;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::version;
+use crate::client::keys::txn::Txn;
 
 /// What one call drops.
 struct IndexRemoval {

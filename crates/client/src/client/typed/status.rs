@@ -11,11 +11,11 @@ use super::index::{IndexKeys, OpenIndex};
 use super::untyped::UntypedCollection;
 use super::{Encoding, Indexed, MalformedValue};
 use crate::client::Client;
-use crate::client::background::RETRY_INTERVAL;
-use crate::client::error::Error;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::recipes::RecipeError;
-use crate::client::request::Range;
+use crate::client::base::background::RETRY_INTERVAL;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::Range;
 
 /// The state of an index; see [`Indexed::index_status`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

@@ -13,12 +13,12 @@ use super::index::ValueTerms;
 use super::index::writing::TermChange;
 use super::untyped::UntypedCollection;
 use super::{Malformed, malformed};
-use crate::client::computed::put_with_ttl;
-use crate::client::error::Error;
-use crate::client::features::Feature;
-use crate::client::lazy_request::LazyRequest;
-use crate::client::recipes::{AsyncTransaction, TxnDraft};
-use crate::client::request::{TxnOp, delete, put};
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::keys::computed::put_with_ttl;
+use crate::client::keys::request::{TxnOp, delete, put};
+use crate::client::transactions::transact::{AsyncTransaction, TxnDraft};
 
 /// Stores a value in a transaction of its own, and returns the revision.
 pub(super) fn store_alone(

@@ -11,10 +11,10 @@ use quorate_types::Instant;
 
 use super::route::OpenWrite;
 use super::{RequestOrder, Route, Switch};
-use crate::client::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
-use crate::client::error::Error;
-use crate::client::pending::{Pending, Wait};
-use crate::client::status::{Consensus, Status};
+use crate::client::base::backend::{Backend, Runtime as _, WatchPermit, is_local_txn};
+use crate::client::base::error::Error;
+use crate::client::base::pending::{Pending, Wait};
+use crate::client::base::status::{Consensus, Status};
 use crate::dispatch::{in_own_time, shows_lost_history};
 
 #[derive(Clone)]

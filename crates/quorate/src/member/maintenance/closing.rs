@@ -11,7 +11,7 @@ use quorate_types::Instant;
 use super::Maintenance;
 use super::expiry::ExpiryTicker;
 use crate::client::Client;
-use crate::client::background::before;
+use crate::client::base::background::before;
 use crate::error::Error;
 use crate::member::{Member, PendingCommand};
 

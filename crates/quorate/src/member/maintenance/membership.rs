@@ -15,7 +15,7 @@ use quorate_raft_node::core::HealthReport;
 use quorate_supervisor::internal::{RoleChange, Seat, next_fixed_change};
 use quorate_types::{Instant, LogIndex, MemberId};
 
-use crate::client::liveness::Liveness;
+use crate::client::cluster::liveness::Liveness;
 use crate::data::given_addresses::GivenAddresses;
 
 /// What a member knows about itself and the bootstrap members.

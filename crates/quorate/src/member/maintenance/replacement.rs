@@ -13,7 +13,7 @@ use quorate_types::{Instant, MemberId};
 use tracing::{Level, warn};
 
 use super::membership::fixed_seat;
-use crate::client::liveness::{ALIVE_WITHIN, Liveness};
+use crate::client::cluster::liveness::{ALIVE_WITHIN, Liveness};
 use crate::member::monitoring::problems::Problem;
 
 /// Observes which voters are silent. Every member does, so that a new leader need not start again.

@@ -10,8 +10,8 @@ use quorate_mvcc::{Milestone, Reader, Subscription};
 use quorate_raft_node::driver::{Signal, StopCause};
 use quorate_types::{MemberId, Term};
 
-use crate::client::pending::Pending;
-use crate::client::streamed::Streamed;
+use crate::client::base::pending::Pending;
+use crate::client::base::streamed::Streamed;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::node::Node;

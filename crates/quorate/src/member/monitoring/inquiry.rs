@@ -15,8 +15,8 @@ use quorate_supervisor::internal::ReplicaOutlook;
 use quorate_transport::{Transport, TransportError};
 use quorate_types::MemberId;
 
-use crate::client::status::Status;
-use crate::client::work_report::WorkBoard;
+use crate::client::base::status::Status;
+use crate::client::base::work_report::WorkBoard;
 use crate::member::Member;
 use crate::member::monitoring::problems::ReplicaHealth;
 use crate::member::remote::ClientHost;

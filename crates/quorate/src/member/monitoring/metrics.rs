@@ -17,8 +17,8 @@ use quorate_storage::Repair;
 use quorate_transport::tcp::TcpStats;
 use quorate_types::ByteSize;
 
-use crate::client::status::Status;
-use crate::client::work_report::WorkReport;
+use crate::client::base::status::Status;
+use crate::client::base::work_report::WorkReport;
 use crate::data::descriptors;
 use crate::member::Member;
 use crate::member::node::Node;

@@ -13,8 +13,8 @@ use quorate_transport::events::defer;
 use quorate_types::{ByteSize, ClusterId, MemberId};
 use tracing::{Level, info, warn};
 
-use crate::client::status::{Progress, Status};
-use crate::client::work_report::{WorkProblem, WorkReport};
+use crate::client::base::status::{Progress, Status};
+use crate::client::base::work_report::{WorkProblem, WorkReport};
 use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
 use crate::member::Member;

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::client::pending::Pending;
-use crate::client::request::Range;
+use crate::client::base::pending::Pending;
+use crate::client::keys::request::Range;
 use crate::member::Member;
 use crate::member::node::Node;
 use crate::member::operator::Operator;

@@ -18,8 +18,8 @@ use quorate_types::{Instant, MemberId};
 use super::{ClientConnection, ClientLimits};
 use crate::address;
 use crate::client::Client;
-use crate::client::pending::Pending;
-use crate::client::status::Status;
+use crate::client::base::pending::Pending;
+use crate::client::base::status::Status;
 use crate::config::budget::MemoryBudget;
 use crate::member::memory::MemoryPools;
 

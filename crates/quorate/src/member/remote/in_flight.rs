@@ -18,9 +18,9 @@ use super::ClientHost;
 use super::reservations::Reservations;
 use super::slots::{RequestSlots, SlotNumber};
 use crate::client::Client;
-use crate::client::backend::{Backend, WatchPermit};
-use crate::client::pending::Pending;
-use crate::client::status::Status;
+use crate::client::base::backend::{Backend, WatchPermit};
+use crate::client::base::pending::Pending;
+use crate::client::base::status::Status;
 use crate::error::Error;
 use crate::member::memory::pool::UnsentResponses;
 

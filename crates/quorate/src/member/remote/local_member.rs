@@ -16,7 +16,7 @@ use tracing::{Level, warn};
 
 use super::{Authenticator, ClientHost, ClientLimits, HostOptions, TaggedWrites};
 use crate::client::Client;
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::operator::Operator;

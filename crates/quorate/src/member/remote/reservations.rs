@@ -7,7 +7,7 @@ use quorate_types::codec;
 use sha1::{Digest as _, Sha1};
 
 use super::ClientLimits;
-use crate::client::backend::{Backend, WatchPermit};
+use crate::client::base::backend::{Backend, WatchPermit};
 
 /// Stands for the keys of a watch, which may be long.
 type SpanDigest = [u8; 20];

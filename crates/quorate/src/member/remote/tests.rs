@@ -17,7 +17,7 @@ use quorate_kv_api::{
 
 use super::{ClientConnection, ClientHost, ClientIdentity, ClientLimits};
 use crate::client::Client;
-use crate::client::pending::Pending;
+use crate::client::base::pending::Pending;
 use crate::config::Config;
 use crate::config::memory::MemoryData;
 use crate::error::Error;

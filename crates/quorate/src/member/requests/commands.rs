@@ -10,8 +10,8 @@ use quorate_kv_api::{AUTH_VERSION, KvError};
 use quorate_mvcc::{LimitedPrefixes, Operation};
 
 use super::MemberBackend;
-use crate::client::backend::{Backend as _, Runtime as _};
-use crate::client::pending::Pending;
+use crate::client::base::backend::{Backend as _, Runtime as _};
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::admission::Rates;
 use crate::member::space_quota::SpaceQuota;

@@ -12,8 +12,8 @@ use quorate_runtime::threads;
 use quorate_types::Instant;
 
 use super::MemberBackend;
-use crate::client::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
-use crate::client::pending::Pending;
+use crate::client::base::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 
 impl Runtime for MemberBackend {

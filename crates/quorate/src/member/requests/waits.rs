@@ -11,8 +11,8 @@ use quorate_mvcc::{
 use quorate_raft_node::driver::{Abandoned, Signal};
 
 use super::{Freshness, MemberBackend};
-use crate::client::backend::Runtime as _;
-use crate::client::pending::Pending;
+use crate::client::base::backend::Runtime as _;
+use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::Member;
 use crate::member::gate::GatedRequest;

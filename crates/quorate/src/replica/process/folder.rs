@@ -184,7 +184,9 @@ mod tests {
     fn a_damaged_note_counts_as_missing() {
         let root = tempfile::tempdir().unwrap();
         let folder = ReplicaFolder::hold(root.path()).unwrap();
-        let note = ReplicaNote { cluster: 7, predecessors: vec![3], ..ReplicaNote::default() };
+        let mut note = ReplicaNote::default();
+        note.cluster = 7;
+        note.predecessors.push(3);
         folder.store_note(&note).unwrap();
         assert_eq!(folder.note().unwrap(), note);
         let mut content = fs::read(root.path().join(NOTE)).unwrap();

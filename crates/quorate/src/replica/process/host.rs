@@ -27,7 +27,7 @@ use super::members::{
 use super::reporters::Reporters;
 use super::routes::Routes;
 use super::{Shared, VOTERS_KEY};
-use crate::client::status::Consensus;
+use crate::client::base::status::Consensus;
 use crate::config::cluster::Cluster;
 use crate::config::first_start::{MEMBERS_MAX, ReplicaLink};
 use crate::config::memory::MemoryData;

@@ -10,8 +10,8 @@ use quorate_supervisor::internal::{
 use quorate_types::Instant;
 use quorate_types::status::HealthReport;
 
-use crate::client::liveness::{ALIVE_WITHIN, Liveness};
-use crate::client::status::Consensus;
+use crate::client::base::status::Consensus;
+use crate::client::cluster::liveness::{ALIVE_WITHIN, Liveness};
 use crate::config::cluster::Cluster;
 use crate::config::identity::{Identity, MemberOrigin, Predecessor};
 use crate::data::join::joined_identity;

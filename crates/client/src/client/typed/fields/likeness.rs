@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::typed::json::JsonNode::{self, Array, Object, Scalar};
+use crate::client::base::json::JsonNode::{self, Array, Object, Scalar};
 
 /// A stored part of a value, and what is known of it.
 pub(super) type NodePair<'n> = (&'n JsonNode<'n>, &'n JsonNode<'n>);

@@ -9,8 +9,8 @@ use std::mem::take;
 use bytes::Bytes;
 
 use super::likeness::{NodePair, agree, has_more, id_of, is_text, pairs, unordered};
+use crate::client::base::json::JsonNode::{self, Array, Object, Scalar};
 use crate::client::typed::Malformed;
-use crate::client::typed::json::JsonNode::{self, Array, Object, Scalar};
 
 /// Decodes a value as the type of the application, and encodes it again.
 pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<Vec<u8>>;

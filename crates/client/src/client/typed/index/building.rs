@@ -10,10 +10,10 @@ use super::coverage::{BATCH_COUNT, TermedValue};
 use super::filling::{IndexBatch, flagging};
 use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, KNOWN, SHARED};
 use super::view::{PinnedView, rest_of};
-use crate::client::error::Error;
-use crate::client::features::Feature;
-use crate::client::request::{TxnOp, delete, mod_revision, put};
-use crate::client::txn::Txn;
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::keys::request::{TxnOp, delete, mod_revision, put};
+use crate::client::keys::txn::Txn;
 use crate::client::typed::DuplicateTerm;
 
 /// What a visit of all marks or shared entries has found.

@@ -10,9 +10,9 @@ use quorate_types::Backoff;
 use super::state::{IndexState, unless_denied};
 use super::view::{PinnedView, rest_of};
 use super::{OpenIndex, ValueTerms};
-use crate::client::error::Error;
-use crate::client::recipes::RecipeError;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::Range;
 use crate::client::typed::MalformedValue;
 use crate::client::typed::query::TermSpan;
 

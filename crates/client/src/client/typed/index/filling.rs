@@ -14,10 +14,10 @@ use super::coverage::TermedValue;
 use super::state::{CURSOR, IndexState, SHARED};
 use super::view::PinnedView;
 use crate::client::IN_KIND;
-use crate::client::error::Error;
-use crate::client::features::Feature;
-use crate::client::request::{TxnOp, delete, mod_revision, put};
-use crate::client::txn::Txn;
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::keys::request::{TxnOp, delete, mod_revision, put};
+use crate::client::keys::txn::Txn;
 
 /// Writes to an index that may be sent in several requests.
 #[derive(Default)]

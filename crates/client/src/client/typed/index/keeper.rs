@@ -12,11 +12,11 @@ use super::building::VisitCounts;
 use super::coverage::MARKS_MAX;
 use super::state::IndexState;
 use super::view::PinnedView;
-use crate::client::backend::TaskKind;
-use crate::client::error::Error;
-use crate::client::local::ScopedKey;
-use crate::client::request::Range;
-use crate::client::work_report::{WorkEntry, WorkFault};
+use crate::client::base::backend::TaskKind;
+use crate::client::base::error::Error;
+use crate::client::base::local::ScopedKey;
+use crate::client::base::work_report::{WorkEntry, WorkFault};
+use crate::client::keys::request::Range;
 
 /// What the calls of a process share with the task.
 #[derive(Default)]

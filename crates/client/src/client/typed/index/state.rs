@@ -7,10 +7,10 @@ use quorate_kv_api::{KeyValue, bookkeeping};
 
 use super::view::PinnedView;
 use super::{IndexKeys, OpenIndex};
-use crate::client::error::Error;
-use crate::client::features::{Feature, Features};
-use crate::client::recipes::RecipeError;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::base::features::{Feature, Features};
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::Range;
 
 /// The key of the cursor, after that of the record.
 pub(super) const CURSOR: &str = "cursor";

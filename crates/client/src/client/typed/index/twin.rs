@@ -7,8 +7,8 @@ use super::coverage::BATCH_COUNT;
 use super::filling::IndexBatch;
 use super::view::{PinnedView, rest_of};
 use super::{IndexKeys, OpenIndex};
-use crate::client::error::Error;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::keys::request::Range;
 
 impl OpenIndex {
     /// Returns whether the first entries of an index that is not sorted are those of its twin.

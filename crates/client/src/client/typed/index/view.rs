@@ -4,9 +4,9 @@ use bytes::Bytes;
 use quorate_kv_api::{KeyValue, key_after, prefix_end};
 
 use crate::client::Client;
-use crate::client::error::Error;
-use crate::client::pending::Pending;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::base::pending::Pending;
+use crate::client::keys::request::Range;
 
 #[derive(Clone)]
 pub(in crate::client::typed) struct PinnedView {

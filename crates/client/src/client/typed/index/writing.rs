@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_kv_api::indexes::{LOST, MARKED, joined};
 use quorate_kv_api::{KeyValue, prefix_end};
 
@@ -12,14 +13,15 @@ use super::coverage::IndexCoverage;
 use super::state::{IndexState, SHARED, unless_denied};
 use super::view::PinnedView;
 use super::{OpenIndex, ValueTerms};
-use crate::client::error::Error;
-use crate::client::recipes::{AsyncTransaction, RecipeError};
-use crate::client::request::{Range, create_revision, mod_revision};
+use crate::client::base::error::Error;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::{Range, create_revision, mod_revision};
+use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::typed::query::TermSpan;
 
 /// What one attempt has read of indexes. The commit compares only what [`OpenIndex::guard`] adds.
 #[derive(Default)]
-pub(crate) struct IndexViews {
+struct IndexViews {
     /// By collection.
     states: BTreeMap<Bytes, Option<Vec<KeyValue>>>,
     /// By record.
@@ -28,8 +30,8 @@ pub(crate) struct IndexViews {
 }
 
 impl IndexViews {
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+    fn of(tx: &AsyncTransaction) -> MutexGuard<'_, Self> {
+        tx.parts.get::<Mutex<Self>>().lock()
     }
 }
 
@@ -125,7 +127,7 @@ impl OpenIndex {
         if tx.with_draft(|draft| draft.is_cleared(record)) {
             tx.with_draft(|draft| draft.write(self.put_known()));
         }
-        if tx.indexes.lock().written.contains(record) {
+        if IndexViews::of(tx).written.contains(record) {
             return Ok(());
         }
         let (view, mut state) = self.state_in(tx).await?;
@@ -137,7 +139,7 @@ impl OpenIndex {
             }
         }
         self.tend(&state);
-        tx.indexes.lock().written.insert(record.clone());
+        IndexViews::of(tx).written.insert(record.clone());
         if state.created > 0 {
             let exists = create_revision(record.clone()).greater(0);
             tx.with_draft(|draft| {
@@ -271,20 +273,20 @@ impl OpenIndex {
     async fn state_in(&self, tx: &AsyncTransaction) -> Result<(PinnedView, IndexState), Error> {
         let view = PinnedView { client: self.client.clone(), revision: tx.revision().await? };
         let prefix = &self.keys.states;
-        if !tx.indexes.lock().states.contains_key(prefix) {
+        if !IndexViews::of(tx).states.contains_key(prefix) {
             let stored = view.list(Range::prefix(prefix.clone()), 0).await;
             let stored = unless_denied(stored.inspect_err(|it| tx.note_failed_read(it)))?;
-            tx.indexes.lock().states.insert(prefix.clone(), stored);
+            IndexViews::of(tx).states.insert(prefix.clone(), stored);
         }
         let features = tx.with_draft(|draft| draft.features);
-        Ok((view, IndexState::of(self, tx.indexes.lock().states[prefix].as_deref(), features)?))
+        Ok((view, IndexState::of(self, IndexViews::of(tx).states[prefix].as_deref(), features)?))
     }
 
     async fn coverage_in(
         &self,
         tx: &AsyncTransaction,
     ) -> Result<Option<Arc<IndexCoverage>>, Error> {
-        if let Some(known) = tx.indexes.lock().coverage.get(&self.keys.record) {
+        if let Some(known) = IndexViews::of(tx).coverage.get(&self.keys.record) {
             return Ok(known.clone());
         }
         let (view, state) = self.state_in(tx).await?;
@@ -292,7 +294,7 @@ impl OpenIndex {
             .await
             .inspect_err(|it| tx.note_failed_read(it))?
             .map(Arc::new);
-        tx.indexes.lock().coverage.insert(self.keys.record.clone(), coverage.clone());
+        IndexViews::of(tx).coverage.insert(self.keys.record.clone(), coverage.clone());
         Ok(coverage)
     }
 }

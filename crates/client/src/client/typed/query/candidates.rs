@@ -7,8 +7,8 @@ use quorate_kv_api::indexes::joined;
 use quorate_kv_api::key_after;
 
 use super::span::{ResultPosition, TermSpan};
-use crate::client::error::Error;
-use crate::client::request::Range;
+use crate::client::base::error::Error;
+use crate::client::keys::request::Range;
 use crate::client::typed::index::IndexKeys;
 use crate::client::typed::index::building::name_in;
 use crate::client::typed::index::coverage::IndexCoverage;

@@ -6,8 +6,8 @@ use quorate_kv_api::KeyValue;
 
 use super::candidates::CandidateMerge;
 use super::span::{ResultOrder, TermSpan};
-use crate::client::error::Error;
-use crate::client::recipes::AsyncTransaction;
+use crate::client::base::error::Error;
+use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::typed::index::view::READS_AT_ONCE;
 use crate::client::typed::index::{OpenIndex, ValueTerms};
 use crate::client::typed::{Page, PageQuery};

@@ -5,9 +5,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_kv_api::prefix_end;
 
-use crate::client::error::Error;
-use crate::client::http_status::CURSOR_SETTING;
-use crate::client::recipes::RecipeError;
+use crate::client::base::error::Error;
+use crate::client::base::http_status::CURSOR_SETTING;
+use crate::client::base::recipe_error::RecipeError;
 use crate::client::typed::index::{IndexKeys, ValueTerms, plain_term};
 use crate::client::typed::term::{IndexTerm as _, TermRange, bytes_of, describe};
 

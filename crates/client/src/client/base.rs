@@ -1,0 +1,27 @@
+//! What every call stands on: the backend and the runtime, results in flight, errors, and the state
+//! that the handles of a process share. Remote clients use only this layer.
+
+pub mod backend;
+pub mod background;
+pub(crate) mod conversions;
+pub mod error;
+pub(crate) mod features;
+pub(crate) mod http_status;
+#[cfg(feature = "serde")]
+pub(crate) mod json;
+pub(crate) mod lazy_call;
+pub mod lazy_request;
+pub(crate) mod local;
+#[cfg(feature = "serde")]
+pub(crate) mod malformed;
+pub mod observer;
+pub mod pending;
+pub(crate) mod recipe_error;
+pub(crate) mod refusals;
+pub(crate) mod remote_error;
+pub(crate) mod request_counts;
+pub mod status;
+pub mod streamed;
+pub(crate) mod time_of_day;
+pub(crate) mod wait_line;
+pub mod work_report;

@@ -1,0 +1,78 @@
+//! What an error means to the caller of an HTTP service.
+
+use quorate_kv_api::{KvError, LimitKind};
+
+use crate::client::base::error::Error;
+use crate::client::base::recipe_error::RecipeError;
+
+impl Error {
+    /// Returns the HTTP status with which a service reports the error.
+    ///
+    /// | status | causes |
+    /// |---|---|
+    /// | 400 | an empty key; an invalid name, time to live, revision or cursor |
+    /// | 403 | a missing permission |
+    /// | 409 | a duplicate term, a bound of a number, a failed requirement or undo |
+    /// | 410 | a compacted revision |
+    /// | 413 | too many bytes or operations |
+    /// | 422 | a reused idempotency key; a value that cannot be stored |
+    /// | 429 | the rate or the watches of a prefix |
+    /// | 503 | all else that may pass; the caller repeats with the same idempotency key |
+    /// | 507 | the quota, or the space of a prefix |
+    /// | 500 | the rest, such as a stored value that cannot be decoded |
+    ///
+    /// ```
+    /// assert_eq!(quorate::Error::TimedOut.http_status(), 503);
+    /// ```
+    pub fn http_status(&self) -> u16 {
+        let status = match self {
+            _ if self.is_permission_denied() => Some(403),
+            Self::Refused(cause) => of_refusal(cause),
+            Self::Recipe(cause) => of_recipe(cause),
+            Self::Malformed { revision: 0, .. } => Some(422),
+            _ => None,
+        };
+        status.unwrap_or(if self.is_retryable() || self.is_outcome_unknown() { 503 } else { 500 })
+    }
+}
+
+fn of_refusal(cause: &KvError) -> Option<u16> {
+    Some(match cause {
+        KvError::EmptyKey
+        | KvError::InvalidTtl { .. }
+        | KvError::LeaseTtlTooLarge { .. }
+        | KvError::FutureRevision { .. } => 400,
+        KvError::OutOfBounds { .. }
+        | KvError::Overflow { .. }
+        | KvError::ChangedSince { .. }
+        | KvError::UndoConflict { .. } => 409,
+        KvError::Compacted { .. } => 410,
+        KvError::KeyTooLarge { .. }
+        | KvError::ValueTooLarge { .. }
+        | KvError::RequestTooLarge { .. }
+        | KvError::TooManyOperations { .. } => 413,
+        KvError::IdempotencyKeyReused { .. } => 422,
+        KvError::LimitExceeded {
+            kind: LimitKind::WritesPerSecond | LimitKind::Watches, ..
+        } => 429,
+        KvError::LimitExceeded { .. } | KvError::NoSpace => 507,
+        _ => return None,
+    })
+}
+
+fn of_recipe(cause: &RecipeError) -> Option<u16> {
+    Some(match cause {
+        RecipeError::InvalidName { .. } => 400,
+        RecipeError::InvalidSetting { setting, .. } if setting == CURSOR_SETTING => 400,
+        RecipeError::NotUnique { .. }
+        | RecipeError::RequirementFailed { .. }
+        | RecipeError::AlreadyHeld { .. } => 409,
+        RecipeError::TooManyConflicts { .. }
+        | RecipeError::SessionLost { .. }
+        | RecipeError::NotLeader { .. } => 503,
+        _ => return None,
+    })
+}
+
+/// The one setting that comes from the caller of a service.
+pub(crate) const CURSOR_SETTING: &str = "cursor";

@@ -1,0 +1,278 @@
+//! A builder of transactions.
+
+mod idempotency;
+mod outcome;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
+use quorate_kv_api::protocol::{CommandResponse, Query, Response};
+use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
+
+pub use self::idempotency::IdempotencyKey;
+pub use self::outcome::TxnOutcome;
+use crate::client::Client;
+use crate::client::base::background::in_background;
+use crate::client::base::pending::Pending;
+use crate::client::keys::request::{Range, TxnOp};
+
+impl Client {
+    /// Starts a transaction. Nothing is sent before [`Txn::commit`].
+    ///
+    /// ```
+    /// # use quorate::{put, version};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let create = node.txn().when(version("k").equals(0)).then(put("k", "v"));
+    /// assert!(create.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn txn(&self) -> Txn {
+        Txn {
+            client: self.clone(),
+            request: TxnRequest::default(),
+            at_least: None,
+            options: Default::default(),
+            unsent: None,
+        }
+    }
+
+    /// Carries out a transaction: evaluates the comparisons, then applies all operations of one
+    /// branch at one revision, or none of them. [`Self::txn`] builds the request step by step.
+    ///
+    /// ```
+    /// use quorate::api::{PutRequest, TxnRequest};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let success = vec![PutRequest::new("k", "v").into()];
+    /// let request = TxnRequest { success, ..Default::default() };
+    /// assert!(node.txn_with(request).wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Txn::commit`](crate::Txn::commit).
+    pub fn txn_with(&self, request: TxnRequest) -> Pending<TxnResponse> {
+        if request.is_read_only() {
+            return self.read_txn(request);
+        }
+        self.write(request)
+    }
+
+    fn read_txn(&self, request: TxnRequest) -> Pending<TxnResponse> {
+        match request.validate(self.backend.limits()) {
+            Ok(()) => self.query(Query::ReadTxn(request), Response::into_command),
+            Err(refused) => Pending::ready(Err(refused.into())),
+        }
+    }
+}
+
+/// A transaction under construction; see [`Client::txn`].
+///
+/// ```
+/// use quorate::{nested, put, value, version};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let create = node.txn().when(version("owner").equals(0)).then(put("owner", "a"));
+/// let claimed = create.or_else(nested(node.txn().when(value("owner").equals("a"))));
+/// assert!(claimed.commit().wait()?.succeeded);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "a transaction does nothing until it is committed"]
+pub struct Txn {
+    client: Client,
+    pub(crate) request: TxnRequest,
+    /// The minimum revision of the member's own state before the transaction starts.
+    pub(crate) at_least: Option<i64>,
+    /// Those of `success` and of `failure`.
+    options: [BranchOptions; 2],
+    unsent: Option<UnsentMark>,
+}
+
+/// Sets its flag when it is dropped, which is before its transaction is sent.
+pub(crate) struct UnsentMark(pub(crate) Arc<AtomicBool>);
+
+impl Drop for UnsentMark {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+}
+
+/// The options of the first puts of a branch, and the number of all its puts.
+#[derive(Default)]
+struct BranchOptions {
+    options: Vec<PutOptions>,
+    count: usize,
+}
+
+impl BranchOptions {
+    fn append(&mut self, options: Vec<PutOptions>, count: usize) {
+        if self.count == 0 {
+            self.options = options;
+        } else if !options.is_empty() {
+            self.options.resize(self.count, PutOptions::default());
+            self.options.extend(options);
+        }
+        self.count += count;
+    }
+
+    fn joined([mut success, failure]: [Self; 2]) -> Vec<PutOptions> {
+        success.append(failure.options, failure.count);
+        success.options
+    }
+}
+
+impl std::fmt::Debug for Txn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Txn").field("request", &self.request).finish_non_exhaustive()
+    }
+}
+
+impl Txn {
+    /// Adds a comparison. The `then` branch runs if all comparisons hold, or if there are none.
+    ///
+    /// ```
+    /// # use quorate::version;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let both = node.txn().when(version("a").equals(0)).when(version("b").equals(1));
+    /// assert!(!both.commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn when(mut self, compare: Compare) -> Self {
+        self.request.compare.push(compare);
+        self
+    }
+
+    /// Adds an operation to the branch that runs if all comparisons hold.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let both = node.txn().then(put("a", "1")).then(put("b", "2"));
+    /// assert_eq!(both.commit().wait()?.responses.len(), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn then(mut self, op: impl Into<TxnOp>) -> Self {
+        let op = self.take(0, op.into());
+        self.request.success.push(op);
+        self
+    }
+
+    /// Adds an operation to the branch that runs if a comparison fails.
+    ///
+    /// ```
+    /// # use quorate::{put, version};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.txn().when(version("k").greater(0)).or_else(put("k", "default")).commit().wait()?;
+    /// assert_eq!(node.get("k").wait()?.unwrap().value, "default");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn or_else(mut self, op: impl Into<TxnOp>) -> Self {
+        let op = self.take(1, op.into());
+        self.request.failure.push(op);
+        self
+    }
+
+    fn take(&mut self, branch: usize, op: TxnOp) -> RequestOp {
+        self.options[branch].append(op.options, count_puts(std::slice::from_ref(&op.request)));
+        self.at_least = self.at_least.max(op.at_least);
+        op.request
+    }
+
+    pub(crate) fn carrying(self, unsent: UnsentMark) -> Self {
+        Self { unsent: Some(unsent), ..self }
+    }
+
+    /// Sends the transaction. All operations of one branch take effect at one revision, or none
+    /// does.
+    ///
+    /// If the transaction has a read with [`Range::at_least`], it is sent once the member has
+    /// reached that revision, even if the returned handle is dropped before.
+    ///
+    /// ```
+    /// # use quorate::put;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let revision = node.txn().then(put("k", "v")).commit().wait()?.header.revision;
+    /// assert_eq!(node.get("k").wait()?.unwrap().mod_revision, revision);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// - [`KvError::TooManyOperations`](crate::error::KvError::TooManyOperations),
+    ///   [`KvError::TooDeep`](crate::error::KvError::TooDeep) and
+    ///   [`KvError::DuplicateKey`](crate::error::KvError::DuplicateKey) for a transaction that is
+    ///   too large, is nested too deeply or writes a key twice.
+    /// - [`Error::TimedOut`](crate::Error::TimedOut) if the member does not reach the revision of
+    ///   [`Range::at_least`] in time; nothing is written then.
+    /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
+    pub fn commit(self) -> Pending<TxnResponse> {
+        if self.options.iter().any(|branch| !branch.options.is_empty()) {
+            return self.run().then(|outcome| Ok(outcome.response));
+        }
+        drop(self.unsent);
+        once_reached(self.client, self.at_least, |client| client.txn_with(self.request))
+    }
+
+    pub(crate) fn into_extended(self) -> (Client, ExtendedRequest) {
+        (self.client, ExtendedRequest::new(self.request, BranchOptions::joined(self.options)))
+    }
+}
+
+/// Sends a request once the member has reached a revision, even if the handle is dropped before.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M113))]
+fn once_reached<T>(
+    client: Client,
+    at_least: Option<i64>,
+    send: impl FnOnce(Client) -> Pending<T> + Send + 'static,
+) -> Pending<T>
+where
+    T: Into<CommandResponse> + TryFrom<CommandResponse> + Send + Unpin + 'static,
+{
+    let Some(revision) = at_least else {
+        return send(client);
+    };
+    let deadline = client.now() + client.timeout();
+    let mut reached = client.range(Range::header_only().at_least(revision));
+    match reached.poll_result(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(Ok(_)) => return send(client),
+        Poll::Ready(Err(error)) => return Pending::ready(Err(error)),
+        Poll::Pending => {}
+    }
+    let (promise, pending) = client.runtime().promise();
+    let sender = client.clone();
+    in_background(&client, async move {
+        let response = match reached.await {
+            Ok(_) => {
+                let left = deadline.saturating_since(sender.now());
+                send(sender.with_timeout(left)).await
+            }
+            Err(error) => Err(error),
+        };
+        promise(response.map(Response::from));
+    });
+    pending.then(|response| Ok(response.into_command().expect("a request is answered in kind")))
+}
+
+impl From<Txn> for TxnOp {
+    fn from(txn: Txn) -> Self {
+        Self {
+            request: txn.request.into(),
+            at_least: txn.at_least,
+            options: BranchOptions::joined(txn.options),
+        }
+    }
+}
+
+/// Nests a transaction in another one, as one of its operations.
+///
+/// ```
+/// # use quorate::{nested, put, version};
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let create = node.txn().when(version("a").equals(0)).then(put("a", "1"));
+/// node.txn().then(nested(create)).then(put("b", "2")).commit().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub fn nested(txn: Txn) -> TxnOp {
+    txn.into()
+}

@@ -1,0 +1,150 @@
+//! Transactions that report more than etcd's response has room for.
+
+use std::ops::Deref;
+
+use prost::Message as _;
+use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
+use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{AuthError, KvError, ResponseHeader, TxnResponse};
+
+use super::{IdempotencyKey, Txn, once_reached};
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::base::pending::Pending;
+use crate::client::{Client, IN_KIND};
+
+/// The result of [`Txn::run`]. It dereferences to the response, which has accessors for the reads.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct TxnOutcome {
+    /// The response. That of a repeated request has the revision of the first one.
+    pub response: TxnResponse,
+    /// The first comparison that did not hold, counted from 0 in the order of [`Txn::when`].
+    pub failed_comparison: Option<usize>,
+    /// Whether this is the kept result of an earlier request with the same idempotency key.
+    pub is_repeated: bool,
+}
+
+impl Deref for TxnOutcome {
+    type Target = TxnResponse;
+
+    fn deref(&self) -> &TxnResponse {
+        &self.response
+    }
+}
+
+impl Txn {
+    /// Sends the transaction as [`Self::commit`] does, and also reports which comparison has
+    /// failed. It goes through the log even if it only reads.
+    ///
+    /// ```
+    /// use quorate::{Range, value, version};
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("state", "paid").wait()?;
+    /// let txn = node.txn().when(version("state").greater(0)).when(value("state").equals("new"));
+    /// let outcome = txn.or_else(Range::key("state")).run().wait()?;
+    /// assert_eq!(outcome.failed_comparison, Some(1));
+    /// assert_eq!(outcome.kv(0).unwrap().value, "paid");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::commit`].
+    pub fn run(self) -> Pending<TxnOutcome> {
+        let at_least = self.at_least;
+        let (client, request) = self.into_extended();
+        once_reached(client, at_least, |client| client.write(request)).then(outcome)
+    }
+
+    /// Does the same at most once for `key`. Repeating the transaction with that key, from any
+    /// process, returns the first result and changes nothing. So it is safe to repeat after any
+    /// error, also after an unknown outcome.
+    ///
+    /// With the feature `serde`, JSON values are compared as by `Client::transact_once`.
+    ///
+    /// A failed comparison and a refused [`add`](crate::add) are results, too. Other refusals, such
+    /// as a missing permission or a full quota, leave the key unused.
+    ///
+    /// ```
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let pay = || node.txn().then(quorate::add("balance", 50)).run_once("payment-17").wait();
+    /// assert_eq!((pay()?.number(0), pay()?.number(0)), (Some(50), Some(50)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::IdempotencyKeyReused`] if the key belongs to another request,
+    /// [`KvError::ResponseTooLarge`] for a result of more than 1 MiB, and the errors of
+    /// [`Self::commit`].
+    pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
+        self.run_with_key(key.into())
+    }
+
+    fn run_with_key(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
+        let at_least = self.at_least;
+        let (client, mut request) = self.into_extended();
+        match key.receipt(&client, &request.encode_to_vec(), canonical(&request)) {
+            Ok(receipt) => request.receipt = Some(Box::new(receipt)),
+            Err(refused) => return Pending::ready(Err(refused.into())),
+        }
+        once_reached(client, at_least, |client| write_or_repeat(client, request)).then(outcome)
+    }
+}
+
+/// Encodes a request with its JSON values in their canonical form, unless it has none.
+#[cfg(feature = "serde")]
+fn canonical(request: &ExtendedRequest) -> Option<Vec<u8>> {
+    let mut request = request.clone();
+    let mut has_json = false;
+    quorate_kv_api::extended::visit_puts_mut(&mut request.txn, &mut |put| {
+        if let Some(json) = crate::client::base::json::canonical_json(&put.value) {
+            put.value = json.into();
+            has_json = true;
+        }
+    });
+    has_json.then(|| request.encode_to_vec())
+}
+
+#[cfg(not(feature = "serde"))]
+fn canonical(_: &ExtendedRequest) -> Option<Vec<u8>> {
+    None
+}
+
+/// Sends a request. If a limit refuses it, there may still be a result to repeat.
+fn write_or_repeat(client: Client, mut request: ExtendedRequest) -> Pending<CommandResponse> {
+    let may_need_grant =
+        client.known_features().is_none_or(|features| !features.has(Feature::OwnedResults));
+    let first = client.write(request.clone());
+    Pending::steps(client.runtime(), async move {
+        let mut first = first.await;
+        if let Err(Error::Refused(KvError::Auth(AuthError::KeysDenied { missing }))) = &first
+            && may_need_grant
+            && request.receipt.iter().any(|receipt| missing.key.ends_with(&receipt.key))
+            && client.gains(Feature::OwnedResults).await?
+        {
+            first = client.write(request.clone()).await;
+        }
+        if !matches!(first, Err(Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. }))) {
+            return first;
+        }
+        request.receipt.iter_mut().for_each(|receipt| receipt.only_repeats = true);
+        match client.write(request).await {
+            Err(Error::Refused(KvError::KeyNotFound)) => first,
+            repeated => repeated,
+        }
+    })
+}
+
+fn outcome(response: CommandResponse) -> Result<TxnOutcome, Error> {
+    let CommandResponse::Extended(response) = response else { unreachable!("{IN_KIND}") };
+    let ExtendedResponse { header, mut txn, failed_comparison, refusal, is_repeated, .. } =
+        *response;
+    if let Some(cause) = refusal {
+        return Err(cause.into());
+    }
+    txn.header = ResponseHeader { revision: txn.header.revision, ..header };
+    let failed_comparison = failed_comparison.map(|index| index as usize);
+    Ok(TxnOutcome { response: txn, failed_comparison, is_repeated })
+}

@@ -1,0 +1,221 @@
+//! Values that follow a key.
+
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::client::Client;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::mirror::{Mirror, ValueParser, parser};
+use crate::client::keys::watch::follower::{KeyFollower, KeyUpdate};
+
+/// The parsed value of a key, which is parsed again in the background whenever the key changes.
+///
+/// [`Self::get`] sends no request, so it can be called as often as necessary. The value lags behind
+/// the cluster by the replication delay of this member; a disconnected member keeps its last value.
+///
+/// A value that cannot be parsed only sets [`LiveState::problem`]. The default applies while the
+/// key does not exist, and until its first valid value since this was opened.
+///
+/// ```
+/// use quorate::recipes::LiveConfig;
+/// use quorate::{Config, MemoryData, Node};
+///
+/// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+/// let workers = LiveConfig::from_text(&node, "config/workers", 4).wait()?;
+/// assert_eq!(*workers.get(), 4);
+///
+/// let before = workers.state();
+/// node.put("config/workers", "16").wait()?;
+/// let after = workers.changed(before.revision).wait()?;
+/// assert_eq!(*after.value, 16);
+///
+/// node.put("config/workers", "many").wait()?;
+/// let bad = workers.changed(after.revision).wait()?;
+/// assert_eq!(*bad.value, 16);
+/// println!("{}", bad.problem.expect("this is no number"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct LiveConfig<T> {
+    states: Arc<Mirror<LiveState<T>>>,
+}
+
+/// The state of a [`LiveConfig`] at one moment.
+#[derive(Debug)]
+pub struct LiveState<T> {
+    /// The last valid value, or the default.
+    pub value: Arc<T>,
+    /// The revision of this state: that of the put, whether its value was valid or not, or of the
+    /// deletion. If the key did not exist when it was first read, the revision of that read.
+    pub revision: i64,
+    /// The reason why the newest value cannot be used, if it cannot: [`RecipeError::BadValue`].
+    pub problem: Option<RecipeError>,
+}
+
+impl<T: FromStr<Err: Display> + Send + Sync + 'static> LiveConfig<T> {
+    /// Follows a key with text that `T` can be parsed from. Whitespace around the value is ignored.
+    /// Otherwise it works as [`Self::open`].
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("workers", "16").wait()?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert_eq!(*workers.get(), 16);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub fn from_text(client: &Client, key: impl Into<Bytes>, default: T) -> LazyRequest<Self> {
+        Self::open(client, key, default, |value| {
+            let text = std::str::from_utf8(value).map_err(|error| error.to_string())?;
+            text.trim().parse::<T>().map_err(|error| error.to_string())
+        })
+    }
+}
+
+impl<T: Send + Sync + 'static> LiveConfig<T> {
+    /// Follows a key. Once the call has completed, the value is that of the key at this moment, or
+    /// a later one.
+    ///
+    /// `parse` runs on a thread for application code. While it runs, other live values of this
+    /// member are not updated. A panic counts as a value that cannot be parsed.
+    ///
+    /// ```
+    /// use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let size = |value: &[u8]| value.try_into().map(u32::from_be_bytes);
+    /// let workers = LiveConfig::open(&node, "config/workers", 4, size).wait()?;
+    /// assert_eq!(*workers.get(), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors). A value that cannot be parsed is no
+    /// error, but a [`LiveState::problem`].
+    pub fn open<E: Display>(
+        client: &Client,
+        key: impl Into<Bytes>,
+        default: T,
+        parse: impl Fn(&[u8]) -> Result<T, E> + Send + 'static,
+    ) -> LazyRequest<Self> {
+        let client = client.clone();
+        let key = key.into();
+        let derive = derive_states(Arc::new(default), parser(parse));
+        LazyRequest::new(client.runtime(), async move {
+            let follower = KeyFollower::of_key(&client, key);
+            Ok(Self { states: Arc::new(Mirror::open(client, follower, derive).await?) })
+        })
+    }
+
+    /// Returns the last valid value, or the default.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert_eq!(*workers.get(), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn get(&self) -> Arc<T> {
+        self.states.value().value.clone()
+    }
+
+    /// Returns the value, its revision, and the problem of a newer value.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// node.put("workers", "many").wait()?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// assert!(workers.state().problem.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn state(&self) -> LiveState<T> {
+        LiveState::clone(&self.states.value())
+    }
+
+    /// Waits for a state that is newer than `after`, the [revision](LiveState::revision) of an
+    /// earlier state. The new value may be valid or not.
+    ///
+    /// ```
+    /// # use quorate::recipes::LiveConfig;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let workers = LiveConfig::from_text(&node, "workers", 4).wait()?;
+    /// let seen = workers.state().revision;
+    /// node.put("workers", "16").wait()?;
+    /// assert_eq!(*workers.changed(seen).wait()?.value, 16);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`](crate::Error::Stopped) if the member has stopped, or the error that ended
+    /// the watch of the key. The value no longer changes then.
+    pub fn changed(&self, after: i64) -> LazyRequest<LiveState<T>> {
+        let states = self.states.clone();
+        LazyRequest::new(states.client.runtime(), async move {
+            states.until(|state| state.revision > after).await.map(Arc::unwrap_or_clone)
+        })
+    }
+}
+
+/// Returns a function that follows the key, and returns each new state.
+fn derive_states<T>(
+    default: Arc<T>,
+    parse: ValueParser<T>,
+) -> impl FnMut(KeyUpdate) -> Option<LiveState<T>> {
+    let absent = move |revision| LiveState { value: default.clone(), revision, problem: None };
+    let mut state = absent(0);
+    let mut is_unseen = true;
+    move |update| {
+        match update {
+            KeyUpdate::Reset(_) => is_unseen = true,
+            // The value was read again after a gap in which it did not change.
+            KeyUpdate::Put(kv) if kv.mod_revision == state.revision => is_unseen = false,
+            KeyUpdate::Put(kv) => {
+                is_unseen = false;
+                let revision = kv.mod_revision;
+                let problem = parse(&kv.value).map(|value| state.value = Arc::new(value)).err();
+                let key = String::from_utf8_lossy(&kv.key).into_owned();
+                state.problem =
+                    problem.map(|reason| RecipeError::BadValue { key, revision, reason });
+                state.revision = revision;
+            }
+            KeyUpdate::Delete(kv) => state = absent(kv.mod_revision),
+            KeyUpdate::Reached(revision) => {
+                if std::mem::take(&mut is_unseen) {
+                    state = absent(revision);
+                }
+                return Some(state.clone());
+            }
+        }
+        None
+    }
+}
+
+impl<T> Clone for LiveConfig<T> {
+    fn clone(&self) -> Self {
+        Self { states: self.states.clone() }
+    }
+}
+
+impl<T> Clone for LiveState<T> {
+    fn clone(&self) -> Self {
+        let value = self.value.clone();
+        let problem = self.problem.clone();
+        Self { value, revision: self.revision, problem }
+    }
+}
+
+impl<T: std::fmt::Debug> std::fmt::Debug for LiveConfig<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("LiveConfig").field(&self.states.value()).finish()
+    }
+}

@@ -1,0 +1,230 @@
+//! Shards that are spread over the living replicas.
+
+mod layout;
+mod participant;
+mod shard;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::participant::Participant;
+pub use self::shard::Shard;
+use crate::client::Client;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
+
+/// A fixed number of shards, each of which has at most one owner among the replicas that have
+/// joined.
+///
+/// The replicas own equally many, or one more. A replica that joins gets only its share, and only
+/// the shards of a replica that leaves or dies move.
+///
+/// ```
+/// use quorate::recipes::Assignment;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let shards = Assignment::singleton(&node, "importer").join("10.0.0.1:8080").wait()?;
+/// let shard = shards.next().wait()?.expect("it has not left");
+/// node.txn().when(shard.held()).then(quorate::put("imported", "7")).commit().wait()?;
+/// assert_eq!(shards.owner_of("any key").as_deref(), Some("10.0.0.1:8080"));
+/// drop(shard);
+/// shards.leave().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Assignment {
+    client: Client,
+    name: String,
+    count: u32,
+    ttl_seconds: i64,
+    handover_timeout: Duration,
+}
+
+/// The part that this replica has in an [`Assignment`]. It joins again by itself after it has lost
+/// its lease. Dropping the last clone leaves in the background.
+#[derive(Clone)]
+pub struct Shards(Arc<LeaveOnDrop>);
+
+struct LeaveOnDrop(Arc<Participant>);
+
+/// Where the requests for a key belong.
+#[derive(Clone, Debug)]
+pub enum ShardRoute {
+    /// This replica owns the shard. Fence its writes with [`Shard::held`].
+    Here(Shard),
+    /// The replica with this name, which is never the own one, has owned it a moment ago.
+    There(Arc<str>),
+}
+
+impl Assignment {
+    /// Creates an assignment of 1 to 4,096 shards. All replicas must use the same count.
+    pub fn new(client: &Client, name: impl Into<String>, count: u32) -> Self {
+        let handover_timeout = Duration::from_secs(5);
+        Self { client: client.clone(), name: name.into(), count, ttl_seconds: 10, handover_timeout }
+    }
+
+    /// Creates an assignment of one shard, which stays with the replica that has joined first.
+    pub fn singleton(client: &Client, name: impl Into<String>) -> Self {
+        Self::new(client, name, 1)
+    }
+
+    /// Sets the time to live of the replica's [`Session`](crate::client::recipes::Session). Default 10. The shards
+    /// of a dead replica move after that time, and so do those of one that is cut off as long.
+    #[must_use]
+    pub fn ttl_seconds(self, ttl_seconds: i64) -> Self {
+        Self { ttl_seconds, ..self }
+    }
+
+    /// Sets how long a revoked [`Shard`] may be kept before it moves nevertheless. Default 5 s.
+    /// With zero, only the fence keeps two owners apart.
+    #[must_use]
+    pub fn handover_timeout(self, handover_timeout: Duration) -> Self {
+        Self { handover_timeout, ..self }
+    }
+
+    /// Joins under the name that [`Shards::owner_of`] returns, such as an address. The shards
+    /// arrive moments later.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Assignment;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # fn spawn_poller(_: quorate::recipes::Shard) {}
+    /// let shards = Assignment::new(db, "feeds", 64).join("10.0.0.1:8080").await?;
+    /// while let Some(shard) = shards.next().await? {
+    ///     // The task works until `shard.revoked()` completes, and then drops the shard.
+    ///     spawn_poller(shard);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::InvalidSetting`] or [`RecipeError::CountsDiffer`] for the count, and the
+    /// errors of [`Client::put`].
+    pub fn join(&self, replica: impl Into<String>) -> LazyRequest<Shards> {
+        self.join_as(replica.into())
+    }
+
+    fn join_as(&self, replica: String) -> LazyRequest<Shards> {
+        if !(1..=SHARDS_MAX).contains(&self.count) {
+            let reason = format!("it is {}, expected 1 to {SHARDS_MAX}", self.count);
+            return LazyRequest::ready(Err(RecipeError::invalid("number of shards", reason)));
+        }
+        let joined = Participant::join(self.clone(), replica);
+        LazyRequest::new(self.client.runtime(), async {
+            Ok(Shards(Arc::new(LeaveOnDrop(joined.await?))))
+        })
+    }
+
+    /// Returns the prefix of a kind of keys, or one of them.
+    fn key(&self, kind: &str, name: impl std::fmt::Display) -> String {
+        format!("{}/{kind}{name}", self.name)
+    }
+}
+
+impl Shards {
+    /// Returns the shard of a key: its CRC-32C modulo the number of shards, in every release.
+    pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u32 {
+        crc32c::crc32c(key.as_ref()) % self.0.0.assignment.count
+    }
+
+    /// Returns where a key belongs, and waits while its shard moves. It mostly reads from memory,
+    /// and also works after this replica has left.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::{ShardRoute, Shards};
+    /// # async fn example(shards: &Shards) -> Result<(), Error> {
+    /// # async fn refresh(_: &quorate::recipes::Shard, _: &str) -> Result<(), Error> { Ok(()) }
+    /// # async fn forward(_: &str, _: &str) -> Result<(), Error> { Ok(()) }
+    /// match shards.route("feed-7").await? {
+    ///     ShardRoute::Here(shard) => refresh(&shard, "feed-7").await?,
+    ///     ShardRoute::There(address) => forward(&address, "feed-7").await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TimedOut`] if no replica takes the shard within the time to live, the handover
+    /// timeout and the request timeout, and the [errors of every request](crate::Client#errors).
+    pub fn route(&self, key: impl AsRef<[u8]>) -> LazyRequest<ShardRoute> {
+        let participant = self.0.0.clone();
+        let number = self.shard_of(key);
+        LazyRequest::new(participant.assignment.client.runtime(), async move {
+            participant.route(number).await
+        })
+    }
+
+    /// Returns the owner of a key's shard, from memory; `None` while the shard moves, or while this
+    /// replica has no lease. It names this replica only while [`Self::owned`] has the shard. That
+    /// may change between two calls, so use [`Self::route`] to forward requests.
+    pub fn owner_of(&self, key: impl AsRef<[u8]>) -> Option<Arc<str>> {
+        self.0.0.owner(self.shard_of(key))
+    }
+
+    /// Returns the shard of a key if this replica owns it, from memory.
+    pub fn owned(&self, key: impl AsRef<[u8]>) -> Option<Shard> {
+        let number = self.shard_of(key);
+        self.0.0.owned(number..number + 1).pop()
+    }
+
+    /// Returns all shards that this replica owns, by their numbers.
+    pub fn all_owned(&self) -> Vec<Shard> {
+        self.0.0.owned(0..SHARDS_MAX)
+    }
+
+    /// Returns why the replica cannot join again or take its share at present, such as a full
+    /// quota.
+    pub fn failure(&self) -> Option<Error> {
+        self.0.0.failure()
+    }
+
+    /// Waits for a shard that this replica owns and that no such call has returned, to start its
+    /// work. Returns `None` once the replica leaves or its member has stopped.
+    ///
+    /// # Errors
+    ///
+    /// None. Failed requests are repeated in the background.
+    pub fn next(&self) -> LazyRequest<Option<Shard>> {
+        let participant = self.0.0.clone();
+        let runtime = participant.assignment.client.runtime();
+        LazyRequest::new(runtime, async move { Ok(participant.next().await) })
+    }
+
+    /// Revokes all shards, and hands them over as soon as they are dropped. The shutdown of a
+    /// replica does the same if another one has joined. A worker calls it before its process ends.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors). The shards then move with the lease.
+    pub fn leave(&self) -> Pending<()> {
+        let participant = self.0.0.clone();
+        participant.leave();
+        let runtime = participant.assignment.client.runtime();
+        Pending::steps(runtime, async move { participant.left().await })
+    }
+}
+
+impl Drop for LeaveOnDrop {
+    fn drop(&mut self) {
+        self.0.leave();
+    }
+}
+
+impl std::fmt::Debug for Shards {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Shards").field(&self.0.0.assignment).finish()
+    }
+}
+
+/// The replicas, by their leases. The value is the number of shards.
+const REPLICAS: &str = "replicas/";
+
+/// The owned shards, by their numbers. The value is the name of the owner.
+const OWNERS: &str = "owners/";
+
+/// Every replica reads all owners after a change.
+const SHARDS_MAX: u32 = 4_096;

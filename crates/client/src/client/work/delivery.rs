@@ -1,0 +1,368 @@
+//! Delivery of every change of a prefix to a handler.
+
+mod consumer;
+mod records;
+mod turn;
+mod version_5;
+
+use std::fmt::Display;
+use std::future::{Future, poll_fn, ready};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::delivery::{
+    self, CONSUMER, DeliveryRequest, DeliveryState, DeliveryStep, FAILED, POSITION, Position,
+    is_delivered,
+};
+use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
+use quorate_kv_api::{Event, KvError};
+use quorate_types::Backoff;
+
+use self::consumer::{Consumer, EventHandler};
+pub use self::records::{FailedChange, Lag};
+use crate::client::Client;
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::request::{Range, delete, delete_prefix};
+
+/// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
+/// cluster at a time. Use it to feed webhooks, brokers and caches.
+///
+/// Any number of processes may [run](Self::run) a delivery with the same name and prefix. One of
+/// them is the consumer, and another one takes over when it fails. The position is stored in the
+/// cluster after each batch of changes and at least every second, so the next consumer repeats at
+/// most those. Make the handler idempotent; key and revision identify a change.
+///
+/// A consumer that is suspended for longer than its [session](Self::session_seconds) may finish one
+/// call of the handler after another has taken over. It cannot move the position.
+///
+/// Storing the position makes no revision and takes no space, so it works at the quota and at the
+/// limits of a prefix. A delivery does not receive the changes of its own keys (`NAME/position`,
+/// and those below `NAME/consumer/` and `NAME/failed/`), nor what other deliveries move aside.
+///
+/// ```
+/// use quorate::recipes::Delivery;
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// let delivery = Delivery::new(&node, "deliveries/mail", "orders/");
+/// delivery.create().wait()?;
+/// node.put("orders/17", "paid").wait()?;
+///
+/// let control = delivery.clone();
+/// let handler = move |event: &quorate::Event| {
+///     println!("{:?} is {:?}", event.kv.key, event.kv.value);
+///     control.stop();
+///     Ok::<(), std::io::Error>(())
+/// };
+/// delivery.run(handler).wait()?;
+/// assert_eq!(delivery.lag().wait()?.changes, 0);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    client: Client,
+    /// The name and a slash.
+    folder: String,
+    prefix: Bytes,
+    attempts_max: u32,
+    backoff: Backoff,
+    held_revisions_max: u64,
+    session_seconds: i64,
+    timeout: Option<Duration>,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Delivery {
+    /// Creates a handle to the delivery `name` of the keys with `prefix`. It sends no request.
+    pub fn new(client: &Client, name: impl Into<String>, prefix: impl Into<Bytes>) -> Self {
+        Self {
+            client: client.clone(),
+            folder: format!("{}/", name.into()),
+            prefix: prefix.into(),
+            attempts_max: 20,
+            backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
+            held_revisions_max: 1_000_000,
+            session_seconds: 10,
+            timeout: None,
+            is_stopped: Arc::default(),
+        }
+    }
+
+    /// Sets after how many failed calls in a row a change is [moved aside](Self::failed). Default
+    /// 20, which takes six minutes. Every change is tried at least once; with [`u32::MAX`] a
+    /// failing change blocks all later ones, as it does while there is no space for its record. A
+    /// new consumer counts from the start.
+    #[must_use]
+    pub fn attempts_max(self, attempts_max: u32) -> Self {
+        Self { attempts_max, ..self }
+    }
+
+    /// Sets the pause after the first failed call, which doubles up to `max`. Default 100 ms and
+    /// 30 s. With zero, calls follow each other at once.
+    #[must_use]
+    pub fn backoff(self, first: Duration, max: Duration) -> Self {
+        Self { backoff: Backoff::new(first, max), ..self }
+    }
+
+    /// Sets how many revisions of the store the delivery may fall behind before a compaction may
+    /// overtake it. Default 1,000,000; from 0, which protects nothing, to 10,000,000.
+    ///
+    /// Automatic compactions stop at the first waiting change, and others are refused with
+    /// [`KvError::HistoryHeld`]. That holds while no consumer runs, until [`Self::remove`]. They
+    /// also overtake a delivery that holds too much of the rest of the quota, or 8 GiB.
+    #[must_use]
+    pub fn held_revisions_max(self, held_revisions_max: u64) -> Self {
+        Self { held_revisions_max, ..self }
+    }
+
+    /// Sets the time to live of the consumer's [session](crate::client::locks::session::Session), after which another one
+    /// takes over from a crashed consumer. Default 10.
+    #[must_use]
+    pub fn session_seconds(self, session_seconds: i64) -> Self {
+        Self { session_seconds, ..self }
+    }
+
+    /// Sets the time after which the future of [`Self::run_async`]'s handler is dropped, and its
+    /// call has failed. Default: none. It must not be zero.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Stores the position, unless the delivery has one: it receives all changes from now on,
+    /// whenever a consumer runs. [`Self::run`] does this, too.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::HoldTooLong`], [`KvError::TooManyHolds`] beyond 1,024 deliveries or beyond the
+    /// share of a restricted caller, [`KvError::KeyTooLarge`] for a name or prefix beyond 1 KiB,
+    /// and the [errors of every request](crate::Client#errors).
+    pub fn create(&self) -> Pending<()> {
+        let delivery = self.clone();
+        let created = self.client.with_features(move |_, features| {
+            match features.has(Feature::GuardedHistory) {
+                true => delivery.send(None),
+                false => version_5::create(&delivery),
+            }
+        });
+        created.then(|_| Ok(()))
+    }
+
+    /// Moves the position, so that the next changes are those after `revision`. Use it to start in
+    /// the past, to repeat changes, or to go on after a compaction has overtaken the delivery. A
+    /// running consumer follows within a second.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::FutureRevision`], [`KvError::Compacted`] if changes after the revision are
+    /// discarded, and the errors of [`Self::create`].
+    pub fn seek(&self, revision: i64) -> LazyRequest<()> {
+        let delivery = self.clone();
+        LazyRequest::new(self.client.runtime(), async move {
+            let next = revision.max(1).saturating_add(1);
+            let current = delivery.client.confirm_revision().await?;
+            if revision > current {
+                return Err(KvError::FutureRevision { requested: revision, current }.into());
+            }
+            // A compaction that passes this read is reported by the consumer.
+            let first = Range::key(delivery.key(POSITION)).revision(next.min(current));
+            delivery.client.range(first.count_only()).await?;
+            match delivery.client.features().await?.has(Feature::GuardedHistory) {
+                true => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
+                false => version_5::seek(&delivery, next).await,
+            }
+        })
+    }
+
+    /// Waits to become the consumer, and then calls `handler` for each change, until
+    /// [`Self::stop`]. The handler runs on the thread that waits for the result. Events have the
+    /// previous value of their key. Dropping the result ends the consumer like a crash. A panic
+    /// of the handler counts as a failed call.
+    ///
+    /// It outlasts changes of the leader, lost quorums and lost sessions. At the shutdown of its
+    /// replica it hands over as after [`Self::stop`], and then ends with the member.
+    ///
+    /// # Errors
+    ///
+    /// - [`KvError::Compacted`] if a compaction has overtaken the position; see [`Self::seek`].
+    /// - [`RecipeError::NoDelivery`] if the delivery was removed.
+    /// - [`Error::Stopped`], a missing permission, and the errors of [`Self::create`].
+    pub fn run<E: Display>(
+        &self,
+        mut handler: impl FnMut(&Event) -> Result<(), E> + Send + 'static,
+    ) -> LazyRequest<()> {
+        self.run_async(move |event| ready(handler(&event).map_err(|error| format!("{error:#}"))))
+    }
+
+    /// Does the same as [`Self::run`] with a handler that returns a future.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// # async fn publish(_: &[u8], _: i64) -> std::io::Result<()> { Ok(()) }
+    /// // A change may arrive twice. The receiver recognizes it by its key and revision.
+    /// Delivery::new(db, "deliveries/broker", "orders/")
+    ///     .timeout(Duration::from_secs(10))
+    ///     .run_async(|event| async move { publish(&event.kv.key, event.kv.mod_revision).await })
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::run`].
+    pub fn run_async<E: Display, F: Future<Output = Result<(), E>> + Send + 'static>(
+        &self,
+        mut handler: impl FnMut(Event) -> F + Send + 'static,
+    ) -> LazyRequest<()> {
+        let handler: EventHandler = Box::new(move |event| {
+            let handled = handler(event);
+            Box::pin(async move { handled.await.map_err(|error| format!("{error:#}")) })
+        });
+        Consumer::request(self, handler)
+    }
+
+    /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of
+    /// the handler, stores its position, and lets another one take over.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns how far the stored position is behind the store. Any member can ask.
+    ///
+    /// ```
+    /// # use quorate::{Config, Error, MemoryData, Node};
+    /// # use quorate::recipes::Delivery;
+    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # pollster::block_on(async {
+    /// let delivery = Delivery::new(&db, "deliveries/broker", "orders/");
+    /// delivery.create().await?;
+    /// db.put("orders/17", "paid").await?;
+    /// assert_eq!(delivery.lag().await?.changes, 1);
+    /// # Ok::<(), Error>(()) })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::NoDelivery`], [`KvError::Compacted`] if a compaction has overtaken the
+    /// position, and the [errors of every request](crate::Client#errors).
+    pub fn lag(&self) -> LazyRequest<Lag> {
+        let delivery = self.clone();
+        LazyRequest::new(self.client.runtime(), async move {
+            let now = delivery.client.confirm_revision().await?;
+            let (position, _) = delivery.state().await?;
+            let after = (position.revision - 1).min(now);
+            let mut lag = Lag { revisions: now - after, changes: 0, oldest: None };
+            if after == now {
+                return Ok(lag);
+            }
+            let mut history =
+                delivery.client.history(delivery.prefix.clone()).after(after).until(now);
+            let mut seen = Position::at(position.revision);
+            while lag.changes < Lag::CHANGES_MAX
+                && let Some(change) = poll_fn(|context| history.poll_next(context)).await
+            {
+                let change = change?;
+                if delivery.receives(&change.key) && seen.pass(change.revision) > position {
+                    lag.oldest = if lag.changes == 0 { change.time } else { lag.oldest };
+                    lag.changes += 1;
+                }
+            }
+            Ok(lag)
+        })
+    }
+
+    /// Returns the oldest 100 changes that were moved aside. They stay until [`Self::discard`].
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(delivery: &Delivery) -> Result<(), Error> {
+    /// for change in delivery.failed().await? {
+    ///     eprintln!("{:?} was not delivered: {}", change.event.kv.key, change.error);
+    ///     delivery.discard(&change).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`RecipeError::BadValue`], and the [errors of every request](crate::Client#errors).
+    pub fn failed(&self) -> Pending<Vec<FailedChange>> {
+        let records = self.client.list(Range::prefix(self.key(FAILED)).limit(FAILED_LISTED));
+        records.then(|records| records.into_iter().map(FailedChange::decode).collect())
+    }
+
+    /// Deletes a change that was moved aside.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn discard(&self, change: &FailedChange) -> Pending<()> {
+        self.client.delete(change.record_key.clone()).then(|_| Ok(()))
+    }
+
+    /// Deletes the position and the failed changes, and releases the history. Stop the consumers
+    /// first: one that starts afterwards creates the delivery again.
+    ///
+    /// # Errors
+    ///
+    /// The [errors of every request](crate::Client#errors).
+    pub fn remove(&self) -> Pending<()> {
+        let txn = self.client.txn().then(delete(self.key(POSITION)));
+        let below = |start| delete_prefix(self.key(start));
+        txn.then(below(FAILED)).then(below(CONSUMER)).commit().then(|_| Ok(()))
+    }
+
+    fn send(&self, step: Option<DeliveryStep>) -> Pending<CommandResponse> {
+        self.client.write(DeliveryRequest {
+            folder: self.folder.clone().into(),
+            prefix: self.prefix.clone(),
+            revisions_max: self.held_revisions_max,
+            step,
+        })
+    }
+
+    /// Returns the position and the rest of the state, as far as this member has applied them.
+    async fn state(&self) -> Result<(Position, DeliveryState), Error> {
+        let query = ViewQuery::Delivery(self.key(POSITION));
+        let Response::Delivery(Some(state)) = self.client.view(query).await? else {
+            let name = self.folder[..self.folder.len() - 1].to_owned();
+            return Err(RecipeError::NoDelivery { name }.into());
+        };
+        let position = state.position.ok_or_else(|| RecipeError::BadValue {
+            key: format!("{}{POSITION}", self.folder),
+            revision: state.stored_at,
+            reason: "expected a position such as 17+3".to_owned(),
+        })?;
+        Ok((position, state))
+    }
+
+    fn key(&self, name: &str) -> Bytes {
+        delivery::key(self.folder.as_bytes(), name)
+    }
+
+    fn receives(&self, key: &[u8]) -> bool {
+        is_delivered(self.folder.as_bytes(), key)
+    }
+}
+
+/// Returns whether a consumer should try again after an error.
+fn is_temporary(error: &Error) -> bool {
+    let is_lost = matches!(
+        error,
+        Error::Recipe(RecipeError::SessionLost { .. })
+            | Error::Refused(KvError::LeaseNotFound { .. })
+    );
+    is_lost || error.is_retryable()
+}
+
+/// Each record may be as large as a request.
+const FAILED_LISTED: i64 = 100;

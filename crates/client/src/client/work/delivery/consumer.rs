@@ -1,0 +1,223 @@
+//! The loop that waits for its turn and hands changes to the handler.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use quorate_kv_api::delivery::{FAILED, Position};
+use quorate_kv_api::{Event, KvError};
+use quorate_types::ByteSize;
+use tracing::{Instrument as _, info_span, warn};
+
+use super::records::FailedChange;
+use super::turn::{ConsumerTurn, End, is_stopped};
+use super::{Delivery, is_temporary};
+use crate::client::base::backend::TaskKind;
+use crate::client::base::background::RETRY_INTERVAL;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::work_report::{AttemptOutcome, WorkEntry, WorkFault};
+use crate::client::keys::request::Range;
+use crate::client::keys::watch::Watch;
+use crate::client::locks::limit::TimeLimit;
+use crate::client::work::runner::MONITOR_INTERVAL;
+use crate::client::work::runner::failure::{WorkFailure, failure_of};
+
+/// The application's handler. It is a trait object, so that the loop is compiled only once.
+pub(super) type EventHandler =
+    Box<dyn FnMut(Event) -> BoxFuture<'static, Result<(), String>> + Send>;
+
+pub(super) struct Consumer {
+    handler: EventHandler,
+    entry: Arc<WorkEntry>,
+}
+
+impl Consumer {
+    pub(super) fn request(delivery: &Delivery, handler: EventHandler) -> LazyRequest<()> {
+        LazyRequest::new(delivery.client.runtime(), Self::run(delivery.clone(), handler))
+    }
+
+    async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
+        let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
+        let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
+        let _monitor = delivery.client.runtime.spawn(TaskKind::Foreign, monitor);
+        let mut consumer = Self { handler, entry };
+        let mut is_created = false;
+        if delivery.timeout == Some(Duration::ZERO) {
+            return Err(super::RecipeError::invalid("timeout", "it is zero"));
+        }
+        while !is_stopped(&delivery) {
+            match consumer.take_turn(&delivery, &mut is_created).await {
+                Ok(()) | Err(End::Stopped) => break,
+                Err(End::Failed(error)) if !is_temporary(&error) => {
+                    consumer.entry.set_ended(&error);
+                    return Err(error);
+                }
+                Err(_) => delivery.client.after(RETRY_INTERVAL).await?,
+            }
+        }
+        // After a shutdown it ends with the member, as a runner does.
+        while !delivery.is_stopped.load(Ordering::Relaxed) {
+            delivery.client.after(RETRY_INTERVAL).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the turn, and delivers until the delivery is stopped.
+    async fn take_turn(&mut self, delivery: &Delivery, is_created: &mut bool) -> Result<(), End> {
+        if !*is_created {
+            delivery.create().await?;
+            *is_created = true;
+        }
+        let mut turn = ConsumerTurn::take(delivery).await?;
+        loop {
+            match self.deliver(&mut turn).await {
+                Err(End::Failed(compacted @ Error::Refused(KvError::Compacted { .. }))) => {
+                    // The compaction may have passed only changes of other keys.
+                    turn.store_progress().await?;
+                    let (position, _) = delivery.state().await?;
+                    if position <= turn.position {
+                        return Err(compacted.into());
+                    }
+                    turn.position = position;
+                }
+                Err(End::Stopped) => break,
+                other => other?,
+            }
+        }
+        turn.store_progress().await?;
+        Ok(turn.close().await?)
+    }
+
+    /// Delivers changes until the turn or its watch ends.
+    async fn deliver(&mut self, turn: &mut ConsumerTurn<'_>) -> Result<(), End> {
+        let delivery = turn.delivery;
+        let watch = Watch::prefix(delivery.prefix.clone()).from_revision(turn.position.revision);
+        let watch = watch.prev_kv().fragmented(BATCH_SIZE).progress_notify(STORE_INTERVAL);
+        let mut watcher = delivery.client.watch(watch).await?;
+        let mut seen = Position::at(turn.position.revision);
+        loop {
+            let next = poll_fn(|context| watcher.poll_next(context));
+            let next = async { next.await.expect("a watch goes on until an error") };
+            let response = turn.wait(next).await?;
+            turn.check_cluster().await?;
+            let before = turn.position;
+            for event in response.events.iter().filter(|event| delivery.receives(&event.kv.key)) {
+                if seen.pass(event.revision()) > turn.position {
+                    self.handle(turn, event, seen).await?;
+                    quorate_runtime::time_slice::step().await;
+                }
+            }
+            let has_delivered = turn.position > before;
+            if !response.fragment {
+                turn.position = turn.position.max(Position::at(watcher.next_revision()));
+            }
+            if has_delivered || turn.holds_in_vain() {
+                turn.store_progress().await?;
+            }
+        }
+    }
+
+    /// Calls the handler until it succeeds, or moves the change aside. `after` is the position
+    /// after the change.
+    async fn handle(
+        &mut self,
+        turn: &mut ConsumerTurn<'_>,
+        event: &Event,
+        after: Position,
+    ) -> Result<(), End> {
+        let delivery = turn.delivery;
+        if turn.stored_since() >= STORE_INTERVAL {
+            turn.store_progress().await?;
+        }
+        let mut backoff = delivery.backoff;
+        let mut attempts = 0_u32;
+        loop {
+            turn.check()?;
+            attempts = attempts.saturating_add(1);
+            let name = &self.entry.name;
+            let span =
+                info_span!("delivery", name, revision = event.revision(), attempt = attempts);
+            let Some(error) = self.call(delivery, event).instrument(span).await? else { break };
+            let is_last = attempts >= delivery.attempts_max;
+            if is_last && move_aside(turn, event, &error, after).await? {
+                self.entry.count(AttemptOutcome::Dead);
+                return Ok(());
+            }
+            self.entry.count(AttemptOutcome::Failed);
+            turn.store_progress().await?;
+            let pause_min = if is_last { RETRY_INTERVAL } else { Duration::ZERO };
+            turn.wait(delivery.client.after(backoff.next_pause().max(pause_min))).await?;
+            turn.check_cluster().await?;
+        }
+        self.entry.count(AttemptOutcome::Done);
+        turn.position = after;
+        Ok(())
+    }
+
+    /// Calls the handler once, and returns why it has failed.
+    async fn call(&mut self, delivery: &Delivery, event: &Event) -> Result<Option<String>, Error> {
+        let Self { handler, entry } = self;
+        let client = &delivery.client;
+        let _running = entry.begin_attempt(client);
+        let call = pin!(async move { handler(event.clone()).await });
+        let limit = TimeLimit::new(client, delivery.timeout);
+        let failure = limit.wait(client, async { Ok(failure_of(call).await) }).await?;
+        let reason = failure
+            .unwrap_or(delivery.timeout.map(WorkFailure::timed_out))
+            .map(|failure| failure.reason);
+        Ok(reason.inspect(|reason| {
+            warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
+        }))
+    }
+}
+
+/// Reports the changes that were moved aside.
+async fn monitor(delivery: Delivery, entry: Arc<WorkEntry>) {
+    while delivery.client.after(MONITOR_INTERVAL).await.is_ok() {
+        let failed = Range::prefix(delivery.key(FAILED)).count_only().local();
+        if let Ok(count) =
+            delivery.client.range(failed).await.map(|found| found.count.unsigned_abs())
+        {
+            entry.set_found(Vec::from_iter((count > 0).then_some(WorkFault::FailedChanges(count))));
+        }
+    }
+}
+
+/// Stores a change together with the position after it. Returns whether there was room for that.
+async fn move_aside(
+    turn: &mut ConsumerTurn<'_>,
+    event: &Event,
+    error: &str,
+    after: Position,
+) -> Result<bool, End> {
+    let delivery = &turn.delivery.folder;
+    for is_truncated in [false, true] {
+        let record = FailedChange::encode(event, error, is_truncated);
+        match turn.store(after, Some(record.into())).await {
+            Ok(()) => {
+                warn!(%delivery, revision = after.revision, "moved a failing change aside");
+                return Ok(true);
+            }
+            Err(End::Failed(Error::Refused(cause))) if cause.is_retryable() => break,
+            Err(End::Failed(Error::Refused(
+                KvError::RequestTooLarge { .. }
+                | KvError::ValueTooLarge { .. }
+                | KvError::LimitExceeded { .. }
+                | KvError::NoSpace,
+            ))) => {}
+            Err(end) => return Err(end),
+        }
+    }
+    warn!(%delivery, revision = after.revision, "no room to move a failing change aside");
+    Ok(false)
+}
+
+/// The longest time between two stored positions while changes are handled.
+const STORE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The size of the events between two stored positions.
+const BATCH_SIZE: ByteSize = ByteSize::kib(256);

@@ -1,0 +1,208 @@
+//! The time in which one process is the consumer, and stores the position.
+
+use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_kv_api::delivery::{Advance, DeliveryStep, Position};
+use quorate_kv_api::{LeaseGrantResponse, TxnResponse};
+use quorate_types::Instant;
+
+use super::Delivery;
+use super::version_5::{self, ConsumerLock};
+use crate::client::IN_KIND;
+use crate::client::base::backend::{TaskHandle, TaskKind};
+use crate::client::base::background::persist;
+use crate::client::base::error::Error;
+use crate::client::base::features::Feature;
+use crate::client::locks::limit::TimeLimit;
+use crate::client::locks::session::Session;
+use crate::client::work::stop::{WorkGuard, WorkStop};
+
+/// The turn of a consumer. Dropping it lets another one take over.
+pub(super) struct ConsumerTurn<'a> {
+    pub(super) delivery: &'a Delivery,
+    session: Session,
+    /// Only under cluster version 5.
+    lock: Option<ConsumerLock>,
+    /// The position after the last change that was handled.
+    pub(super) position: Position,
+    stored: Position,
+    stored_at: Instant,
+    /// The position from which on the cluster knew of no waiting change when the turn began.
+    idle_from: Option<Position>,
+    /// Lets a shutdown wait for the turn, and ends that with the grace period.
+    _keeper: TaskHandle,
+}
+
+/// The reason why a turn ends.
+pub(super) enum End {
+    /// The application has stopped the delivery.
+    Stopped,
+    /// The position was moved or the turn was lost.
+    Displaced,
+    Failed(Error),
+}
+
+impl From<Error> for End {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl<'a> ConsumerTurn<'a> {
+    /// Waits until this process is the consumer.
+    pub(super) async fn take(delivery: &'a Delivery) -> Result<Self, End> {
+        let features = delivery.client.features().await?;
+        let (session, lock) = if !features.has(Feature::GuardedHistory) {
+            let session = Session::open(&delivery.client, delivery.session_seconds).await?;
+            let lock =
+                unless_ended(delivery, &session, ConsumerLock::acquire(delivery, &session)).await?;
+            (session, Some(lock))
+        } else {
+            (claim(delivery).await?, None)
+        };
+        let guard = WorkGuard::new(&delivery.client);
+        let stop = WorkStop::new(&delivery.client);
+        let lease = session.lease();
+        let keeper = async move {
+            stop.overdue(Duration::ZERO).await;
+            persist(&stop.client, || stop.client.lease_revoke(lease)).await;
+            drop(guard);
+        };
+        let _keeper = delivery.client.runtime.spawn(TaskKind::Own, Box::pin(keeper));
+        let (position, state) = delivery.state().await?;
+        let stored_at = delivery.client.now();
+        let idle_from = state.last_change;
+        let turn = Self {
+            delivery,
+            session,
+            lock,
+            position,
+            stored: position,
+            stored_at,
+            idle_from,
+            _keeper,
+        };
+        turn.check_cluster().await?;
+        Ok(turn)
+    }
+
+    /// Lets the next consumer take over at once.
+    pub(super) async fn close(self) -> Result<(), Error> {
+        self.session.close().await
+    }
+
+    /// Waits for `work`, unless the delivery is stopped or the session is lost first.
+    pub(super) async fn wait<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, End> {
+        unless_ended(self.delivery, &self.session, work).await
+    }
+
+    /// Ends the turn if the delivery is stopped or the session is lost.
+    pub(super) fn check(&self) -> Result<(), End> {
+        check(self.delivery, &self.session)
+    }
+
+    /// Ends the turn if this member knows that it is over.
+    pub(super) async fn check_cluster(&self) -> Result<(), End> {
+        let is_current = if self.lock.is_some() {
+            !self.delivery.client.features().await?.has(Feature::GuardedHistory)
+        } else {
+            let (_, state) = self.delivery.state().await?;
+            state.consumer == self.session.lease() && !state.is_displaced
+        };
+        if is_current { Ok(()) } else { Err(End::Displaced) }
+    }
+
+    /// Returns the time since the position was stored.
+    pub(super) fn stored_since(&self) -> Duration {
+        self.delivery.client.now().saturating_since(self.stored_at)
+    }
+
+    /// Returns whether to store the position although no change was delivered: once, if the cluster
+    /// does not know that none is waiting.
+    pub(super) fn holds_in_vain(&self) -> bool {
+        match self.lock {
+            Some(_) => version_5::is_far(self.delivery, self.stored, self.position),
+            None => self.idle_from.is_some_and(|idle| self.stored < idle && idle <= self.position),
+        }
+    }
+
+    pub(super) async fn store_progress(&mut self) -> Result<(), End> {
+        if self.position == self.stored { Ok(()) } else { self.store(self.position, None).await }
+    }
+
+    /// Stores a position, and with it the record of the change before it if that has failed.
+    pub(super) async fn store(
+        &mut self,
+        position: Position,
+        failed: Option<Bytes>,
+    ) -> Result<(), End> {
+        let is_stored = match &mut self.lock {
+            Some(lock) => lock.store(self.delivery, position, failed).await?,
+            None => {
+                let advance = Advance { lease: self.session.lease(), position, failed };
+                let response = self.delivery.send(Some(DeliveryStep::Advance(advance))).await?;
+                TxnResponse::try_from(response).expect(IN_KIND).succeeded
+            }
+        };
+        if !is_stored {
+            return Err(End::Displaced);
+        }
+        self.position = position;
+        self.stored = position;
+        self.stored_at = self.delivery.client.now();
+        Ok(())
+    }
+}
+
+/// Waits until the delivery has no consumer, and becomes it. Waiting reads only the member's state.
+async fn claim(delivery: &Delivery) -> Result<Session, End> {
+    let client = &delivery.client;
+    let ttl = delivery.session_seconds.max(client.backend.limits().lease_ttl_min);
+    while !is_stopped(delivery) {
+        if delivery.state().await?.1.consumer == 0 {
+            let asked = client.now();
+            let grant = delivery.send(Some(DeliveryStep::Claim(ttl)));
+            let grant = grant.then(|it| Ok(LeaseGrantResponse::try_from(it).expect(IN_KIND)));
+            let granted = Session::granted(client, grant).await?;
+            if granted.id != 0 {
+                return Ok(Session::keeping(client.clone(), &granted, asked));
+            }
+        }
+        client.after(CHECK_INTERVAL).await?;
+    }
+    Err(End::Stopped)
+}
+
+async fn unless_ended<T>(
+    delivery: &Delivery,
+    session: &Session,
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, End> {
+    let client = &delivery.client;
+    let mut work = pin!(work);
+    loop {
+        check(delivery, session)?;
+        let limit = TimeLimit::new(client, Some(CHECK_INTERVAL));
+        if let Some(result) = limit.wait(client, work.as_mut()).await? {
+            return Ok(result);
+        }
+    }
+}
+
+fn check(delivery: &Delivery, session: &Session) -> Result<(), End> {
+    if is_stopped(delivery) { Err(End::Stopped) } else { Ok(session.check()?) }
+}
+
+pub(super) fn is_stopped(delivery: &Delivery) -> bool {
+    delivery.is_stopped.load(Ordering::Relaxed) || delivery.client.is_stopping()
+}
+
+/// How often a waiting process checks whether it must end, or can become the consumer.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,210 @@
+//! A claimed job.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::Compare;
+use quorate_kv_api::jobs::JobStep;
+
+use super::ending::{JobClaim, JobEnding};
+use crate::client::base::pending::Pending;
+use crate::client::keys::computed::whole_millis;
+use crate::client::keys::txn::Txn;
+use crate::client::transactions::transact::AsyncTransaction;
+use crate::client::work::runner::claim::AnyClaim;
+#[cfg(doc)]
+use crate::{error::KvError, recipes::RecipeError};
+
+/// A job that a worker has claimed. If it is dropped, the job returns after its visibility timeout.
+///
+/// # Errors
+///
+/// Its requests fail with [`RecipeError::ClaimLost`] once the claim has expired or was ended, and
+/// with the [errors of every request](crate::Client#errors).
+#[must_use = "a job returns to its queue unless it is acknowledged"]
+pub struct Job<T = bytes::Bytes> {
+    pub(super) claim: Arc<JobClaim>,
+    pub(super) payload: T,
+}
+
+impl<T> Job<T> {
+    /// Returns the payload.
+    pub fn payload(&self) -> &T {
+        &self.payload
+    }
+
+    /// Returns the id, which is the same in all attempts.
+    pub fn id(&self) -> &str {
+        &self.claim.id
+    }
+
+    /// Returns the number of this attempt, from 1.
+    pub fn attempt(&self) -> u32 {
+        self.claim.attempt
+    }
+
+    /// Returns the fencing token. Every later claim has a greater one.
+    pub fn token(&self) -> i64 {
+        self.claim.claim.token
+    }
+
+    /// Returns a comparison for a transaction: the claim is still valid.
+    pub fn held(&self) -> Compare {
+        self.claim.claim.held()
+    }
+
+    /// Returns a future that completes when work on this attempt must end: the job was cancelled,
+    /// the claim is lost, or the timeout or the grace period of its runner is over. A loss shows
+    /// within about a second, if the cluster can be reached. Give it to tasks that the handler
+    /// starts. What a handler returns after it has seen this does not count.
+    ///
+    /// # Errors
+    ///
+    /// None: the interruption is the result.
+    pub fn interrupted(&self) -> Pending<()> {
+        AnyClaim(self.claim.clone()).interrupted()
+    }
+
+    /// Returns whether a runner or `work` has [interrupted](Self::interrupted) this attempt. It
+    /// suits a handler that blocks.
+    pub fn is_interrupted(&self) -> bool {
+        self.claim.claim.notice_interruption()
+    }
+
+    /// Removes the job, because it is done.
+    ///
+    /// # Errors
+    ///
+    /// See [`Job`].
+    pub fn acknowledge(&self) -> Pending<()> {
+        self.end(JobEnding::Acknowledge)
+    }
+
+    /// Returns a transaction that removes the job if the claim is still valid. Operations that the
+    /// caller adds to it take effect once for the job.
+    pub fn acknowledging(&self) -> Txn {
+        self.claim.acknowledging().carrying(self.claim.claim.prepare_ending())
+    }
+
+    /// Lets the claim last for `timeout` from now.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// # async fn upload(_: &[u8]) -> Result<(), Error> { Ok(()) }
+    /// for part in job.payload().chunks(64 * 1024) {
+    ///     job.extend(Duration::from_secs(60)).await?;
+    ///     upload(part).await?;
+    /// }
+    /// job.acknowledge().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::InvalidTtl`]; see also [`Job`].
+    pub fn extend(&self, timeout: Duration) -> Pending<()> {
+        self.claim.unless_lost(self.claim.send(JobStep::Extend(whole_millis(timeout)), ""))
+    }
+
+    /// Makes the job ready again at once. The attempt does not count.
+    ///
+    /// # Errors
+    ///
+    /// See [`Job`].
+    pub fn release(&self) -> Pending<()> {
+        self.end(JobEnding::Release)
+    }
+
+    /// Lets the job return after `delay`. The attempt does not count. While other jobs are ready,
+    /// postponed ones get a quarter of the claims.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Job;
+    /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
+    /// if db.get("mails/paused").await?.is_some() {
+    ///     return job.postpone(Duration::from_secs(60)).await;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::InvalidTtl`]; see also [`Job`].
+    pub fn postpone(&self, delay: Duration) -> Pending<()> {
+        self.end(JobEnding::postpone(delay, ""))
+    }
+
+    /// Lets the job return after its backoff, or [buries](Self::bury) it after the last attempt.
+    ///
+    /// # Errors
+    ///
+    /// See [`Job`].
+    pub fn fail(&self, reason: impl Display) -> Pending<()> {
+        self.end(self.claim.failure(None, reason))
+    }
+
+    /// [Fails](Self::fail) the job, with `delay` in place of its backoff.
+    ///
+    /// # Errors
+    ///
+    /// [`KvError::InvalidTtl`]; see also [`Job`].
+    pub fn retry_after(&self, delay: Duration, reason: impl Display) -> Pending<()> {
+        self.end(self.claim.failure(Some(delay), reason))
+    }
+
+    /// Gives up: makes the job a dead one, whatever attempts it has left. The first 1,024 bytes of
+    /// a reason are kept if there is room.
+    ///
+    /// # Errors
+    ///
+    /// See [`Job`].
+    #[doc(alias = "give_up")]
+    pub fn bury(&self, reason: impl Display) -> Pending<()> {
+        self.end(JobEnding::bury(reason))
+    }
+
+    fn end(&self, ending: JobEnding) -> Pending<()> {
+        if let Err(invalid) = self.claim.check(&ending) {
+            return Pending::ready(Err(invalid.into()));
+        }
+        drop(self.claim.claim.prepare_ending());
+        self.claim.ending.lock().get_or_insert(ending.clone());
+        self.claim.finish(&ending)
+    }
+}
+
+impl AsyncTransaction {
+    /// [Requires](Self::require) that the claim is still valid, and removes the job. So the
+    /// transaction takes effect once for the job.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Job;
+    /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
+    /// // The sale counts once, even if the job runs twice.
+    /// db.transact(async |tx| {
+    ///     tx.write(quorate::add("sales", 1));
+    ///     tx.acknowledge(job);
+    ///     Ok::<_, Error>(())
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn acknowledge<T>(&mut self, job: &Job<T>) {
+        self.require(job.held());
+        self.unsent.push(job.claim.claim.prepare_ending());
+        job.claim.deletions().into_iter().for_each(|deletion| self.write(deletion));
+    }
+}
+
+impl<T> std::fmt::Debug for Job<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Job({}, attempt {}, token {})", self.id(), self.attempt(), self.token())
+    }
+}

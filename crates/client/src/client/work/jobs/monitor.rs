@@ -1,0 +1,116 @@
+//! Measures a queue while this process works on it.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::KeyValue;
+use quorate_kv_api::jobs::labels::{BLOCKED, JobLabel, LABEL, blocked_key};
+
+use quorate_types::Instant;
+
+use super::{JobCounts, JobQueue, STATES, id_in};
+use crate::client::base::error::Error;
+use crate::client::base::work_report::{WorkEntry, WorkFault};
+use crate::client::keys::history::Keys;
+use crate::client::keys::request::Range;
+use crate::client::keys::txn::Txn;
+use crate::client::work::runner::MONITOR_INTERVAL;
+
+pub(super) struct QueueMonitor {
+    queue: JobQueue,
+    /// Revisions, and when they were seen. They date jobs whose history has no times.
+    seen: Vec<(i64, Instant)>,
+}
+
+impl QueueMonitor {
+    pub(super) async fn run(queue: JobQueue, entry: Arc<WorkEntry>) {
+        let client = queue.client.clone();
+        let mut monitor = Self { queue, seen: Vec::new() };
+        loop {
+            let count = monitor.look(&entry).await.unwrap_or(0);
+            let pause =
+                Duration::from_secs(count / JOBS_PER_SECOND).clamp(MONITOR_INTERVAL, PAUSE_MAX);
+            if client.after(pause).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns the number of all jobs.
+    async fn look(&mut self, entry: &WorkEntry) -> Result<u64, Error> {
+        let queue = &self.queue;
+        let counts = STATES.map(|state| queue.range(state).count_only().local());
+        let txn = counts.into_iter().fold(queue.client.txn(), Txn::then);
+        let found = txn.then(queue.ready(DATED_MAX).local()).commit().await?;
+        if self.seen.len() == SEEN_MAX {
+            let older = Vec::from_iter(self.seen.drain(..SEEN_MAX / 2).step_by(2));
+            self.seen.splice(..0, older);
+        }
+        self.seen.push((found.header.revision, queue.client.now()));
+        let JobCounts { ready, claimed, delayed, dead, blocked } = JobCounts::of(&found);
+        let oldest_blocked = if blocked > 0 { self.oldest_blocked().await? } else { None };
+        let waiting = found.kvs(STATES.len()).iter().chain(&oldest_blocked);
+        let oldest = waiting.map(|it| (it.mod_revision, it.key.clone())).min();
+        let age = match oldest {
+            Some((revision, key)) => self.age_of(revision, key).await,
+            None => Duration::ZERO,
+        };
+
+        let states = [
+            ("ready", ready),
+            ("claimed", claimed),
+            ("delayed", delayed),
+            ("blocked", blocked),
+            ("dead", dead),
+        ];
+        entry.state.lock().depth = Some((states, age));
+        let postponed = queue.count_postponed().min(ready + claimed + delayed);
+        let faults = [
+            (dead > 0).then_some(WorkFault::DeadJobs(dead)),
+            (postponed > 0).then_some(WorkFault::PostponedJobs(postponed)),
+            (age > WAIT_MAX).then_some(WorkFault::Waiting(age)),
+        ];
+        entry.set_found(faults.into_iter().flatten().collect());
+        Ok(states.iter().map(|it| it.1).sum())
+    }
+
+    /// Seeks among the oldest labelled jobs, because blocked ones are sorted by their groups. If
+    /// those are all dead or delayed, it returns the oldest of one group.
+    async fn oldest_blocked(&self) -> Result<Option<KeyValue>, Error> {
+        let JobQueue { client, folder, .. } = &self.queue;
+        let first = |kind, count| self.queue.range(kind).limit(count).without_count().local();
+        let labels = client.range(first(LABEL, DATED_MAX as i64)).await?.kvs;
+        let mut reads = Vec::new();
+        for label in labels {
+            let group = JobLabel::from_value(&label.value).and_then(|it| it.group);
+            let key = group.map(|it| blocked_key(folder, &it, id_in(&label.key).as_bytes()));
+            reads.extend(key.map(|key| client.get(Range::key(key).local())));
+        }
+        for read in reads {
+            if let Some(state) = read.await? {
+                return Ok(Some(state));
+            }
+        }
+        Ok(client.range(first(BLOCKED, 1)).await?.kvs.pop())
+    }
+
+    async fn age_of(&self, revision: i64, key: bytes::Bytes) -> Duration {
+        let client = &self.queue.client;
+        let seen = self.seen.iter().find(|it| it.0 >= revision).map(|it| client.now() - it.1);
+        let mut history = client.history(Keys::key(key)).after(revision - 1).until(revision);
+        let time = poll_fn(|context| history.poll_next(context)).await.and_then(|it| it.ok()?.time);
+        let recorded =
+            client.time_of_day().await.ok().and_then(|now| now.duration_since(time?).ok());
+        seen.max(recorded).unwrap_or_default()
+    }
+}
+
+/// Counting a long queue takes about a hundredth of the time.
+const JOBS_PER_SECOND: u64 = 20_000;
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The oldest job is sought among so many of the next ones.
+const DATED_MAX: usize = 100;
+const WAIT_MAX: Duration = Duration::from_secs(600);
+const SEEN_MAX: usize = 512;

@@ -1,0 +1,162 @@
+//! Workers: what an attempt means for its job.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kv_api::TxnResponse;
+use quorate_kv_api::jobs::{JobStep, PAYLOAD};
+use quorate_runtime::executor::TaskFuture;
+use tracing::{Span, info_span};
+
+use super::claiming::JobSource;
+use super::ending::{JobClaim, JobEnding};
+use super::monitor::QueueMonitor;
+use super::postponed::PostponeCause;
+use super::{Job, Jobs};
+use crate::client::base::error::Error;
+use crate::client::base::lazy_call::LazyCall;
+use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
+use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
+use crate::client::keys::computed::whole_millis;
+use crate::client::keys::request::Range;
+use crate::client::work::runner::attempt::{KeptClaim, RunContext};
+use crate::client::work::runner::claim::{AnyClaim, AttemptEnd, ClaimedWork, WorkClaim};
+use crate::client::work::runner::{NextClaim, Runner, WorkSource};
+
+impl<T: Send + Unpin + 'static> Jobs<T> {
+    /// Returns a runner, which works on the jobs until its replica shuts down.
+    ///
+    /// If a handler fails because the quota or a limit has refused one of its requests, the attempt
+    /// does not count. The job then waits, from 1 s up to about 30 s.
+    ///
+    /// ```
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: Jobs<String>) -> Result<(), quorate::Error> {
+    /// # async fn send(_: &str) -> std::io::Result<()> { Ok(()) }
+    /// // Every replica runs this code, and one of them gets each job.
+    /// mails.runner().concurrency(8).run(async |job| send(job.payload()).await).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn runner(&self) -> Runner<Job<T>> {
+        Runner::new(&self.queue.client, self.source().into_shared())
+    }
+
+    /// Works on one job after the other as a [runner](Self::runner) does, but never drops a
+    /// handler. If one still runs a visibility timeout after it has lost its claim, the next one
+    /// starts beside it.
+    ///
+    /// It returns only an error that does not end by itself: the member has stopped, a permission
+    /// is missing, or a setting is invalid.
+    pub fn work<E, F>(&self, handler: F) -> LazyCall<impl Future<Output = Error> + use<T, E, F>>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+        F: AsyncFnOnce(&Job<T>) -> Result<(), E> + Clone,
+    {
+        self.runner().run_for_good(handler)
+    }
+}
+
+impl<T> Runner<Job<T>> {
+    /// Sets how many handlers run at once. Default 1, which is also the least.
+    pub fn concurrency(mut self, concurrency: usize) -> Self {
+        self.settings.concurrency = concurrency;
+        self
+    }
+}
+
+impl JobSource {
+    fn into_shared(self) -> Arc<dyn WorkSource> {
+        Arc::new(self)
+    }
+}
+
+impl WorkSource for JobSource {
+    fn name(&self) -> (&'static str, String) {
+        ("jobs", self.queue.name())
+    }
+
+    fn claim(&self, context: Arc<RunContext>) -> NextClaim {
+        let source = self.clone();
+        Pending::steps(self.queue.client.runtime(), async move {
+            let Some(claimed) = source.claim_within(None, Some(&context)).await? else {
+                return Ok(None);
+            };
+            let kept = KeptClaim::new(AnyClaim(claimed.claim), &context);
+            Ok(Some((claimed.job, kept)))
+        })
+    }
+
+    fn demand(&self) -> usize {
+        self.queue.pool.demand()
+    }
+
+    fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture {
+        Box::pin(QueueMonitor::run(self.queue.clone(), entry))
+    }
+}
+
+impl ClaimedWork for JobClaim {
+    fn claim(&self) -> &WorkClaim {
+        &self.claim
+    }
+
+    fn span(&self, queue: &str) -> Span {
+        info_span!("job", queue, id = self.id, attempt = self.attempt)
+    }
+
+    fn renew_as_write(&self) -> Pending<TxnResponse> {
+        self.send(JobStep::Extend(whole_millis(self.queue.visibility_timeout)), "")
+    }
+
+    fn end(self: Arc<Self>, end: &AttemptEnd) -> Pending<AttemptOutcome> {
+        let own = self.ending.lock().clone();
+        let is_own = own.is_some();
+        let is_in_transaction = self.claim.is_ending() && !is_own;
+        let ending =
+            own.unwrap_or_else(|| self.decided.get_or_init(|| self.ending_after(end)).clone());
+        if is_own && ending.outcome() == AttemptOutcome::Postponed {
+            self.queue.note_postponed(&self.id, PostponeCause::Hindered);
+        } else if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
+            self.queue.forget_postponed(&self.id);
+        }
+        Pending::steps(self.queue.client.runtime(), async move {
+            let payload = Range::key(self.queue.key(PAYLOAD, &self.id)).count_only();
+            if is_in_transaction
+                && self.queue.client.range(payload.at_least(self.claim.token)).await?.count == 0
+            {
+                return Ok(AttemptOutcome::Done);
+            }
+            // The handler's own request may have failed.
+            match self.finish(&ending).await {
+                Err(Error::Recipe(RecipeError::ClaimLost { .. })) if is_own => Ok(ending.outcome()),
+                result => result.map(|()| ending.outcome()),
+            }
+        })
+    }
+}
+
+impl JobClaim {
+    fn ending_after(&self, end: &AttemptEnd) -> JobEnding {
+        match end {
+            // This has no effect if that transaction has succeeded.
+            AttemptEnd::Succeeded if self.claim.is_ending() => self.failure(None, UNCOMMITTED),
+            AttemptEnd::Succeeded => JobEnding::Acknowledge,
+            AttemptEnd::Failed(failure) if failure.refusal.is_some() => {
+                match self.queue.note_postponed(&self.id, PostponeCause::Hindered) {
+                    (waited, _) if failure.is_presumed && waited > PRESUMED_FOR => {
+                        self.failure(None, &failure.reason)
+                    }
+                    (_, pause) => JobEnding::postpone(pause, &failure.reason),
+                }
+            }
+            AttemptEnd::Failed(failure) => self.failure(None, &failure.reason),
+            AttemptEnd::Stopped | AttemptEnd::Lost => JobEnding::Release,
+        }
+    }
+}
+
+const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
+
+/// An error that is only presumed to pass may last, so its job must die in the end.
+const PRESUMED_FOR: Duration = Duration::from_secs(3_600);

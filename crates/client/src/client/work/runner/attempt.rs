@@ -1,0 +1,216 @@
+//! One call of a handler, from its claim to the end of that.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_types::Instant;
+use tracing::{Instrument as _, warn};
+
+use super::claim::{AnyClaim, AttemptEnd};
+use super::failure::{WorkFailure, failure_of};
+use crate::client::base::backend::{TaskHandle, TaskKind};
+use crate::client::base::background::{RETRY_INTERVAL, in_background, unless};
+use crate::client::base::refusals::refusal_in;
+
+use crate::client::base::work_report::{AttemptOutcome, RunningAttempt, WorkEntry};
+use crate::client::work::stop::{RETURN_TIME, WorkGuard, WorkStop};
+
+/// What the attempts of a runner share.
+pub(in crate::client) struct RunContext {
+    pub(in crate::client) stop: WorkStop,
+    pub(in crate::client) entry: Arc<WorkEntry>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) drops_handlers: bool,
+    /// The handlers that still run although they were interrupted.
+    pub(super) orphans: AtomicUsize,
+    /// The first and the last time of a refusal that concerns all its work.
+    pub(super) refused: Mutex<Option<(Instant, Instant)>>,
+}
+
+/// A claim of a runner. Dropping it gives the work back.
+pub(in crate::client) struct KeptClaim {
+    work: AnyClaim,
+    context: Arc<RunContext>,
+    /// What has to be recorded; `None` once it is.
+    end: Option<AttemptEnd>,
+    _running: RunningAttempt,
+    /// It runs in the background, so that the handler may block.
+    _keeper: TaskHandle,
+}
+
+/// Passes an item to a handler, and records the outcome.
+pub(super) fn attempt<I, E, F>(item: I, kept: KeptClaim, handler: F) -> impl Future<Output = ()>
+where
+    E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    F: AsyncFnOnce(&I) -> Result<(), E>,
+{
+    let context = kept.context.clone();
+    let work = kept.work.clone();
+    let span = work.0.span(&context.entry.name);
+    let attempt = async move {
+        let claim = work.0.claim();
+        let end = {
+            let call = pin!(handler(&item));
+            let mut handled = pin!(failure_of(call));
+            let mut failure = None;
+            // The handler is polled first, so it sees its interruption before it is dropped.
+            let returned = async { failure = handled.as_mut().await };
+            let interruption = unless(returned, claim.interruption()).await;
+            // Its caller may rely on one handler at a time, so only one that hangs is left behind.
+            if interruption.is_some()
+                && !context.drops_handlers
+                && unless(handled.as_mut(), claim.client.after(claim.timeout)).await.is_some()
+            {
+                context.orphans.fetch_add(1, Ordering::Relaxed);
+                failure = handled.await;
+                context.orphans.fetch_sub(1, Ordering::Relaxed);
+            }
+            let end = interruption.or_else(|| claim.noticed_interruption());
+            end.unwrap_or(failure.map_or(AttemptEnd::Succeeded, AttemptEnd::Failed))
+        };
+        kept.finish(end).await;
+    };
+    attempt.instrument(span)
+}
+
+impl KeptClaim {
+    pub(in crate::client) fn new(work: AnyClaim, context: &Arc<RunContext>) -> Self {
+        let client = &context.stop.client;
+        let own = KeeperEnd(work.clone());
+        let guard = WorkGuard::new(client);
+        let shared = context.clone();
+        let keeper = async move {
+            keep(&own, &shared).await;
+            drop(guard);
+        };
+        let _keeper = client.runtime.spawn(TaskKind::Own, Box::pin(keeper));
+        let _running = context.entry.begin_attempt(client);
+        let end = Some(AttemptEnd::Stopped);
+        Self { work, context: context.clone(), end, _running, _keeper }
+    }
+
+    /// Records the end, and then pauses if the store refuses all work.
+    fn finish(mut self, end: AttemptEnd) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let context = self.context.clone();
+            self.record(end.clone()).await;
+            drop(self);
+            if let AttemptEnd::Failed(failure) = end
+                && failure.refuses_all(&context.entry.name)
+            {
+                context.pause().await;
+            }
+        })
+    }
+
+    pub(in crate::client) async fn record(&mut self, end: AttemptEnd) {
+        let WorkEntry { kind, name, .. } = &*self.context.entry;
+        match &end {
+            AttemptEnd::Failed(WorkFailure { reason, refusal, .. }) => {
+                warn!(kind, name, reason, is_refused = refusal.is_some(), "an attempt has failed");
+            }
+            AttemptEnd::Stopped if self.work.0.claim().is_interrupted() => {
+                warn!(kind, name, "a handler has not finished within the grace period")
+            }
+            _ => {}
+        }
+        let recording = end_claim(&self.work, self.end.insert(end));
+        let outcome = unless(self.context.stop.overdue(RETURN_TIME), recording).await;
+        let Some(outcome) = outcome else { return };
+        self.end = None;
+        self.context.entry.count(outcome);
+        match outcome {
+            AttemptOutcome::Dead => warn!(name, "a job is dead"),
+            AttemptOutcome::Lost => warn!(kind, name, "an attempt has lost its claim"),
+            _ => {}
+        }
+    }
+}
+
+impl Drop for KeptClaim {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M483))]
+    fn drop(&mut self) {
+        let client = &self.context.stop.client;
+        let entry = self.context.entry.clone();
+
+        let Some(end) = self.end.take() else { return };
+        let work = self.work.clone();
+        let guard = WorkGuard::new(client);
+        in_background(client, async move {
+            entry.count(end_claim(&work, &end).await);
+            drop(guard);
+        });
+    }
+}
+
+impl RunContext {
+    /// Waits longer the longer the store has refused writes. Further claims would only fill it.
+    async fn pause(&self) {
+        let now = self.stop.client.now();
+        let lasting = self.refused.lock().filter(|(_, last)| now <= *last + 2 * PAUSE_MAX);
+        let first = lasting.map_or(now, |(first, _)| first);
+        *self.refused.lock() = Some((first, now));
+        let pause = self.stop.client.after((now - first).clamp(PAUSE_FIRST, PAUSE_MAX));
+        unless(self.stop.begun(), pause).await;
+    }
+}
+
+/// Interrupts the handler when its claim is no longer kept, also because the member has stopped.
+struct KeeperEnd(AnyClaim);
+
+impl Drop for KeeperEnd {
+    fn drop(&mut self) {
+        self.0.0.claim().interrupt(AttemptEnd::Lost);
+    }
+}
+
+/// Renews a claim, and interrupts its handler when that is due.
+async fn keep(KeeperEnd(work): &KeeperEnd, context: &RunContext) {
+    let claim = work.0.claim();
+    let timing = async {
+        if let Some(timeout) = context.timeout
+            && claim.client.after(timeout).await.is_ok()
+        {
+            claim.interrupt(AttemptEnd::Failed(WorkFailure::timed_out(timeout)));
+        }
+        pending::<()>().await;
+    };
+    let lost = unless(unless(timing, work.keep_renewing()), claim.lost());
+    if unless(context.stop.overdue(Duration::ZERO), lost).await.is_some() {
+        return;
+    }
+    claim.interrupt(AttemptEnd::Stopped);
+    // A runner drops its handler first, unless that blocks or must not be dropped.
+    if claim.client.after(DROP_TIME).await.is_ok() {
+        end_claim(work, &AttemptEnd::Stopped).await;
+    }
+}
+
+/// Repeats the end of a claim until it was carried out or can no longer be.
+pub(in crate::client) async fn end_claim(work: &AnyClaim, end: &AttemptEnd) -> AttemptOutcome {
+    if matches!(end, AttemptEnd::Lost) {
+        return AttemptOutcome::Lost;
+    }
+    loop {
+        let ending = work.0.clone().end(end);
+        match ending.await {
+            Ok(outcome) => return outcome,
+            // A tick that is done must not run again only because the store is full.
+            Err(error) if refusal_in(&error).is_some() && matches!(end, AttemptEnd::Succeeded) => {
+                drop(work.0.claim().client.after(PAUSE_FIRST).await)
+            }
+            Err(error) if !error.is_retryable() => return AttemptOutcome::Lost,
+            // If the member has stopped, the next request fails.
+            Err(_) => drop(work.0.claim().client.after(RETRY_INTERVAL).await),
+        }
+    }
+}
+
+const DROP_TIME: Duration = Duration::from_millis(100);
+const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);

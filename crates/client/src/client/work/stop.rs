@@ -1,0 +1,142 @@
+//! The orderly end of the claimed work of a process: jobs, ticks, shards and deliveries.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_types::Instant;
+use quorate_types::errors::StopCause;
+
+use crate::client::Client;
+use crate::client::base::background::before;
+use crate::client::base::error::Error;
+use crate::client::base::wait_line::WaitLine;
+
+#[derive(Default)]
+struct ProcessWork {
+    /// When all claims are given back. From when it is set, nothing is claimed.
+    deadline: Mutex<Option<Instant>>,
+    guards: AtomicUsize,
+    waiters: WaitLine,
+}
+
+/// The stop of one runner, which also follows that of its process.
+#[derive(Clone)]
+pub(crate) struct WorkStop {
+    pub(crate) client: Client,
+    deadline: Arc<Mutex<Option<Instant>>>,
+}
+
+/// Lets a shutdown wait, because something is claimed or may be.
+pub(crate) struct WorkGuard(Arc<ProcessWork>);
+
+impl Client {
+    /// Lets the recipes of this handle and its relatives claim no more, and give back at
+    /// `deadline` what they still have. Applications must not use it.
+    #[doc(hidden)]
+    pub fn stop_work(&self, deadline: Instant) {
+        self.set_deadline(&self.process_work().deadline, deadline);
+    }
+
+    /// Returns whether a shutdown still has to wait for them. Applications must not use it.
+    #[doc(hidden)]
+    pub fn has_work(&self) -> bool {
+        let work = self.process_work();
+        work.guards.load(Ordering::SeqCst) > 0
+            && work.deadline.lock().is_none_or(|it| self.now() < it + RETURN_TIME)
+    }
+
+    /// Waits until that is over. Applications must not use it.
+    #[doc(hidden)]
+    pub async fn work_ended(&self) {
+        while self.has_work() && self.after(LOOK_INTERVAL).await.is_ok() {}
+    }
+
+    /// Waits until the member or the replica has stopped, and returns the error of its requests.
+    pub(crate) async fn stopped(&self) -> Error {
+        let end = before(self, self.now() + FOR_EVER, pending::<()>()).await;
+        end.err().unwrap_or(Error::Stopped(StopCause::Closed))
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.process_work().deadline.lock().is_some()
+    }
+
+    fn set_deadline(&self, slot: &Mutex<Option<Instant>>, deadline: Instant) {
+        let mut slot = slot.lock();
+        if slot.is_none_or(|known| deadline < known) {
+            *slot = Some(deadline);
+            drop(slot);
+            self.process_work().waiters.wake_all(&*self.runtime);
+        }
+    }
+
+    fn process_work(&self) -> &Arc<ProcessWork> {
+        self.local.part()
+    }
+}
+
+impl WorkStop {
+    pub(crate) fn new(client: &Client) -> Self {
+        Self { client: client.clone(), deadline: Arc::default() }
+    }
+
+    /// Stops this runner alone.
+    pub(crate) fn begin(&self, grace_period: Duration) {
+        self.client.set_deadline(&self.deadline, self.client.now() + grace_period);
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.deadline().is_some()
+    }
+
+    pub(crate) async fn begun(&self) {
+        self.changed(None).await;
+    }
+
+    /// Waits until `delay` after the deadline, which may move forward, or until the member stops.
+    pub(crate) async fn overdue(&self, delay: Duration) {
+        let mut deadline = self.changed(None).await;
+        while let Ok(Some(earlier)) =
+            before(&self.client, deadline + delay, self.changed(Some(deadline))).await
+        {
+            deadline = earlier;
+        }
+    }
+
+    /// Returns a guard for a claim that is about to be sent; `None` once the stop has begun.
+    pub(crate) fn admit(&self) -> Option<WorkGuard> {
+        Some(WorkGuard::new(&self.client)).filter(|_| !self.has_begun())
+    }
+
+    async fn changed(&self, known: Option<Instant>) -> Instant {
+        let other = || self.deadline().filter(|it| Some(*it) != known);
+        self.client.process_work().waiters.until(other).await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let of_process = *self.client.process_work().deadline.lock();
+        of_process.into_iter().chain(*self.deadline.lock()).min()
+    }
+}
+
+impl WorkGuard {
+    pub(crate) fn new(client: &Client) -> Self {
+        client.process_work().guards.fetch_add(1, Ordering::SeqCst);
+        Self(client.process_work().clone())
+    }
+}
+
+impl Drop for WorkGuard {
+    fn drop(&mut self) {
+        self.0.guards.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// The time after the deadline in which claims are given back. Without a quorum they expire.
+pub(crate) const RETURN_TIME: Duration = Duration::from_millis(1_500);
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
