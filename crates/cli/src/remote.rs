@@ -43,7 +43,8 @@ impl Remote {
     pub(crate) fn connect(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
         let (sender, receiver) = mpsc::channel();
         let mut urls: Vec<&str> = urls.split(',').collect();
-        let (mut asked, mut failed) = (0, 0);
+        let mut asked = 0;
+        let mut failed = 0;
         loop {
             if asked < urls.len() {
                 let mut remote = Self::new(&urls.join(","), access)?;
@@ -193,7 +194,9 @@ impl StopReason {
         let old_tokens = ["invalid auth token", "auth store is old", "revision in header is old"];
         let is_old_token = old_tokens.iter().any(|text| status.message().contains(text));
         let codes = [Cancelled, DeadlineExceeded, Internal, Unauthenticated, Unavailable, Unknown];
-        codes.contains(&status.code()) && !status.message().contains("auth: ") || is_old_token
+        let is_of_connection =
+            codes.contains(&status.code()) && !status.message().contains("auth: ");
+        is_of_connection || is_old_token
     }
 }
 

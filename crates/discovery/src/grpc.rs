@@ -62,7 +62,9 @@ impl Connection {
             let address = (host, uri.port_u16().unwrap_or(443));
             let tls = TlsConnector::from(Arc::new(credentials.tls()?));
             endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-                let (tls, name, address) = (tls.clone(), name.clone(), address.clone());
+                let tls = tls.clone();
+                let name = name.clone();
+                let address = address.clone();
                 async move {
                     let socket = TcpStream::connect(address).await?;
                     socket.set_nodelay(true)?;

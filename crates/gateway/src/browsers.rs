@@ -66,8 +66,11 @@ pub(crate) async fn refuse_pages(
     let is_allowed = match is_own_origin(request.headers(), request.uri(), ORIGIN) {
         Some(is_own) if !is_monitoring && !path.starts_with("/console") => {
             let origin = request.headers().get(ORIGIN);
-            is_own && browsers.accepts_host(&request, false)
-                || !browsers.origins.is_empty() && browsers.allowed(origin).is_some()
+            let is_own_page = is_own && browsers.accepts_host(&request, false);
+            let is_allowed_origin =
+                !browsers.origins.is_empty() && browsers.allowed(origin).is_some();
+            is_own_page
+                || is_allowed_origin
                 || host.users().await.is_ok_and(|it| it.realm(api).is_enabled())
         }
         _ => true,

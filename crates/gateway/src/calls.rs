@@ -156,7 +156,7 @@ impl CallLimits {
     async fn begin(&self, request: &mut Request<Body>, wants_leader: bool) -> Result<(), Status> {
         let path = request.uri().path();
         let is_early = !self.host.is_published() && !OF_THE_MEMBER.contains(&path);
-        let waits = || is_early || wants_leader && self.host.leaderless_for().is_some();
+        let waits = || is_early || (wants_leader && self.host.leaderless_for().is_some());
         let has_own_window = request.extensions().get::<ArrivalQueue>().is_some();
         let _account = match has_own_window && large_request::is_write(path) && waits() {
             true => Some(Box::pin(arrival::count_unread(request.body_mut(), &self.host)).await?),

@@ -33,7 +33,8 @@ mod tests {
         let mut list: Vec<u64> = Vec::new();
         let mut growths = 0;
         for item in 0..10_000 {
-            let (block, capacity) = (list.as_ptr(), list.capacity());
+            let block = list.as_ptr();
+            let capacity = list.capacity();
             reserve_in_own_heap(&mut list, 1);
             if list.capacity() != capacity {
                 growths += 1;

@@ -144,7 +144,8 @@ impl Disk for FolderDisk {
     }
 
     fn free(&self) -> u64 {
-        let (folder, size) = (self.reserve.folder(), self.reserve.size.bytes());
+        let folder = self.reserve.folder();
+        let size = self.reserve.size.bytes();
         // If the disk has failed, a write reports that.
         let free = free_space(folder).map_or(self.capacity, |(free, _)| free);
         if free >= size && self.may_exceed_quota.load(Ordering::Relaxed) {

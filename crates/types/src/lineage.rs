@@ -104,7 +104,8 @@ impl Era {
     /// Returns whether its history cannot have an entry at `position`. A closed era is one that a
     /// later one follows.
     pub fn excludes(&self, position: LogPosition, is_closed: bool) -> bool {
-        let (term, index) = (position.term.get(), position.index.get());
+        let term = position.term.get();
+        let index = position.index.get();
         match term.cmp(&self.term) {
             Ordering::Less => term > 0 && index >= self.first,
             Ordering::Equal => is_closed && index > self.last,

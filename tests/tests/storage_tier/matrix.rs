@@ -149,7 +149,8 @@ fn names(said: &str, folder: &Path, path: &Path, damage: Damage) -> bool {
     let is_short = said.contains("ends at record");
     let lacks = is_short || matches!(damage, Damage::Missing | Damage::Older);
     let is_vague = said.contains("one of the table files is damaged");
-    is_named(path) || (lacks || is_vague) && store.is_some_and(is_named)
+    let may_name_store = lacks || is_vague;
+    is_named(path) || (may_name_store && store.is_some_and(is_named))
 }
 
 /// Returns the content after the damage, or inside `None` if the file is missing.

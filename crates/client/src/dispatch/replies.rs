@@ -77,12 +77,14 @@ impl RequestTable {
     /// Returns whether an error shows that the connection is of no more use. After a change of its
     /// user's password, the client has to log in again. The caller of a gateway has its own login.
     pub(super) fn ends_link(&self, wire_id: u64, error: &Error) -> bool {
-        error.is_of_stopped_member()
-            || matches!(error, Error::Refused(KvError::Auth(AuthError::InvalidToken)))
-                && self.open.get(wire_id >> 8).is_some_and(|request| {
-                    let mut constraints = request.caller.iter().flat_map(Caller::constraints);
-                    !constraints.any(|it| matches!(it, Constraint::Client(_)))
-                })
+        if error.is_of_stopped_member() {
+            return true;
+        }
+        matches!(error, Error::Refused(KvError::Auth(AuthError::InvalidToken)))
+            && self.open.get(wire_id >> 8).is_some_and(|request| {
+                let mut constraints = request.caller.iter().flat_map(Caller::constraints);
+                !constraints.any(|it| matches!(it, Constraint::Client(_)))
+            })
     }
 
     /// Ends a request whose reply only a later release can read. Another copy would get the same.

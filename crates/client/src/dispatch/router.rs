@@ -245,7 +245,8 @@ impl Router {
     ) {
         let is_free = |address: &str, record: &AddressRecord| {
             let is_same = |link: &&Link| {
-                link.address == address || link.member.is_some() && link.member == record.member
+                let is_same_member = link.member.is_some() && link.member == record.member;
+                link.address == address || is_same_member
             };
             wanted(record) && !self.links.values().filter(is_same).any(|it| is_taken(it, record))
         };

@@ -115,7 +115,7 @@ impl FrameQueue {
             let encoded = std::mem::take(&mut self.scratch).into();
             return self.push_long(LongMessage::new(encoded, Vec::new()));
         }
-        let is_quick = lane == Lane::Quick || lane == Lane::BySize && size <= QUICK_SIZE_MAX;
+        let is_quick = lane == Lane::Quick || (lane == Lane::BySize && size <= QUICK_SIZE_MAX);
         let open = match self.ordered.back_mut() {
             _ if is_quick => self.quick.back_mut(),
             Some(Queued::Short(frame)) => Some(frame),

@@ -211,7 +211,8 @@ impl Switch {
     ) -> Pending<T> {
         let deadline = self.runtime.now() + timeout;
         let mut state = self.state.lock();
-        let is_next = order == RequestOrder::Any || state.parked.is_empty() && !state.is_releasing;
+        let is_first = state.parked.is_empty() && !state.is_releasing;
+        let is_next = order == RequestOrder::Any || is_first;
         if is_next && let Some(route) = state.enter(order, deadline) {
             drop(state);
             let pending = start(&route, timeout);

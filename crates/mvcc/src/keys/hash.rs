@@ -94,9 +94,8 @@ impl Hashing {
             }
             return Ok(None);
         }
-        if self.next_key.is_none() && !self.read_history(&mut budget)?
-            || !self.read_live(&mut budget)?
-        {
+        let has_read_history = self.next_key.is_some() || self.read_history(&mut budget)?;
+        if !has_read_history || !self.read_live(&mut budget)? {
             return Ok(None);
         }
         let Self { hash, imbalance, revision, compact_revision, .. } = *self;

@@ -147,8 +147,8 @@ impl MetadataCache {
         let version = entry.header.map_or(0, |it| it.attributes.version);
         self.first_versions += u64::from(version == 1);
         // A key that is only compared returns after each eviction, until it is picked.
-        let stays = version > 1
-            || version == 1 && self.first_versions.is_multiple_of(FIRST_VERSIONS_PER_PICK);
+        let is_picked = version == 1 && self.first_versions.is_multiple_of(FIRST_VERSIONS_PER_PICK);
+        let stays = version > 1 || is_picked;
         let slot = row.iter().position(Option::is_none).unwrap_or(WAYS - 1);
         self.entries_count += usize::from(row[slot].replace(entry).is_none());
         row[..=slot].rotate_right(stays.into());

@@ -143,7 +143,8 @@ impl RenewalLookahead {
             _ if caller.is_application() => false,
             Obstacle::Permissions => true,
             Obstacle::Attachment { key, range_end } => {
-                let (key, range_end) = (key.clone(), range_end.clone());
+                let key = key.clone();
+                let range_end = range_end.clone();
                 let write = DeleteRangeRequest { key, range_end, prev_kv: false };
                 applied.authorize(caller, &Command::DeleteRange(write)).is_err()
             }
@@ -200,7 +201,8 @@ impl RenewalLookahead {
     }
 
     fn note_restore(&mut self, at: LogIndex, restore: &RestoreRequest) {
-        let (key, range_end) = (restore.key.clone(), restore.range_end.clone());
+        let key = restore.key.clone();
+        let range_end = restore.range_end.clone();
         self.note(at, None, Obstacle::Attachment { key, range_end });
     }
 

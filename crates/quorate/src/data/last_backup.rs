@@ -63,7 +63,8 @@ pub(crate) fn advice(backup: Option<&BackupInfo>) -> String {
 fn encode(backup: &BackupInfo) -> String {
     let BackupInfo { cluster_id, revision, applied, made_at, size } = backup;
     let seconds = made_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let (term, index) = (applied.term.get(), applied.index.get());
+    let term = applied.term.get();
+    let index = applied.index.get();
     format!("{} {revision} {term} {index} {seconds} {size}", cluster_id.get())
 }
 

@@ -23,7 +23,8 @@ impl DamageHandler for StoreDamage {
         let failure = of_engine.as_ref().or(failure.0.downcast_ref());
         // A stranded member has only failed to read a snapshot for a peer.
         let is_stranded = || self.0.members().list().count() > 1 && self.0.is_usable();
-        failure.is_some_and(|it| begins_repair(&self.0, it) || it.is_damage() && is_stranded())
+        let Some(failure) = failure else { return false };
+        begins_repair(&self.0, failure) || (failure.is_damage() && is_stranded())
     }
 
     fn awaits_repair(&self) -> bool {
@@ -46,7 +47,7 @@ impl DamageHandler for StoreDamage {
 pub(crate) fn begins_repair(reader: &Reader, failure: &StoreError) -> bool {
     reader.note(failure);
     matches!(failure, StoreError::Repairing { .. })
-        || failure.is_damage() && reader.check_intact().is_err()
+        || (failure.is_damage() && reader.check_intact().is_err())
 }
 
 impl Member {

@@ -133,13 +133,15 @@ impl Node {
         given.warn_of_unknown(&reader.members(), &identity);
         let peers = given.first_peers(&identity, folder.peers().filter(|_| is_lost(&reader)));
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
-        let (boot_id, room) = (draw_number(), Arc::new(DiskSpace::on(disk)));
+        let boot_id = draw_number();
+        let room = Arc::new(DiskSpace::on(disk));
         let memory = MemberMemory::new(&config, quota_default, &reader);
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
-        let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
+        let audit = machine.audit.clone();
+        let tokens = machine.tokens.clone();
         let growth = machine.growth.clone();
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
         driver_config.contacts = given.with_own(peers);

@@ -284,7 +284,8 @@ impl Member {
         let is_waiting = self.room.is_flush_waiting.load(Ordering::Relaxed);
         // A flush also resumes the merges that had no room.
         let has_grown = self.room.measured.lock().has_grown_to(disk.free());
-        if has_grown || is_waiting && fits(reader.engine().space_needs().flush, disk.free()) {
+        let has_room_for_flush = || fits(reader.engine().space_needs().flush, disk.free());
+        if has_grown || (is_waiting && has_room_for_flush()) {
             let _abandoned = self.driver.flush();
         }
         if own.is_exhausted && self.driver.leadership().leads {

@@ -166,8 +166,8 @@ pub(crate) fn ips_of(address: &str) -> impl Iterator<Item = IpAddr> + use<> {
 
 /// With `ip_nonlocal_bind`, any address can be bound. Some systems forbid listing the interfaces.
 fn is_own(ip: IpAddr, interfaces: &[IpAddr]) -> bool {
-    interfaces.contains(&ip)
-        || (ip.is_loopback() || interfaces.is_empty()) && UdpSocket::bind((ip, 0)).is_ok()
+    let may_be_unlisted = ip.is_loopback() || interfaces.is_empty();
+    interfaces.contains(&ip) || (may_be_unlisted && UdpSocket::bind((ip, 0)).is_ok())
 }
 
 /// Completes a host name with the first search domain, which on Kubernetes has the namespace. That

@@ -157,7 +157,8 @@ impl<T, R> Core<T, R> {
         if relation == Relation::Ahead {
             self.note_committed(tip, now);
         }
-        let differs = relation == Relation::Forked || relation == Relation::Unknown && self.leads();
+        let differs =
+            relation == Relation::Forked || (relation == Relation::Unknown && self.leads());
         if differs {
             self.refuse("the sender's history has forked from this one, or is too old to compare");
             self.send_lineage(from, now);
@@ -200,7 +201,8 @@ impl<T, R> Core<T, R> {
         if let CoreError::HistoryForked { first, .. } = conflict {
             self.rivals.note(RivalClaim::Fork { member: from, first }, now);
         }
-        let is_led = self.leads() || self.leader() != Some(from) && self.follows_live_leader(now);
+        let follows_another = self.leader() != Some(from) && self.follows_live_leader(now);
+        let is_led = self.leads() || follows_another;
         if notice.leads && !is_led {
             return Err(conflict);
         }
@@ -326,7 +328,7 @@ impl<T, R> Core<T, R> {
             };
         };
         let is_within = head.snapshot.as_ref().is_some_and(|it| it.index <= end.index.get());
-        Ok(eras.any(|era| era.contains(&own)) || is_within && !self.has_forked(tip))
+        Ok(eras.any(|era| era.contains(&own)) || (is_within && !self.has_forked(tip)))
     }
 }
 

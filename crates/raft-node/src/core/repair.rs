@@ -186,10 +186,12 @@ impl<T, R> Core<T, R> {
             && self.leader().is_none()
             && repair.staged.is_none();
         let mut unapplied = self.raw.store().after(self.applied.index);
-        self.leads()
-            || is_needed
-                && repair.knows_membership
-                && unapplied.all(|entry| entry.get_entry_type() == EntryType::EntryNormal)
+        if self.leads() {
+            return true;
+        }
+        is_needed
+            && repair.knows_membership
+            && unapplied.all(|entry| entry.get_entry_type() == EntryType::EntryNormal)
     }
 
     /// Keeps the commit index where it was when the damage was found. So every later state of a

@@ -49,7 +49,7 @@ impl<T, R> Core<T, R> {
         let leads = self.leads();
         let is_needed = |peer: MemberId, index: LogIndex| {
             let is_behind = progress.get(peer.get()).is_some_and(|it| it.matched < index.get());
-            leads && is_behind || self.repairs.is_requested_by(peer)
+            (leads && is_behind) || self.repairs.is_requested_by(peer)
         };
         let stale = self.snapshots.outgoing.give_up_stale(now, start, tuning, is_needed);
         self.close_snapshots(stale);
@@ -198,7 +198,7 @@ impl<T, R> Core<T, R> {
         if let Some((_, after)) = self.repairing_head(from, &head, now) {
             // One copy is enough, but the leader's is never put off.
             let other = self.snapshots.incoming.sender().filter(|sender| *sender != from);
-            if is_busy || other.is_some() && self.leader() != Some(from) {
+            if is_busy || (other.is_some() && self.leader() != Some(from)) {
                 return Ok(OfferReply::Refuse);
             }
             return Ok(self.accept_offer(from, self.raw.raft.term, after, now));

@@ -28,7 +28,7 @@ pub(super) fn correct(file: &NumberedFile, offset: u64) -> Result<Option<Repair>
         };
         let good = file_header();
         let flips = flips(header, &good);
-        if flips == 0 || flips > 1 && !Record::is_at(records, file.number) {
+        if flips == 0 || (flips > 1 && !Record::is_at(records, file.number)) {
             return Ok(None);
         }
         write(&good, 0)?;

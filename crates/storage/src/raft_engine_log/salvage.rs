@@ -124,7 +124,8 @@ fn cut_torn_tail(appended: &mut Vec<FoundRecord>, newest_file: u64, noted: u64) 
     let synced = appended.iter().filter_map(|found| found.meta).map(|meta| meta.synced);
     let synced = synced.fold(noted, u64::max);
     let is_torn = |pair: &[FoundRecord]| {
-        let (before, after) = (pair[0].number(), pair[1].number());
+        let before = pair[0].number();
+        let after = pair[1].number();
         pair[1].file_number == newest_file && after != before + 1 && after - 1 > synced
     };
     if let Some(index) = appended.windows(2).position(is_torn) {

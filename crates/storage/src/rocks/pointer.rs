@@ -137,7 +137,7 @@ pub(super) fn is_without_data(generation: &Path) -> Result<bool, StorageError> {
         BARE_NAMES.contains(&&name[..])
             || BARE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
             || name.ends_with(".dbtmp")
-            || name.ends_with(".log") && is_empty()
+            || (name.ends_with(".log") && is_empty())
     };
     Ok(entries(generation)?.iter().all(is_bare))
 }

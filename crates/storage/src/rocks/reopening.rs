@@ -96,11 +96,12 @@ fn link_database(from: &Path, to: &Path) -> Result<(), StorageError> {
     create_folder(to)?;
     for entry in entries(from)? {
         let name = entry.file_name();
-        let (source, target) = (entry.path(), to.join(&name));
+        let source = entry.path();
+        let target = to.join(&name);
         let name = name.to_string_lossy();
         let is_done = name == "LOCK"
             || name.starts_with("LOG")
-            || name.ends_with(".sst") && fs::hard_link(&source, &target).is_ok();
+            || (name.ends_with(".sst") && fs::hard_link(&source, &target).is_ok());
         match if is_done { Ok(()) } else { copy(&source, &target) } {
             // RocksDB was about to remove a file that it no longer needs.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -333,7 +333,8 @@ mod tests {
         ) {
             let cache = ScanCache::new(CacheRoom::new(size, Default::default()));
             let begin = |(table, first, end, damaged): (usize, u16, u16, u16)| {
-                let (table, range) = (TABLES[table], range(first, end));
+                let table = TABLES[table];
+                let range = range(first, end);
                 let error = || StorageError::Locked { path: "table".into() };
                 let read = move |row: Row| (row.0 != key(damaged)).then_some(row).ok_or_else(error);
                 let scan = cache.scan(table, &range, move |gap| stored(table, gap).map(read));

@@ -183,7 +183,7 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
     let is_of_index = |key: &[u8]| {
         let key = String::from_utf8_lossy(key);
         let is_flag = [MARKED, UNTIDY, LOST].iter().any(|flag| key.ends_with(flag));
-        key.contains("%index/marks/") || key.contains("%index/state/") && is_flag
+        key.contains("%index/marks/") || (key.contains("%index/state/") && is_flag)
     };
     keys.retain(|key| !others.contains(&key[..]) && !is_numbered(key) && !is_of_index(key));
     keys

@@ -71,7 +71,7 @@ impl World<'_> {
         let now = member.local_time(self.now);
         let is_confirmed = member.running.as_ref().is_some_and(|it| {
             let has_lease = it.core.serves_lease_reads_until().is_some_and(|end| now < end);
-            it.core.serves_reads_at_once() || by_clock && has_lease
+            it.core.serves_reads_at_once() || (by_clock && has_lease)
         });
         match call {
             Call::Write(_) if !self.admits(slot, ticket)? => {}

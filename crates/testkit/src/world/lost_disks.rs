@@ -103,7 +103,7 @@ impl World<'_> {
         let bootstrap_members = self.plan.members;
         let is_empty = |other: &usize| {
             let enrollment = &self.members[*other].enrollment;
-            *other == slot || enrollment.is_lost && !enrollment.is_retired
+            *other == slot || (enrollment.is_lost && !enrollment.is_retired)
         };
         (0..bootstrap_members).filter(is_empty).count() > bootstrap_members / 2
     }

@@ -371,8 +371,10 @@ impl World<'_> {
         let others: Vec<usize> = voters.filter(|voter| *voter != slot).collect();
         let notifiers = others.iter().filter(|other| present.contains(other) && notifies(**other));
         let is_new = probe.term == Term::default() && probe.log_last == LogIndex::default();
-        notifiers.count() > others.len() / 2
-            || is_new && (present.into_iter().any(notifies) || self.has_somebody_to_ask(slot))
+        if notifiers.count() > others.len() / 2 {
+            return true;
+        }
+        is_new && (present.into_iter().any(notifies) || self.has_somebody_to_ask(slot))
     }
 }
 

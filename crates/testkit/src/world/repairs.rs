@@ -79,7 +79,8 @@ impl World<'_> {
                 self.log_damaged(slot, last)
             }
             DiskOperation::StateDamage => {
-                let (path, detail) = ("memory-engine/state".into(), "scrubbed".into());
+                let path = "memory-engine/state".into();
+                let detail = "scrubbed".into();
                 let damage = StorageError::Corrupt { path, offset: 0, detail };
                 self.state_failed(slot, &MachineError::new(damage))
             }

@@ -82,7 +82,8 @@ impl World<'_> {
             (Phase::Calls { leader: old, term: before, until }, Some((leader, term))) => {
                 let does_better = conditions.sync(leader) < conditions.sync(old);
                 Violation::unless(term == before || does_better, "steady-term", || {
-                    let (old, new) = (old + 1, leader + 1);
+                    let old = old + 1;
+                    let new = leader + 1;
                     format!("member {new} replaced member {old} in term {term}: {conditions:?}")
                 })?;
                 match self.players.as_ref().is_some_and(|it| it.cast.unfinished().is_empty()) {

@@ -146,7 +146,8 @@ async fn resume_anywhere(me: &Caller) -> Tried {
     while handled < changes.len() {
         let consumer = Delivery::new(&with_gaps, NAME, "n/");
         let last = (handled + pick(&[1, count, 2 * count])).min(changes.len() - 1);
-        let (control, known) = (consumer.clone(), changes.clone());
+        let control = consumer.clone();
+        let known = changes.clone();
         let (note, calls) = std::sync::mpsc::channel();
         let running = consumer.run(move |event| {
             let before = event.prev_kv.as_ref().map(|it| it.value.len());
@@ -163,7 +164,8 @@ async fn resume_anywhere(me: &Caller) -> Tried {
             me.expect(index == handled, "a consumer goes on from the stored position", index);
             handled = handled.max(index.saturating_add(1));
         }
-        let (lag, left) = (delivery.lag().await?, changes.len().saturating_sub(handled) as u64);
+        let lag = delivery.lag().await?;
+        let left = changes.len().saturating_sub(handled) as u64;
         ensure(lag.changes >= left, "a delivery skips no change", (lag, left));
         me.expect(lag.changes == left, "the lag counts the changes that wait", (lag, left));
     }

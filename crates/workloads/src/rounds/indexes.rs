@@ -121,7 +121,8 @@ async fn share_term(me: &Caller, row: &Row) -> Tried {
     rows.put("b", row).await?;
     me.own.typed::<Row>("rows/").put("c", row).await?;
     ensure(is_refused(rows.reindex().await, is_taken)?, "a unique index has no duplicates", row);
-    let (existed, owner) = (rows.delete("c").await?, rows.find_one("code", "code").await?);
+    let existed = rows.delete("c").await?;
+    let owner = rows.find_one("code", "code").await?;
     ensure(existed && owner.is_some(), "a deletion removes only its own entries", owner);
     Ok(())
 }

@@ -159,7 +159,8 @@ pub(super) async fn lock_again(me: &Caller) -> Tried {
     me.expect(old.check_lost().await?, "a holder learns of its loss", &old);
     old.unlock().await?;
     me.expect(!new.check_lost().await?, "a lock is not lost without a cause", &new);
-    let (token, lost) = (new.token(), new.lost());
+    let token = new.token();
+    let lost = new.lost();
     drop_in_outage(&backend, new);
     let last = lock(&session).await?;
     me.expect(last.token() > token, "a former holder is fenced", &last);

@@ -131,7 +131,8 @@ pub(super) async fn look_at_once(me: &Caller) -> Tried {
     let own = LaggingMember::wrap(&me.db.namespaced(name.clone()));
     // A new client knows no address but the name.
     let resolves = || !platform().is_dns_down();
-    let (has_resolved, other) = (resolves(), platform().connect().await);
+    let has_resolved = resolves();
+    let other = platform().connect().await;
     if !(has_resolved && resolves()) {
         return Ok(());
     }
@@ -242,7 +243,8 @@ async fn take_in_doubt(me: &Caller) -> Tried {
 async fn add_slowly(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
     let queue = PriorityQueue::new(&db, "sorted");
-    let (mut writes, mut items) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut items = Vec::new();
     let priorities = pick(&[[7; 3], [0, 15, 16], [255, 1 << 16, 1 << 31]]);
     for item in (0..pick(&[4, 13])).map(|it: u32| it.to_string()) {
         let priority = pick(&priorities);
@@ -275,7 +277,8 @@ pub(super) async fn meet_narrowly(me: &Caller) -> Tried {
     };
     let long = secs(600);
     // The first caller gives up just before the second one begins the round.
-    let (hasty, mut lonely) = (arrive(AT_ONCE).await?, arrive(long).await?);
+    let hasty = arrive(AT_ONCE).await?;
+    let mut lonely = arrive(long).await?;
     let start = stage.catch("Txn", &mut lonely).await?;
     drop(hasty.await?);
     start.pass().await?;
@@ -298,8 +301,9 @@ pub(super) async fn meet_narrowly(me: &Caller) -> Tried {
     let mut leaving = [one.leave(), enter(hasty).await?.leave()];
     leaving.rotate_left(pick(&[0, 1]));
     let [mut early, mut late] = leaving;
-    let (first, second, mut third) =
-        (arrive(long).await?, arrive(long).await?, arrive(long).await?);
+    let first = arrive(long).await?;
+    let second = arrive(long).await?;
+    let mut third = arrive(long).await?;
     stage.catch("Txn", &mut early).await?.pass().await?;
     keeps_waiting(me, &mut early).await?;
     stage.catch("Txn", &mut late).await?.pass().await?;

@@ -94,7 +94,8 @@ pub(super) async fn pass_a_write(me: &Caller) -> Tried {
 /// Leads requests of each kind to a member that lags or stops.
 pub(super) async fn fail_over(me: &Caller) -> Tried {
     let owner = SwitchOwner(Switch::start(Default::default()).expect("a coroutine starts"));
-    let (db, near) = (owner.0.client(secs(10)), me.without_gaps());
+    let db = owner.0.client(secs(10));
+    let near = me.without_gaps();
     let lead_to = |stage| owner.lead_to(&near, stage);
     lead_to(MemberStage::Serving);
     let mut watcher = db.watch(Watch::key("k0")).await?;

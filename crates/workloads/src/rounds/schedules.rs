@@ -154,7 +154,8 @@ async fn miss(me: &Caller, rule: MissedTicks, away: Duration, due: Duration) -> 
 
 async fn change_interval(me: &Caller) -> Tried {
     let every = |gap| Schedule::every(&me.own, "changed", gap).missed(MissedTicks::RunAll);
-    let (old_gap, gap) = (millis(600), millis(pick(&[300, 700])));
+    let old_gap = millis(600);
+    let gap = millis(pick(&[300, 700]));
     let old = every(old_gap);
     complete_next(me, &old, old_gap, None).await?;
     sleep(SLACK).await;
@@ -173,7 +174,8 @@ async fn change_interval(me: &Caller) -> Tried {
 async fn back_off(me: &Caller, rule: MissedTicks) -> Tried {
     let (db, _) = UnreliableBackend::wrap(&me.own);
     let schedule = Schedule::every(&db, unique().to_string(), INTERVAL).missed(rule);
-    let (calls, runs_all) = (RefCell::new(Vec::new()), rule == MissedTicks::RunAll);
+    let calls = RefCell::new(Vec::new());
+    let runs_all = rule == MissedTicks::RunAll;
     let running = schedule.claim_timeout(secs(3)).runner().timeout(millis(500));
     let running = running.run(async |tick: &Tick| {
         calls.borrow_mut().push((seconds(tick), now()));

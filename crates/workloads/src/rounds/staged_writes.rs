@@ -121,7 +121,8 @@ impl Interceptor for WriteStage {
         match query {
             _ if is_cut => Pending::ready(Err(Error::TimedOut)),
             Query::Watch(watch) if has_gaps => {
-                let (requested, delay) = (watch.from.revision, self.direct.after(millis(600)));
+                let requested = watch.from.revision;
+                let delay = self.direct.after(millis(600));
                 Pending::steps(self.direct.runtime(), async move {
                     delay.await?;
                     Err(KvError::Compacted { requested, compact_revision: requested + 1 }.into())

@@ -264,7 +264,8 @@ pub(super) async fn take_the_last(me: &Caller) -> Tried {
 pub(super) async fn take_turns(me: &Caller) -> Tried {
     let count = |db: &Client| db.transact(async |tx| tx.add(add("hot", 1)).await);
     let (far, _) = UnreliableBackend::at_distance(&me.own, millis(100));
-    let (attempts, is_passed) = (Cell::new(0), Cell::new(false));
+    let attempts = Cell::new(0);
+    let is_passed = Cell::new(false);
     let stalling = pick(&[&me.own, &far]).transact(async |tx| {
         let sum = tx.add(add("hot", 1)).await?;
         if attempts.replace(attempts.get() + 1) < 2 {

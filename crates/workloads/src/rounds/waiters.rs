@@ -73,7 +73,8 @@ pub(super) async fn time_out(me: &Caller) -> Tried {
     let wait = secs(pick(&[3, 3, 9]));
     stage.set_gaps(wait == secs(3));
     let (holder, waiter) = try_join!(Session::open(&db, 60), Session::open(&db, 60))?;
-    let (election, barrier) = (Election::new("election"), Barrier::new(&db, "barrier"));
+    let election = Election::new("election");
+    let barrier = Barrier::new(&db, "barrier");
     let (guard, _leadership, _) = try_join!(
         Mutex::new(&holder, "mutex").lock(),
         election.campaign(&holder, "holder"),
@@ -174,7 +175,8 @@ pub(super) async fn line_up(me: &Caller) -> Tried {
             let call = Box::pin(async move { acquire(&session, kind, wait).await });
             line.push(LockContender { kind, call, guard: None });
         }
-        let (count, is_served) = (line.len(), Cell::new(false));
+        let count = line.len();
+        let is_served = Cell::new(false);
         let settling = async {
             sleep(millis(300)).await;
             while !(is_served.get() && is_listed(count).await?) {
@@ -220,7 +222,8 @@ fn poll_line(
 
 /// Interrupts the creation and the removal of a lease, a lock and a registration.
 pub(super) async fn give_up(me: &Caller) -> Tried {
-    let (registry, instance) = (ServiceRegistry::new("services"), Instance::new("a", "here"));
+    let registry = ServiceRegistry::new("services");
+    let instance = Instance::new("a", "here");
     let lock = |it: &Session| Mutex::new(it, "mutex").lock();
     let register = |it: &Session| registry.register(it, "web", &instance);
     try_join!(

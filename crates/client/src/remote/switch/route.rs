@@ -50,7 +50,7 @@ impl Route {
     /// late, and a member may always have writes of others, so each of the two can deny it.
     pub(super) fn has_writes(&self, now: Instant) -> bool {
         let has_own = || self.open.load(Ordering::SeqCst) > 0 || now < *self.in_doubt_until.lock();
-        self.entering.load(Ordering::SeqCst) > 0 || has_own() && (self.has_writes)()
+        self.entering.load(Ordering::SeqCst) > 0 || (has_own() && (self.has_writes)())
     }
 }
 

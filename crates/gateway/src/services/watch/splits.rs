@@ -27,7 +27,7 @@ impl SplitCounts {
         let mut slots = self.slots.lock();
         let is_refused = |revision: i64| {
             let slot = slots[index_of(revision)];
-            slot.revision > revision || slot.revision == revision && slot.watches == WATCHES_MAX
+            slot.revision > revision || (slot.revision == revision && slot.watches == WATCHES_MAX)
         };
         if revisions().any(is_refused) {
             return false;

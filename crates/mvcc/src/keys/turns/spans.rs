@@ -141,7 +141,8 @@ mod tests {
         ) {
             let spans = Vec::from_iter(spans.iter().map(|(key, end)| AwaitedSpan::new(key, end)));
             let has = |spans: &[AwaitedSpan], key: &[u8]| spans.iter().any(|it| it.contains(key));
-            let (small, exact) = (merged(&spans, size_max), merged(&spans, 1_000));
+            let small = merged(&spans, size_max);
+            let exact = merged(&spans, 1_000);
             prop_assert!(size_of(&small) <= size_max);
             for key in keys.iter().map(|it| &it[..]).chain(spans.iter().map(|it| &it.key[..])) {
                 prop_assert!(has(&small, key) || !has(&spans, key));

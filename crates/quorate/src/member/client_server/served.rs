@@ -77,11 +77,11 @@ impl ServedClient {
             self.output = Vec::new();
         }
         if self.closing.is_some() {
-            let is_over = now >= due || self.output.is_empty() && self.channel.flush()?;
+            let is_over = now >= due || (self.output.is_empty() && self.channel.flush()?);
             return Ok(if is_over { NextTurn::Never } else { NextTurn::At(due) });
         }
         // A long output may have kept the connection from adding more.
-        let has_more = was_long && written > 0 || self.can_read();
+        let has_more = (was_long && written > 0) || self.can_read();
         Ok(if has_more { NextTurn::Now } else { NextTurn::At(due) })
     }
 

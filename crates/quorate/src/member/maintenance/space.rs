@@ -53,6 +53,26 @@ pub struct SpaceWork {
     pub next: Option<Instant>,
 }
 
+/// The last count of the current data.
+#[derive(Default)]
+struct LastCount {
+    /// The revision and the collected revision at its beginning.
+    revisions: (i64, i64),
+    /// The size of all changes by then.
+    changes: u64,
+    /// When the next count may begin, unless much changes before.
+    next: Instant,
+}
+
+/// The last flush that was to free the space of removed data.
+#[derive(Default)]
+struct LastReclaim {
+    /// The revision up to which garbage was collected.
+    collected: i64,
+    /// The size of all changes by then.
+    changes: u64,
+}
+
 /// Watches the space of the state. It reads no clock. Not for applications.
 #[doc(hidden)]
 #[derive(Default)]
@@ -63,11 +83,11 @@ pub struct SpaceMaintenance {
     /// The count in progress, and its beginning with the size of the changes then.
     census: Option<(UsageScan, Instant, u64)>,
     /// The revision and the size of the changes at the last count, and its earliest repetition.
-    counted: ((i64, i64), u64, Instant),
+    counted: LastCount,
     /// The bytes of the history at that count.
     history: u64,
     /// The collected revision and the size of the changes when space was last freed.
-    reclaimed: (i64, u64),
+    reclaimed: LastReclaim,
     /// The earliest time of the next compaction, and the size of the changes at the last one.
     compacted: (Instant, u64),
     was_full: bool,
@@ -99,7 +119,8 @@ impl SpaceMaintenance {
         let was_full = std::mem::replace(&mut self.was_full, member.is_disk_full());
         if self.was_full && !was_full {
             let fullest = member.room.measured.lock().fullest.unwrap_or(member.member_id);
-            let (member, problem) = (member.member_id, Problem::DiskFull);
+            let member = member.member_id;
+            let problem = Problem::DiskFull;
             defer(Level::WARN, move || warn!(%member, %fullest, %problem, "no room"));
         }
         if now >= self.next_warning
@@ -162,23 +183,32 @@ impl SpaceMaintenance {
         let changes = reader.changes_size();
         if size < limit / 2 {
             facts.room.history_share.lock().percent = None;
-        } else if reader.collected() > self.reclaimed.0
-            && (changes - self.reclaimed.1 >= limit / 16
-                || size >= limit / 8 * 7 && reader.collected() >= reader.compact_revision())
-        {
-            self.reclaimed = (reader.collected(), changes);
+        } else if self.is_reclaim_due(reader, changes, size, limit) {
+            self.reclaimed = LastReclaim { collected: reader.collected(), changes };
             work.reclaims = true;
         }
         let revisions = (reader.revision(), reader.collected());
-        let is_outdated = changes - self.counted.1 >= limit / 32
-            || revisions != self.counted.0 && now >= self.counted.2;
+        let has_changed_much = changes - self.counted.changes >= limit / 32;
+        let is_due = revisions != self.counted.revisions && now >= self.counted.next;
+        let is_outdated = has_changed_much || is_due;
         if self.census.is_none() && is_outdated && size >= limit / 2 {
-            self.counted.0 = revisions;
+            self.counted.revisions = revisions;
             self.census = Some((UsageScan::default(), now, changes));
         }
         self.count(facts, reader, now, (size, limit));
         work.next = self.census.is_some().then(|| now + GC_PAUSE);
         Ok(work)
+    }
+
+    /// Returns whether a flush would free enough of the room that garbage collection has left.
+    fn is_reclaim_due(&self, reader: &Reader, changes: u64, size: u64, limit: u64) -> bool {
+        if reader.collected() <= self.reclaimed.collected {
+            return false;
+        }
+        let has_changed_much = changes - self.reclaimed.changes >= limit / 16;
+        let is_nearly_full = size >= limit / 8 * 7;
+        let has_collected_all = reader.collected() >= reader.compact_revision();
+        has_changed_much || (is_nearly_full && has_collected_all)
     }
 
     /// Continues the count of the current data, and publishes its result.
@@ -189,8 +219,8 @@ impl SpaceMaintenance {
             self.census = Some((census, begun, changes));
             return;
         }
-        self.counted.1 = changes;
-        self.counted.2 = now + INTERVAL + now.saturating_since(begun) * COUNT_PAUSE_FACTOR;
+        self.counted.changes = changes;
+        self.counted.next = now + INTERVAL + now.saturating_since(begun) * COUNT_PAUSE_FACTOR;
         let Ok(Some((current, all))) = step else { return };
         let percent = all.saturating_sub(current) * 100 / all.max(1);
         let (size, limit) = space;
@@ -225,7 +255,8 @@ impl SpaceMaintenance {
             return Ok(commands);
         }
         self.compacted = (now + INTERVAL, changes);
-        let (member_id, alarm) = (facts.member.get(), AlarmType::NoSpace.into());
+        let member_id = facts.member.get();
+        let alarm = AlarmType::NoSpace.into();
         let alarms = reader.alarms();
         let is_nearly_full = size >= limit / 4 * 3;
         if !is_nearly_full && alarms.iter().any(|it| (it.member_id, it.alarm) == (member_id, alarm))
@@ -250,8 +281,8 @@ impl Member {
     /// Returns whether this member's disk is too full for writes, or for the state of the others.
     pub(crate) fn is_own_disk_full(&self) -> bool {
         let measured = self.room.measured.lock();
-        measured.common.is_some() && measured.own.bytes < FULL_BELOW
-            || self.room.lacks_for_snapshot.load(Ordering::Relaxed)
+        let is_measured_full = measured.common.is_some() && measured.own.bytes < FULL_BELOW;
+        is_measured_full || self.room.lacks_for_snapshot.load(Ordering::Relaxed)
     }
 
     /// Returns the part of a state of `size` bytes that counts against the quota. History that the

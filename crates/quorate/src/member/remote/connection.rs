@@ -196,7 +196,7 @@ impl ClientConnection {
         let is_leaving = self.host.is_leaving();
         let is_due = self.heartbeat_due.is_some_and(|at| at <= now);
         let has_news = is_leaving != self.has_announced_leaving
-            || self.host.is_draining() && !std::mem::replace(&mut self.has_announced_drain, true);
+            || (self.host.is_draining() && !std::mem::replace(&mut self.has_announced_drain, true));
         if is_pinged || is_due || has_news {
             in_flight.shrink();
             let heartbeat = self.host.heartbeat(&mut self.members, now);

@@ -171,7 +171,7 @@ impl InFlight {
     /// Returns whether few replies are unsent.
     fn has_room(&self, queue: &FrameQueue) -> bool {
         queue.backlog() < UnsentResponses::SIZE_MIN
-            || queue.backlog() < QUERY_BACKLOG_MAX && !self.host.memory.responses.is_tight()
+            || (queue.backlog() < QUERY_BACKLOG_MAX && !self.host.memory.responses.is_tight())
     }
 
     /// Frees memory that is kept for further requests.

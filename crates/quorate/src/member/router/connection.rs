@@ -74,7 +74,7 @@ impl HttpConnection {
         let running = RunningRequest::begin(self, is_http1 && request.body().is_end_stream());
         let mut response = next.run(request).await;
         let status = response.status();
-        if status == StatusCode::SWITCHING_PROTOCOLS || is_tunnel && status.is_success() {
+        if status == StatusCode::SWITCHING_PROTOCOLS || (is_tunnel && status.is_success()) {
             running.0.0.lock().phase = HttpPhase::Upgraded;
         } else if is_http1 && running.0.0.lock().is_crowded {
             // Busy connections take turns with those that wait.

@@ -146,7 +146,8 @@ impl<R: Read> CheckedInput<R> {
         let rest = self.take(padding + SUM_SIZE + 1)?;
         self.size = size;
         let is_sum_there = rest.len() as u64 == padding + SUM_SIZE;
-        Ok(rest.is_empty() || is_sum_there && rest.iter().take(padding as usize).all(|it| *it == 0))
+        let is_padded = rest.iter().take(padding as usize).all(|byte| *byte == 0);
+        Ok(rest.is_empty() || (is_sum_there && is_padded))
     }
 
     /// Reads the next `size` bytes, or fewer at the end of the file. Memory grows with the bytes

@@ -70,7 +70,7 @@ impl FlushSchedule {
         // A flush that writes everything waits until the log has grown as much. So the bytes
         // written stay proportional to those that changed.
         let logged = self.size_since.saturating_add(entries.saturating_mul(ENTRY_OVERHEAD));
-        let is_enough = is_due && logged >= self.flush_size || self.wanted > self.ordered;
+        let is_enough = (is_due && logged >= self.flush_size) || self.wanted > self.ordered;
         let orders = is_enough && entries > 0 && !self.is_under_way;
         if orders {
             (self.ordered, self.is_under_way, self.size_since) = (applied, true, 0);

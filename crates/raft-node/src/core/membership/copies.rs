@@ -104,7 +104,7 @@ impl<T, R> Core<T, R> {
             self.outputs.peers = self.peers.take_addresses();
             return;
         };
-        if moving.ends.is_some_and(|ends| now >= ends) || is_alone && has_applied_all {
+        if moving.ends.is_some_and(|ends| now >= ends) || (is_alone && has_applied_all) {
             self.copies.moving = None;
             self.outputs.peers = Some(self.peers.all_addresses());
             return;

@@ -82,7 +82,7 @@ impl Model {
         let moment = self.moments().last;
         let is_leased = [now, old].into_iter().flatten().any(|kv| kv.lease != 0);
         let is_protected =
-            is_leased && !request.includes_leased || self.is_bookkeeping(key, [now, old], moment);
+            (is_leased && !request.includes_leased) || self.is_bookkeeping(key, [now, old], moment);
         old.as_ref().is_none_or(|old| self.can_exist(old, moment))
             && !(self.is_guarded() && is_protected)
     }

@@ -70,7 +70,9 @@ fn offer(pod: usize, relays: &[Rc<WorkRelay>], is_first: bool) {
         return;
     };
     for relay in relays {
-        let (db, own, kept) = (db.clone(), WorkRelay::clone(relay), Rc::downgrade(relay));
+        let db = db.clone();
+        let own = WorkRelay::clone(relay);
+        let kept = Rc::downgrade(relay);
         executor::spawn(process, async move {
             let waiting = async {
                 reaches(FOR_LONG, || kept.strong_count() == 0).await;

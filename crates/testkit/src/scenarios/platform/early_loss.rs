@@ -59,7 +59,7 @@ pub(super) async fn play() {
         sleep(millis(100)).await;
         // A quorum without data may outvote the member that has kept them.
         ledger::excuse(leader, Exemption::EarlyLoss, |it| {
-            blank > 1 || !devices::REGISTERS.get() && earlier.contains(it)
+            blank > 1 || (!devices::REGISTERS.get() && earlier.contains(it))
         });
         ledger::check_writes(leader).await;
     }

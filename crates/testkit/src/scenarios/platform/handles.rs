@@ -38,7 +38,8 @@ pub(super) async fn check(replica: &Replica) {
 async fn follow_key(replica: &Replica, db: &Client) -> Tried {
     let key = format!("followed/{}", unique());
     let mut watcher = db.watch(Watch::prefix(key.clone())).await?;
-    let (mut version, mut revision) = (0, 0);
+    let mut version = 0;
+    let mut revision = 0;
     loop {
         sleep(secs(2)).await;
         rest().await;
@@ -125,7 +126,8 @@ async fn follow_members(replica: &Replica) {
         std::collections::BTreeMap::from_iter(all.iter().map(|it| (it.id, it.is_learner)))
     };
     let mut changes = replica.member_changes();
-    let (mut known, mut agreed) = (Vec::new(), now());
+    let mut known = Vec::new();
+    let mut agreed = now();
     loop {
         let pause = secs(2) + IDLE_UNTIL.get().saturating_sub(now());
         match timeout(pause, poll_fn(|context| changes.poll_next(context))).await {

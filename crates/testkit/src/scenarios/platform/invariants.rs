@@ -47,7 +47,8 @@ fn check_pods(before: &Arrears, have_served: &mut BTreeSet<Option<ProcessId>>) -
     let voter = Readiness::Ready(ReplicaRole::Voter);
     let has_voter = running.iter().any(|pod| pods::readiness(*pod) == voter);
     for pod in running {
-        let (said, process) = (pods::readiness(pod), machines::process(pod));
+        let said = pods::readiness(pod);
+        let process = machines::process(pod);
         let mut bound = |is_behind: bool, seconds, promise| {
             let since = before.get(&(process, promise)).copied().unwrap_or(now());
             arrears.extend(is_behind.then_some(((process, promise), since)));

@@ -99,10 +99,11 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
             let slowness = if now() < IDLE_UNTIL.get() { 100 } else { 1 };
             due = now() + up_to(millis(400) * (pods::wanted().len() as u32 + 1) * slowness);
         }
-        let is_changing = is_moving || is_eager && now() < ledger(|it| it.roles.1) + millis(400);
+        let is_changing = is_moving || (is_eager && now() < ledger(|it| it.roles.1) + millis(400));
         let is_promised = is_serving();
         let size = if is_due { VALUE_SIZE } else { 0 };
-        if (is_due && (is_promised || is_eager) || is_changing)
+        let is_regular = is_due && (is_promised || is_eager);
+        if (is_regular || is_changing)
             && let Some((ResponseHeader { cluster_id: own, .. }, number)) =
                 write_some(&db, size, is_promised).await
         {
@@ -159,8 +160,8 @@ async fn write_some(db: &Client, size: usize, is_serving: bool) -> Option<(Respo
         let is_lossy = LINKS.with_borrow(|links| links.last_loss >= begun);
         // A follower that has not noticed the election reaches its leader with any repetition.
         let is_reelected = ledger(|it| it.reelected > begun);
-        let was_repeated =
-            is_lossy || !is_calm_since(begun) && (is_reelected || now() > ended + millis(100));
+        let was_held_up = is_reelected || now() > ended + millis(100);
+        let was_repeated = is_lossy || (!is_calm_since(begun) && was_held_up);
         ensure(
             first.0.revision < second.0.revision || Exemption::Repeated.applies(was_repeated),
             "writes keep their order",

@@ -101,13 +101,14 @@ pub(in super::super) async fn follow_model(me: &Caller) -> Tried {
             continue;
         }
         let all = articles(pick(&[&far, &reader]))?;
-        let (limit, before) = (pick(&[1, 1, 2, 9]), model.borrow().clone());
+        let limit = pick(&[1, 1, 2, 9]);
+        let before = model.borrow().clone();
         let mut page = search.page(&all, PageQuery::first(limit)).await?;
         change().await?;
         let mut found = Vec::new();
         loop {
             let count = page.entries.len() as u32;
-            let is_full = count == limit || count < limit && page.next.is_none();
+            let is_full = count == limit || (count < limit && page.next.is_none());
             ensure(is_full, "each page but the last has the size of its query", (limit, &page));
             found.extend(page.entries.into_iter().map(|it| (it.name, it.value)));
             let Some(next) = page.next.filter(|_| found.len() <= before.len()) else { break };
@@ -135,7 +136,8 @@ async fn write(db: &Client, model: &RefCell<Articles>, last: &Article) -> Tried 
         }
         let others = pick(&[0, 0, 0, 2]);
         for article in (0..others).map(|_| draw()).chain([last.clone()]) {
-            let (name, has_index) = (pick(&TERMS), chance(50));
+            let name = pick(&TERMS);
+            let has_index = chance(50);
             if chance(20) {
                 match has_index {
                     true => tx.delete(&all, name).await?,
@@ -148,7 +150,7 @@ async fn write(db: &Client, model: &RefCell<Articles>, last: &Article) -> Tried 
                 let has_code = |it: &Article| it.code == article.code;
                 let is_due = model.values().any(has_code) && !model.get(name).is_some_and(has_code);
                 let has_failed = is_refused(tx.put(&all, name, &article).await, is_taken)?;
-                let is_right = has_failed == is_due || is_due && !is_checked;
+                let is_right = has_failed == is_due || (is_due && !is_checked);
                 ensure(is_right, UNIQUE, (name, &article, has_failed, &model));
                 if has_failed {
                     continue;
@@ -193,7 +195,8 @@ async fn clear(db: &Client) -> Tried {
 pub(in super::super) async fn build(me: &Caller) -> Tried {
     let db = &me.own;
     let all = db.typed::<Option<u32>>("all/").indexed("by/")?.sorted_unique("n", |it| *it);
-    let (mut revisions, mut last) = (Vec::new(), 0);
+    let mut revisions = Vec::new();
+    let mut last = 0;
     for count in [pick(&[256, 257, 520]), pick(&[0, 0, 0, 270, 1_010])] {
         let first = last;
         last += count;

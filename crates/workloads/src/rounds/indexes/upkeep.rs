@@ -21,7 +21,8 @@ async fn entry_count(db: &Client) -> Tried<usize> {
 /// Gives a value a time to live, and takes that away again in one of four ways.
 pub(in super::super) async fn make_permanent(me: &Caller) -> Tried {
     let rows = rows(&me.own)?;
-    let (value, ttl) = (row("a"), secs(3));
+    let value = row("a");
+    let ttl = secs(3);
     let permanent = rows.put("a", &value).await?;
     let expiring = rows.put_with_ttl("a", &value, ttl).await?;
     match random(0..4) {

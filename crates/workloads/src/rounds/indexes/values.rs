@@ -28,7 +28,9 @@ pub(in super::super) async fn keep_values(me: &Caller) -> Tried {
 
 /// Sets and ends a time to live in each way. The keys that end with "!" must expire.
 async fn expire(me: &Caller) -> Tried {
-    let (db, ttl, begun) = (&me.own, secs(3), now());
+    let db = &me.own;
+    let ttl = secs(3);
+    let begun = now();
     let plain = db.typed::<i64>("v/i/");
     let keeping = plain.clone().keep_unknown_fields();
     let all = keeping.clone().indexed("v-by/")?.sorted_index("n", |it| *it);
@@ -123,7 +125,8 @@ async fn keep_fields(db: &Client) -> Tried {
 }
 
 async fn meet_malformed(db: &Client) -> Tried {
-    let (rows, row) = (rows(db)?, |code: &str| ("g".to_owned(), Some(code.to_owned())));
+    let rows = rows(db)?;
+    let row = |code: &str| ("g".to_owned(), Some(code.to_owned()));
     // Before the build, or after it.
     for name in if chance(50) { ["a", "b", "c"] } else { ["b", "c", "a"] } {
         match name {

@@ -71,7 +71,7 @@ async fn visit(me: &Caller, state: JobState, is_claimed_first: bool) -> Tried {
     });
     ensure(is_right, "the status describes a job", (status, state, &options));
     let expected = [Ready, Claimed, Delayed, Dead, Blocked]
-        .map(|it| u64::from(it == state || it == Ready && ahead.is_some()));
+        .map(|each| u64::from(each == state || (each == Ready && ahead.is_some())));
     let found = [counts.ready, counts.claimed, counts.delayed, counts.dead, counts.blocked];
     ensure(found == expected, "jobs are counted by their state", (counts, state));
     let (second, is_new) = enqueue(&db, &jobs, &options).await?;
@@ -95,7 +95,8 @@ async fn postpone(me: &Caller, jobs: &Jobs<u8>, job: Job<u8>) -> Tried {
 /// Enqueues the successor of a unique job among other jobs, in the transaction that ends it.
 async fn succeed(me: &Caller) -> Tried {
     let (db, jobs) = new_queue(me);
-    let (plain, once) = (JobOptions::default(), JobOptions::default().unique("key"));
+    let plain = JobOptions::default();
+    let once = JobOptions::default().unique("key");
     jobs.enqueue_with(&0, &once).await?;
     let job = claim_ready(&jobs).await?;
     let done = db.transact(async |tx| {
@@ -109,7 +110,8 @@ async fn succeed(me: &Caller) -> Tried {
     });
     let done = done.await?;
     let ids = Vec::from_iter(done.value.iter().map(|it| it.id(done.revision)));
-    let (one, other) = (claim_ready(&jobs).await?, claim_ready(&jobs).await?);
+    let one = claim_ready(&jobs).await?;
+    let other = claim_ready(&jobs).await?;
     let is_right = ids == [one.id(), other.id(), one.id()] && jobs.counts().await?.ready == 0;
     ensure(is_right, "a ticket gives the id of its job", (&ids, &one, &other));
     try_join!(postpone(me, &jobs, one), other.release())?;
@@ -143,7 +145,8 @@ async fn back_off(me: &Caller) -> Tried {
         _ => job.extend(millis(1)).await?,
     }
     let is_gone = async || {
-        let (asked, job) = (now(), jobs.claim_timeout(millis(300)).await?);
+        let asked = now();
+        let job = jobs.claim_timeout(millis(300)).await?;
         let is_right = job.is_none() && now() >= asked + millis(300);
         ensure(is_right, "a claim without a job waits for its timeout", job);
         Ok(jobs.status(&id).await?.is_none())
@@ -156,7 +159,8 @@ async fn back_off(me: &Caller) -> Tried {
 /// Lets a worker meet the payload of a newer version again and again.
 async fn pass_on(me: &Caller) -> Tried {
     let (db, old) = new_queue(me);
-    let (old, new) = (old.attempts_max(1), Jobs::new(&db, "jobs"));
+    let old = old.attempts_max(1);
+    let new = Jobs::new(&db, "jobs");
     try_join!(new.enqueue(&"new".into()), old.enqueue(&0))?;
     let known = old.claim_timeout(pick(&[AT_ONCE, SLACK])).await?;
     let unknown = old.claim_timeout(secs(3)).await?;

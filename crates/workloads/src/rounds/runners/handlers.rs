@@ -148,9 +148,11 @@ async fn end_in_each_way(me: &Caller) -> Tried {
 /// Gives a runner more jobs than it has room for, and stops it while their handlers hang.
 async fn fill_and_stop(me: &Caller) -> Tried {
     let jobs = Jobs::<usize>::json(&me.own, "many").attempts_max(1);
-    let (concurrency, grace) = (pick(&[1, 3, 10, 35]), secs(pick(&[0, 3])));
+    let concurrency = pick(&[1, 3, 10, 35]);
+    let grace = secs(pick(&[0, 3]));
     enqueue_all(&me.own, &jobs, concurrency + 2).await?;
-    let (ids, running) = (RefCell::new(Vec::new()), Rc::new(()));
+    let ids = RefCell::new(Vec::new());
+    let running = Rc::new(());
     let due = now() + secs(4) + grace;
     let runner = jobs.runner().concurrency(concurrency).grace_period(grace);
     let working = runner.until(me.own.after(secs(4))).run(async |job: &Job<usize>| {
@@ -165,7 +167,8 @@ async fn fill_and_stop(me: &Caller) -> Tried {
         }
     });
     me.within(secs(5) + grace, "a runner ends after its handlers", working).await?;
-    let (ids, is_early) = (ids.take(), now() < due);
+    let ids = ids.take();
+    let is_early = now() < due;
     me.expect(ids.len() == concurrency, "a runner keeps its concurrency", (&ids, concurrency));
     let status = jobs.status(ids.last().ok_or(Error::TimedOut)?).await?;
     let found = (is_early, status.map(|it| (it.state, it.attempts)), jobs.counts().await?.ready);

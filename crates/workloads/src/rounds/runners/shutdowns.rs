@@ -73,7 +73,8 @@ impl WorkRelay {
     /// Takes part until the replica has stopped.
     pub async fn offer(&self, db: &Client, is_first: bool) -> Tried {
         let db = db.namespaced(format!("relays/{}/", self.name));
-        let (own, clock) = (self.clone(), db.clone());
+        let own = self.clone();
+        let clock = db.clone();
         let handle = move |item| own.clone().handle(clock.clone(), is_first, item);
         let items = 0..if is_first { 2 } else { 0 };
         match self.kind {

@@ -97,7 +97,8 @@ impl RevisionModel {
     }
 
     async fn list(&mut self, keys: Keys, names: &[Bytes]) -> Tried {
-        let (after, until) = (pick(&[0, self.draw()]), pick(&[i64::MAX, self.draw()]));
+        let after = pick(&[0, self.draw()]);
+        let until = pick(&[i64::MAX, self.draw()]);
         let mut history = self.db.history(keys);
         if after > 0 || chance(50) {
             history = history.after(if after > 0 {
@@ -128,7 +129,8 @@ impl RevisionModel {
     }
 
     async fn restore(&mut self, keys: Keys, names: &[Bytes]) -> Tried {
-        let (from, to) = (self.last(), self.draw());
+        let from = self.last();
+        let to = self.draw();
         let diff = self.db.diff(keys.clone(), At::Now, to);
         let found = read_around(diff, Paged::poll_next, self.change(1)).await?;
         let due = names.iter().filter(|it| self.content(from, it) != self.content(to, it));
@@ -150,7 +152,9 @@ impl RevisionModel {
         let stretches = chosen.chunk_by(|a, b| a + 1 == *b).map(|it| (it[0] - 1, it[it.len() - 1]));
         let stretches = Vec::from_iter(stretches);
         let has_leased = chance(50);
-        let (mut due, mut conflicts, mut skipped) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut due = BTreeMap::new();
+        let mut conflicts = Vec::new();
+        let mut skipped = Vec::new();
         for key in names {
             let differs = |(from, to): (i64, i64)| self.content(from, key) != self.content(to, key);
             let steps = Vec::from_iter(stretches.iter().filter(|it| differs(**it)));

@@ -67,7 +67,8 @@ pub(in super::super) async fn run_programs(me: &Caller) -> Tried {
             steps.extend((0..pick(&[1, 2, 5])).map(|_| draw()));
             let last = pick(&[Count, Count, Append, Append, Overdraw, Require, Fail]);
             steps.extend(chance(50).then_some(last));
-            let (key, txn) = (pick(&KEYS), own.txn());
+            let key = pick(&KEYS);
+            let txn = own.txn();
             let intrusion = if chance(50) { txn.then(delete(key)) } else { txn.then(add(key, 1)) };
             run(me, db, &steps, (random(0..8), intrusion)).await?;
         }
@@ -77,7 +78,8 @@ pub(in super::super) async fn run_programs(me: &Caller) -> Tried {
 }
 
 fn draw() -> ClosureStep {
-    let (key, prefix) = (pick(&KEYS), pick(&["r/", "r/a", "r/b", "r/b/log/0"]));
+    let key = pick(&KEYS);
+    let prefix = pick(&["r/", "r/a", "r/b", "r/b/log/0"]);
     let clear = Clear(pick(&["r/a1", "r/b"]));
     let read = pick(&[Read(key), Read(COUNTER), ReadBoth(key, prefix)]);
     pick(&[read, read, List(prefix), Put(key, unique()), Delete(key), clear, Add(key), Bump(key)])
@@ -92,7 +94,8 @@ async fn run(
 ) -> Tried {
     let writes = steps.iter().any(|it| !matches!(it, Read(_) | List(_) | ReadBoth(..)));
     let mark = format!("marks/{}", unique());
-    let (attempts, intrusion) = (Cell::new(0), Cell::new(Some(intrusion)));
+    let attempts = Cell::new(0);
+    let intrusion = Cell::new(Some(intrusion));
     let done = db.transact(async |tx| {
         let mut seen = Vec::new();
         for step in steps {
@@ -193,7 +196,8 @@ impl Interceptor for ForgetfulBackend {
     fn query(&self, to: &InnerBackend, query: Query, timeout: Duration) -> Pending<Response> {
         match &query {
             Query::Range(read) if read.range.revision > 0 && chance(3) => {
-                let (requested, compact_revision) = (read.range.revision, read.range.revision + 1);
+                let requested = read.range.revision;
+                let compact_revision = read.range.revision + 1;
                 Pending::ready(Err(KvError::Compacted { requested, compact_revision }.into()))
             }
             _ => to.query(query, timeout),

@@ -113,8 +113,8 @@ impl IndexKeeper {
             if client.after(pause.min(REVIEW_INTERVAL)).await.is_err() {
                 return;
             }
-            let is_over =
-                due.is_none() && client.now() >= rest || client.now() > self.needed + UNUSED_MAX;
+            let has_rested = due.is_none() && client.now() >= rest;
+            let is_over = has_rested || client.now() > self.needed + UNUSED_MAX;
             let mut slot = self.slot.lock();
             if is_over && slot.wanted.is_none() {
                 *slot = KeeperSlot::default();

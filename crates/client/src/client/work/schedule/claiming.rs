@@ -86,7 +86,7 @@ impl Schedule {
         let mut record = state.record.clone();
         // Without a record, only the last completed tick shows the former expression.
         let is_changed = state.last.as_ref().is_some_and(|(last_ms, last)| {
-            !record.cadences.is_empty() || last.version > 1 && !self.cadence.ticks_at(*last_ms)
+            !record.cadences.is_empty() || (last.version > 1 && !self.cadence.ticks_at(*last_ms))
         });
         if is_changed || state.last.is_none() {
             self.cadence.after(first_ms)?;

@@ -268,7 +268,8 @@ pub(super) async fn miss_standby() {
     redundant_voters().await;
     (0..=roles::VOTERS.get() + SHAPE.get().standbys).for_each(pods::start);
     roles::settle().await;
-    let (voters, members) = (voter_pods(), pods::members());
+    let voters = voter_pods();
+    let members = pods::members();
     members
         .iter()
         .map(|it| it.pod)

@@ -102,7 +102,7 @@ pub(super) async fn crash_after_signals() {
     if count == 1 && !may_stop_all {
         return;
     }
-    let is_credulous = count == 1 || may_stop_all && chance(30);
+    let is_credulous = count == 1 || (may_stop_all && chance(30));
     MAY_RESTORE.set(is_credulous);
     let mut version = BadVersion::draw();
     let surge = pick(&[count.div_ceil(4), count]);

@@ -56,7 +56,9 @@ pub(super) async fn stop_cut_off() {
         return;
     }
     disturb();
-    let (errors, before, known) = (fleet::error_count(), backups(), ledger(|it| it.revision));
+    let errors = fleet::error_count();
+    let before = backups();
+    let known = ledger(|it| it.revision);
     sleep(secs(2)).await;
     fleet::settle().await;
     let pod = pick(&fleet::voters());

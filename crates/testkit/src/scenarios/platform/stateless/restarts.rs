@@ -199,7 +199,7 @@ pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()
     let known = ledger(|it| it.acknowledged.last().map_or(0, |last| it.revisions[last]));
     sleep(secs(1)).await;
     before.await;
-    let stays = |pod| pod == survivor || pods::owner(pod).is_none() && chance(50);
+    let stays = |pod| pod == survivor || (pods::owner(pod).is_none() && chance(50));
     live().into_iter().filter(|pod| !stays(*pod)).for_each(|pod| delete(pod, Ending::Kill));
     create(2);
     sleep(secs(1)).await;

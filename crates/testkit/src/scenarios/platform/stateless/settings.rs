@@ -15,7 +15,8 @@ use crate::service::platform::leader;
 use crate::sim::secs;
 
 fn edit(change: impl FnOnce(&mut PlatformShape, &mut StatelessShape)) {
-    let (mut all, mut own) = (SHAPE.get(), shape());
+    let mut all = SHAPE.get();
+    let mut own = shape();
     change(&mut all, &mut own);
     SHAPE.set(PlatformShape { stateless: Some(own), ..all });
 }
@@ -90,7 +91,8 @@ pub(super) async fn rest() {
         |pod: usize| crate::service::machines::with(pod, |it| it.number) % all.zones == LEADER_ZONE;
     let prefers = all.has_leader_zone && fleet::voters().into_iter().any(is_preferred);
     let has_roles = || {
-        let (recorded, running) = (roles::recorded(), pods::members().len());
+        let recorded = roles::recorded();
+        let running = pods::members().len();
         // An absent voter stays until another pod can take its vote.
         let lacks_pods = running == live().len()
             && (running..=all.voters).contains(&recorded.len())

@@ -131,7 +131,8 @@ impl ProgressTracker {
                 }
             }
             self.is_demanded = self.demand.is_raised.swap(false, Ordering::SeqCst);
-            if !(self.is_demanded || self.is_quiet && self.is_behind(watcher)) {
+            let is_wanted = self.is_demanded || (self.is_quiet && self.is_behind(watcher));
+            if !is_wanted {
                 return Poll::Pending;
             }
             let client = watcher.client.clone();

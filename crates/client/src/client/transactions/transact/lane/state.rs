@@ -129,7 +129,7 @@ impl LaneState {
             return Poll::Ready(Err(STOPPED));
         }
         let is_unfit = |group: &OpenGroup| {
-            request.is_alone || request.needs_complete_view && !group.view.is_complete()
+            request.is_alone || (request.needs_complete_view && !group.view.is_complete())
         };
         if self.group.as_ref().is_some_and(is_unfit) {
             self.step_back(ticket);
