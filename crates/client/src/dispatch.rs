@@ -22,7 +22,7 @@ use quorate_types::lineage::Era;
 use quorate_types::{ClusterId, Instant};
 
 use self::backend::{Handle, RemoteBackend};
-pub(crate) use self::replies::shows_lost_history;
+pub(crate) use self::replies::shows_lost_log_history;
 use self::session::Session;
 pub(crate) use self::session::in_own_time;
 use crate::client::Client;

@@ -44,8 +44,8 @@ impl RequestTable {
             return;
         }
         let query = if let Body::Query(query) = &request.body { Some(query) } else { None };
-        if shows_lost_history(query, &result, request.revision_before) {
-            return self.lose_history();
+        if shows_lost_log_history(query, &result, request.revision_before) {
+            return self.lose_log_history();
         }
         let has_time = now < request.deadline;
         let verdict = match (&mut request.body, result) {
@@ -110,7 +110,7 @@ impl RequestTable {
     }
 
     /// Ends the client, because its revisions, locks and watches have lost their meaning.
-    pub(super) fn lose_history(&mut self) {
+    pub(super) fn lose_log_history(&mut self) {
         warn!("{}", RemoteError::HistoryLost);
         let error = Error::from(RemoteError::HistoryLost);
         self.end_all(&error);
@@ -120,7 +120,7 @@ impl RequestTable {
 
 /// Returns whether a quorum has confirmed a lower revision than the client had `seen` before the
 /// request. `query` is `None` for a write.
-pub(crate) fn shows_lost_history(
+pub(crate) fn shows_lost_log_history(
     query: Option<&Query>,
     result: &Result<Response, Error>,
     seen: i64,

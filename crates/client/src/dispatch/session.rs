@@ -188,7 +188,7 @@ impl Session {
             (MemberMessage::Welcome(welcome), false) => self.welcomed(link, *welcome)?,
             (MemberMessage::Heartbeat(heartbeat), true) => {
                 if heartbeat.leader.is_some() {
-                    self.confirm_history(now);
+                    self.confirm_log_history(now);
                 }
                 self.note(link, heartbeat);
             }
@@ -211,7 +211,7 @@ impl Session {
             (MemberMessage::Tip(tip), true) => {
                 self.tip = self.tip.into_iter().chain([tip]).max_by_key(Era::end)
             }
-            (MemberMessage::HistoryLost, true) => self.requests.lose_history(),
+            (MemberMessage::HistoryLost, true) => self.requests.lose_log_history(),
             (MemberMessage::Unrecognized(id), true) => self.requests.end_unread((link, id)),
             _ => return Err(LinkFailure::Broken(FrameError::Malformed.to_string())),
         }
@@ -220,7 +220,7 @@ impl Session {
 
     fn welcomed(&mut self, id: LinkId, welcome: Welcome) -> Result<(), LinkFailure> {
         let (revision, tip) = self.seen_at_hello.remove(&id).unwrap_or_default();
-        self.check_history(id, &welcome, revision)?;
+        self.check_log_history(id, &welcome, revision)?;
         self.limits.get_or_insert(welcome.limits);
         self.is_unconfirmed = welcome.confirmed_revision.is_none();
         self.user = welcome.user;
@@ -243,7 +243,7 @@ impl Session {
 
     /// Refuses a member whose data is not what the client has seen. If a quorum stands behind that
     /// member, locks and watches have lost their meaning, and the client ends.
-    fn check_history(
+    fn check_log_history(
         &mut self,
         id: LinkId,
         welcome: &Welcome,
@@ -276,13 +276,13 @@ impl Session {
             return Ok(());
         }
         if welcome.confirmed_revision.is_some() {
-            self.requests.lose_history();
+            self.requests.lose_log_history();
         }
         Err(LinkFailure::Broken(RemoteError::HistoryLost.to_string()))
     }
 
     /// Reads the revision that a member without a leader could not confirm in its welcome.
-    fn confirm_history(&mut self, now: Instant) {
+    fn confirm_log_history(&mut self, now: Instant) {
         if std::mem::take(&mut self.is_unconfirmed) && self.requests.revision_seen > 0 {
             let read = Body::Query(Query::Range(RangeRequest::header_only().into()));
             let request = Request::new(read, None, now + CONFIRMATION_TIMEOUT, Box::new(drop));

@@ -191,7 +191,7 @@ impl Switch {
     }
 
     /// Ends the switch if it [is used](Self::is_used).
-    pub fn lose_history(&self) {
+    pub fn lose_log_history(&self) {
         if self.is_used() {
             self.end(RemoteError::HistoryLost.into());
         }

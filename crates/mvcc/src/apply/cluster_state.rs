@@ -13,7 +13,7 @@ use crate::expiry::ExpiryTable;
 use crate::history::holds::HoldSet;
 use crate::history::timeline::Timeline;
 use crate::keys::indexes::IndexTable;
-use crate::keys::turns::{TURNS_KEY, TurnQueue};
+use crate::keys::turns::{TURNS_KEY, TxnTurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
@@ -34,7 +34,7 @@ pub(crate) struct ClusterState {
     pub(crate) accounts: PrefixAccounts,
     pub(crate) receipts: ReceiptTable,
     pub(crate) expiry: ExpiryTable,
-    pub(crate) turns: TurnQueue,
+    pub(crate) turns: TxnTurnQueue,
     pub(crate) indexes: IndexTable,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
@@ -56,7 +56,7 @@ impl ClusterState {
             receipts: ReceiptTable::load(view)?,
             expiry: ExpiryTable::load(view)?,
             indexes: IndexTable::load(view)?,
-            turns: TurnQueue::load(view.get(META, TURNS_KEY)?)?,
+            turns: TxnTurnQueue::load(view.get(META, TURNS_KEY)?)?,
         })
     }
 

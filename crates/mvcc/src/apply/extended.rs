@@ -68,8 +68,8 @@ impl Execution<'_, '_> {
         if own >= left { Err(KvError::TooManyPrefixes { limit: own }) } else { Ok(()) }
     }
 
-    /// Keeps a transaction in the queue of turns, or removes it; see `TurnQueue::note`.
-    pub(super) fn note_turn(
+    /// Keeps a transaction in the queue of turns, or removes it; see `TxnTurnQueue::note`.
+    pub(super) fn note_txn_turn(
         &mut self,
         turn: &Turn,
         wait: Option<&TurnWait>,
@@ -94,7 +94,7 @@ impl Execution<'_, '_> {
         if let Some(turn) = &request.turn {
             let failed = path.failed_comparison.map(|index| (&request.txn, index));
             response.yielded = self.cluster.turns.wait(turn, written_keys(&request.txn));
-            self.note_turn(turn, response.yielded.as_ref(), failed);
+            self.note_txn_turn(turn, response.yielded.as_ref(), failed);
         }
         if response.yielded.is_none() {
             let mut puts = ComputedPuts::new();

@@ -56,7 +56,7 @@ impl Execution<'_, '_> {
         // A group that has committed anything has had its turn.
         let is_futile = results.iter().all(|result| result.revision().is_none());
         let conflict = first_conflict.as_ref().filter(|_| is_futile);
-        self.note_turn(&turn, yielded.as_ref(), conflict.map(|(txn, at)| (txn, *at)));
+        self.note_txn_turn(&turn, yielded.as_ref(), conflict.map(|(txn, at)| (txn, *at)));
         Ok(GroupResponse { header: self.header(), results, yielded })
     }
 }

@@ -16,20 +16,20 @@ use crate::{META, StoreError};
 pub(crate) const TURNS_KEY: &[u8] = b"turns";
 
 #[derive(Debug, Default)]
-pub(crate) struct TurnQueue {
-    record: TurnRecord,
+pub(crate) struct TxnTurnQueue {
+    record: TxnTurnRecord,
     has_changed: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct TurnRecord {
+struct TxnTurnRecord {
     /// Oldest first. One order for all keys means that no two wait for each other.
     #[prost(message, repeated, tag = "1")]
-    waiters: Vec<TurnWaiter>,
+    waiters: Vec<TxnTurnWaiter>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct TurnWaiter {
+struct TxnTurnWaiter {
     #[prost(fixed64, tag = "1")]
     id: u64,
     #[prost(uint32, tag = "2")]
@@ -50,9 +50,9 @@ pub(crate) enum FullQueueRule<'a> {
     Merge { is_own: &'a dyn Fn(&[u8]) -> bool },
 }
 
-impl TurnQueue {
+impl TxnTurnQueue {
     pub(crate) fn load(record: Option<Bytes>) -> Result<Self, StoreError> {
-        let record = TurnRecord::decode(record.unwrap_or_default());
+        let record = TxnTurnRecord::decode(record.unwrap_or_default());
         let corrupt = |_| StoreError::corrupt(META, TURNS_KEY, "record is malformed");
         Ok(Self { record: record.map_err(corrupt)?, has_changed: false })
     }
@@ -70,7 +70,7 @@ impl TurnQueue {
     ) -> Option<TurnWait> {
         if turn.overtakes {
             let ahead = ..self.position(turn);
-            let is_in_the_way = |it: &mut TurnWaiter| keys.clone().any(|key| it.awaits(key));
+            let is_in_the_way = |it: &mut TxnTurnWaiter| keys.clone().any(|key| it.awaits(key));
             self.has_changed |= self.record.waiters.extract_if(ahead, is_in_the_way).count() > 0;
         }
         let ahead = &self.record.waiters[..self.position(turn)];
@@ -115,7 +115,7 @@ impl TurnQueue {
         self.has_changed = true;
         let position = self.position(turn);
         if position == self.record.waiters.len() {
-            self.record.waiters.push(TurnWaiter { id: turn.waiter, ..TurnWaiter::default() });
+            self.record.waiters.push(TxnTurnWaiter { id: turn.waiter, ..TxnTurnWaiter::default() });
         }
         let waiter = &mut self.record.waiters[position];
         waiter.needs_ms = turn.needs_ms.min(TURN_MS_MAX);
@@ -146,7 +146,7 @@ impl TurnQueue {
         }
         // The oldest waiter has most likely died. But a restricted caller that has half of the
         // queue displaces only its own.
-        let is_own = |waiter: &TurnWaiter| waiter.spans.last().is_some_and(|it| is_own(&it.key));
+        let is_own = |waiter: &TxnTurnWaiter| waiter.spans.last().is_some_and(|it| is_own(&it.key));
         let own_size: usize =
             waiters.iter().filter(|it| is_own(it)).map(|it| it.encoded_len()).sum();
         let first_own = waiters.iter().position(is_own).filter(|_| own_size >= RECORD_SIZE_MAX / 2);
@@ -161,7 +161,7 @@ impl TurnQueue {
     }
 }
 
-impl TurnWaiter {
+impl TxnTurnWaiter {
     fn awaits(&self, key: &[u8]) -> bool {
         self.spans.iter().any(|span| span.contains(key))
     }
@@ -185,7 +185,7 @@ impl TurnWaiter {
     }
 }
 
-fn wait_behind(waiters: &[TurnWaiter], key: &Bytes) -> Option<TurnWait> {
+fn wait_behind(waiters: &[TxnTurnWaiter], key: &Bytes) -> Option<TurnWait> {
     let mut ahead = 0;
     let mut wait_ms = 0;
     for waiter in waiters.iter().filter(|waiter| waiter.awaits(key)) {
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     /// Lets a transaction that has read some keys lose its first attempt and then its turn.
-    fn lose(queue: &mut TurnQueue, waiter: u64, keys: &[Bytes], restricted_to: Option<&str>) {
+    fn lose(queue: &mut TxnTurnQueue, waiter: u64, keys: &[Bytes], restricted_to: Option<&str>) {
         let compare = keys.iter().map(|key| Compare { key: key.clone(), ..Compare::default() });
         let txn = TxnRequest { compare: compare.collect(), ..TxnRequest::default() };
         let is_own = |key: &[u8]| restricted_to.is_some_and(|it| key.starts_with(it.as_bytes()));
@@ -242,13 +242,13 @@ mod tests {
         (0..count).map(|number| key(number).into()).collect()
     }
 
-    fn is_awaited(queue: &mut TurnQueue, key: &Bytes) -> bool {
+    fn is_awaited(queue: &mut TxnTurnQueue, key: &Bytes) -> bool {
         queue.wait(&Turn::default(), [key].into_iter()).is_some()
     }
 
     #[test]
     fn many_large_waiters_keep_all_their_keys_and_no_other_prefix() {
-        let mut queue = TurnQueue::default();
+        let mut queue = TxnTurnQueue::default();
         let all = Vec::from_iter((1..=40).map(|it| keys(&format!("tenant-{it}/rows/"), 500)));
         for (waiter, keys) in (1..).zip(&all) {
             lose(&mut queue, waiter, keys, None);
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_restricted_caller_displaces_only_its_own_waiters() {
-        let mut queue = TurnQueue::default();
+        let mut queue = TxnTurnQueue::default();
         let first = keys("other/", 1);
         lose(&mut queue, 1, &first, Some("other/"));
         for (waiter, key) in (2..).zip(keys(&format!("flood/{:0200}", 0), 400)) {

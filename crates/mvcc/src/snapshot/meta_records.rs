@@ -8,7 +8,7 @@ use crate::history::holds::{HOLD_PREFIX, Hold};
 use crate::history::timeline::{STRETCH_PREFIX, TIMELINE_KEY, TimelineHead, check_stretch};
 use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::indexes::{INDEX_PREFIX, decode_layout};
-use crate::keys::turns::{TURNS_KEY, TurnQueue};
+use crate::keys::turns::{TURNS_KEY, TxnTurnQueue};
 use crate::members::alarm::{ALARMS_KEY, AlarmSet};
 use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
@@ -36,7 +36,7 @@ pub(crate) fn check_record(
         (MEMBERSHIP_KEY, _) => Ok(()),
         (V2_KEY, _) => V2Head::load(Some(record)).map(|_| ()),
         (TIMELINE_KEY, _) => TimelineHead::load(Some(record)).map(|_| ()),
-        (TURNS_KEY, _) => TurnQueue::load(Some(record)).map(|_| ()),
+        (TURNS_KEY, _) => TxnTurnQueue::load(Some(record)).map(|_| ()),
         _ if key.starts_with(EXPIRY_PREFIX) => expiry::check_record(key, &record),
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),
         _ if key.starts_with(HOLD_PREFIX) => Hold::decode(key, &record).map(|_| ()),

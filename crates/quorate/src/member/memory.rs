@@ -35,7 +35,7 @@ pub(crate) struct MemberMemory {
     /// Whether that is the quota.
     pub(crate) limits_state: bool,
     pub(crate) history: Option<KeptHistory>,
-    pub(crate) history_cost: HistoryCost,
+    pub(crate) history_cost: KeyHistoryCost,
 }
 
 /// The memory of all that is in flight between a member and its callers.
@@ -47,7 +47,7 @@ pub(crate) struct MemoryPools {
 
 /// The unit in which the size of the history is counted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HistoryCost {
+pub(crate) enum KeyHistoryCost {
     Encoded,
     Memory,
 }
@@ -78,7 +78,7 @@ impl MemberMemory {
             state_max,
             limits_state: state_max.is_some() && quota == state_max,
             history,
-            history_cost: if gives_way { HistoryCost::Memory } else { HistoryCost::Encoded },
+            history_cost: if gives_way { KeyHistoryCost::Memory } else { KeyHistoryCost::Encoded },
         }
     }
 
@@ -104,7 +104,7 @@ impl MemoryPools {
     }
 }
 
-impl HistoryCost {
+impl KeyHistoryCost {
     /// Returns the size of all changes since the store was opened.
     pub(crate) fn of_changes(self, reader: &Reader) -> u64 {
         match self {

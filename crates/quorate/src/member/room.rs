@@ -24,7 +24,7 @@ pub struct DiskSpace {
     /// `None` for data in memory.
     pub(crate) disk: Option<Arc<dyn Disk>>,
     pub(crate) measured: Mutex<SpaceSample>,
-    pub(crate) history_share: Mutex<super::maintenance::space::HistoryShare>,
+    pub(crate) key_history_share: Mutex<super::maintenance::space::KeyHistoryShare>,
     /// Whether a flush waits for room.
     is_flush_waiting: AtomicBool,
     /// Whether the next flush also frees the space of removed data.

@@ -15,7 +15,7 @@ use crate::wire::{
 };
 
 /// What a member knows of its own history and of others.
-pub(super) struct History {
+pub(super) struct LogHistory {
     /// It ends at the commit index, except while a snapshot is installed.
     lineage: Lineage,
     /// Whether all members keep eras, so that a leader may begin one.
@@ -32,7 +32,7 @@ pub(super) struct History {
     contradiction: Option<(CoreError, Instant)>,
 }
 
-impl History {
+impl LogHistory {
     pub(super) fn new(applied: LogPosition, seed: u64) -> Self {
         Self {
             lineage: Lineage::after(applied),
@@ -307,7 +307,7 @@ impl<T, R> Core<T, R> {
     ///
     /// [`CoreError::HistoryContradicted`] if this member has lost its eras with its state, and
     /// those of its leader have no room for its last committed entry.
-    pub(super) fn is_of_same_history(
+    pub(super) fn is_of_same_log_history(
         &self,
         from: MemberId,
         head: &Bytes,

@@ -58,7 +58,7 @@ use self::elections::transfers::TransferState;
 use self::health::observations::PeerClocks;
 use self::health::resources::Resources;
 use self::health::round_trips::RoundTrips;
-use self::history::History;
+use self::history::LogHistory;
 use self::log::appends::AppendQueue;
 use self::log::fetches::FetchTable;
 use self::log::flushes::FlushSchedule;
@@ -145,7 +145,7 @@ pub struct Core<T, R> {
     resources: Resources,
     peers: Peers,
     refused_leader: Option<RefusedLeader>,
-    history: History,
+    history: LogHistory,
     contacting: ContactState,
     copies: CopyDetector,
     rivals: Rivals,
@@ -223,7 +223,7 @@ impl<T, R> Core<T, R> {
             resources: Resources::default(),
             peers: Peers::new(member, sender, target, contacts, is_new),
             refused_leader: None,
-            history: History::new(found.applied, seed),
+            history: LogHistory::new(found.applied, seed),
             contacting: ContactState::new(cluster, via, is_new, now, &tuning),
             copies: CopyDetector::default(),
             rivals: Rivals::new(is_new && membership.has_voter(member), now),

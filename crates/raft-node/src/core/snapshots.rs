@@ -188,7 +188,7 @@ impl<T, R> Core<T, R> {
         head: Bytes,
         now: Instant,
     ) -> Result<OfferReply, CoreError> {
-        if !self.is_of_same_history(from, &head)? {
+        if !self.is_of_same_log_history(from, &head)? {
             self.refuse("snapshot that is not known to continue the history of this member");
             return Ok(OfferReply::Refuse);
         }

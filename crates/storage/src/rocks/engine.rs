@@ -11,12 +11,12 @@ use parking_lot::{Mutex, RwLock};
 use quorate_types::ByteSize;
 use quorate_types::DataId;
 
-use super::generation::Generation;
+use super::generation::RocksGeneration;
 use super::ingest::{self, Ingestion};
 use super::manifest::Manifest;
 use super::options::{DbOptions, RocksOptions, TableKinds};
 use super::pointer::{CurrentFile, folders, generation_path, is_without_data};
-use super::remover::{OldGeneration, Remover};
+use super::remover::{OldRocksGeneration, Remover};
 use super::restore::RocksRestore;
 use super::view::RocksView;
 use crate::checkpoint::pointer::checkpoints;
@@ -65,7 +65,7 @@ pub(super) struct OpenEngine {
     /// Held while the database is changed, flushed or replaced. It has the unflushed changes.
     pub(super) writer: Mutex<WriteBatch>,
     /// The current generation.
-    pub(super) current: RwLock<Arc<Generation>>,
+    pub(super) current: RwLock<Arc<RocksGeneration>>,
     /// The content of the file that names the current generation.
     pub(super) pointer: Mutex<CurrentFile>,
     /// The number of the next generation; never used twice while the engine is open.
@@ -166,7 +166,7 @@ impl RocksEngine {
         for (number, path) in folders(path)? {
             newest = newest.max(number);
             if path != folder {
-                remover.remove(OldGeneration { database: None, path });
+                remover.remove(OldRocksGeneration { database: None, path });
             }
         }
         let shared = OpenEngine {
@@ -193,7 +193,7 @@ impl RocksEngine {
     }
 
     /// Returns the current generation, unless the engine has stopped.
-    fn current(&self) -> Result<Arc<Generation>, StorageError> {
+    fn current(&self) -> Result<Arc<RocksGeneration>, StorageError> {
         self.shared.latch.check()?;
         Ok(Arc::clone(&self.shared.current.read()))
     }
@@ -251,7 +251,7 @@ impl OpenEngine {
     /// Adds sorted changes to the current generation as files, durably.
     fn ingest(&self, unflushed: &mut WriteBatch, ops: &[WriteOp<'_>]) -> Result<(), StorageError> {
         let waits = &self.options.waits;
-        self.persist(unflushed, Generation::wait_until_writable)?;
+        self.persist(unflushed, RocksGeneration::wait_until_writable)?;
         // Earlier batches must not be lost in a crash that these changes survive.
         self.flush(unflushed)?;
         let size = || ops.iter().map(|op| op.size() as u64).sum();
@@ -278,7 +278,7 @@ impl OpenEngine {
     /// Records the durable length of the manifest, and the number of ingested files if it is given.
     fn write_pointer(
         &self,
-        current: &Generation,
+        current: &RocksGeneration,
         ingested_files: Option<usize>,
     ) -> Result<(), StorageError> {
         let mut noted = self.pointer.lock();
@@ -334,7 +334,7 @@ fn open_generation(
     manifest: Option<Manifest>,
     tables: &[Table],
     options: &DbOptions,
-) -> Result<(Generation, Option<Repair>), StorageError> {
+) -> Result<(RocksGeneration, Option<Repair>), StorageError> {
     if !folder.is_dir() {
         return Err(missing_generation(folder));
     }
@@ -343,7 +343,7 @@ fn open_generation(
         repair = manifest.repair_current(folder)?;
         manifest.check(folder)?;
     }
-    Ok((Generation::open(folder, tables, options, false)?, repair))
+    Ok((RocksGeneration::open(folder, tables, options, false)?, repair))
 }
 
 /// Creates the first generation in `first`, before the pointer names it. A crash may have
@@ -354,7 +354,7 @@ fn create_first(
     first: &Path,
     tables: &[Table],
     options: &DbOptions,
-) -> Result<Generation, StorageError> {
+) -> Result<RocksGeneration, StorageError> {
     let checkpoints = checkpoints(path)?;
     for (_, folder) in folders(path)?.into_iter().chain(checkpoints) {
         if folder != first || !is_without_data(&folder)? {
@@ -370,7 +370,7 @@ fn create_first(
     if !is_complete {
         remove_folder(first)?;
     }
-    Generation::open(first, tables, options, !is_complete)
+    RocksGeneration::open(first, tables, options, !is_complete)
 }
 
 impl Engine for RocksEngine {

@@ -20,7 +20,7 @@ use super::ends::TableEnds;
 use super::error::{translate, translate_scrubbed};
 use super::memory::EngineMemory;
 use super::options::DbOptions;
-use super::remover::{OldGeneration, Remover};
+use super::remover::{OldRocksGeneration, Remover};
 use super::torn_end::cut_torn_end;
 use crate::descriptors::{ResourceError as _, WaitPolicy};
 use crate::files::{create_folder, refuse_links};
@@ -32,7 +32,7 @@ use crate::{ContentBound, KeyRange, StorageError, Table, WriteOp};
 const SHALLOW_FILES_MAX: u64 = 512;
 
 /// A database in a folder of its own. When a retired generation is dropped, its folder is removed.
-pub(super) struct Generation {
+pub(super) struct RocksGeneration {
     /// `None` only during `drop`.
     database: Option<DB>,
     tables: Vec<Table>,
@@ -49,7 +49,7 @@ pub(super) struct Generation {
     pub(super) memory: Arc<EngineMemory>,
 }
 
-impl Generation {
+impl RocksGeneration {
     /// Opens the database in `path`; with `create` it must not exist yet.
     pub(super) fn open(
         path: &Path,
@@ -501,11 +501,11 @@ pub(super) fn range_options(range: &KeyRange) -> ReadOptions {
     options
 }
 
-impl Drop for Generation {
+impl Drop for RocksGeneration {
     fn drop(&mut self) {
         let database = self.database.take();
         if let Some(remover) = self.remover.take() {
-            remover.remove(OldGeneration { database, path: self.path.clone() });
+            remover.remove(OldRocksGeneration { database, path: self.path.clone() });
         }
     }
 }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use rocksdb::{ColumnFamily, IngestExternalFileOptions, Options, SstFileWriter};
 
 use super::error::translate;
-use super::generation::Generation;
+use super::generation::RocksGeneration;
 use super::options::{DbOptions, REMOVALS_RATIO};
 use super::pointer::entries;
 use crate::files::{create_folder, options, refuse_links, remove_folder, sync_folder};
@@ -65,7 +65,7 @@ impl Ingestion {
     pub(super) fn write(
         state: &Path,
         options: &DbOptions,
-        split_for: Option<&Generation>,
+        split_for: Option<&RocksGeneration>,
         ops: &[WriteOp<'_>],
     ) -> Result<Self, StorageError> {
         // A file that is left may share its content with one of the database.
@@ -124,7 +124,7 @@ impl Ingestion {
     }
 
     /// Adds the files to the database, durably. May be repeated.
-    pub(super) fn ingest(&self, generation: &Generation) -> Result<(), StorageError> {
+    pub(super) fn ingest(&self, generation: &RocksGeneration) -> Result<(), StorageError> {
         let database = generation.database();
         for (table, files) in &self.tables {
             let Some(family) = database.cf_handle(table) else {
@@ -153,7 +153,7 @@ impl Ingestion {
 /// Returns the changes before and after the end of their table, if they are worth two files.
 fn split_at_end<'a, 'b>(
     ops: &'a [WriteOp<'b>],
-    generation: &Generation,
+    generation: &RocksGeneration,
 ) -> Option<(&'a [WriteOp<'b>], &'a [WriteOp<'b>])> {
     let ends = generation.ends();
     let (old, new) = ops.split_at(ops.partition_point(|op| ends.covers(op.table().0, key_of(op))));
@@ -172,7 +172,7 @@ fn key_of<'a>(op: &WriteOp<'a>) -> &'a [u8] {
 /// Adds sorted files to a table, durably. The files stay, so this may be repeated.
 /// `is_appended` says that they lie beyond the [end of the table](super::ends).
 pub(super) fn add_files(
-    generation: &Generation,
+    generation: &RocksGeneration,
     family: &ColumnFamily,
     files: &[PathBuf],
     is_appended: bool,

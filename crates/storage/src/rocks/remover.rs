@@ -21,18 +21,18 @@ pub(super) struct Remover {
 enum RemoverState {
     #[default]
     Idle,
-    Running(Sender<OldGeneration>, JoinHandle<()>),
+    Running(Sender<OldRocksGeneration>, JoinHandle<()>),
     /// The engine is closed: later callers remove folders themselves.
     Closed,
 }
 
 /// A folder that is no longer needed, and its database if it is open.
-pub(super) struct OldGeneration {
+pub(super) struct OldRocksGeneration {
     pub(super) database: Option<DB>,
     pub(super) path: PathBuf,
 }
 
-impl OldGeneration {
+impl OldRocksGeneration {
     fn remove(self) {
         drop(self.database);
         // If this fails, the folder is removed when the engine is opened next time.
@@ -44,13 +44,13 @@ impl OldGeneration {
 
 impl Remover {
     /// Removes a folder in the background.
-    pub(super) fn remove(&self, outdated: OldGeneration) {
+    pub(super) fn remove(&self, outdated: OldRocksGeneration) {
         let mut state = self.state.lock();
         if matches!(*state, RemoverState::Idle) {
-            let (sender, jobs) = mpsc::channel::<OldGeneration>();
+            let (sender, jobs) = mpsc::channel::<OldRocksGeneration>();
             let thread = thread::Builder::new().name("quorate-state-rm".to_owned());
             if let Ok(thread) =
-                thread.spawn(move || jobs.into_iter().for_each(OldGeneration::remove))
+                thread.spawn(move || jobs.into_iter().for_each(OldRocksGeneration::remove))
             {
                 *state = RemoverState::Running(sender, thread);
             }

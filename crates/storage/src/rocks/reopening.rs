@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::engine::OpenEngine;
-use super::generation::Generation;
+use super::generation::RocksGeneration;
 use super::manifest::Manifest;
 use super::pointer::{CurrentFile, entries, generation_path};
-use super::remover::OldGeneration;
+use super::remover::OldRocksGeneration;
 use crate::descriptors::ResourceError as _;
 use crate::files::{create_folder, options, sync_folder};
 use crate::space::is_full;
@@ -26,7 +26,7 @@ impl OpenEngine {
     pub(super) fn persist(
         &self,
         unflushed: &WriteBatch,
-        change: impl Fn(&Generation) -> Result<(), StorageError>,
+        change: impl Fn(&RocksGeneration) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut is_stuck = false;
         let attempt = || {
@@ -59,7 +59,7 @@ impl OpenEngine {
         let path = generation_path(&self.path, number);
         let replace = || {
             link_database(old.path(), &path)?;
-            let new = Generation::open(&path, old.tables(), &self.options, false)?;
+            let new = RocksGeneration::open(&path, old.tables(), &self.options, false)?;
             new.write(&unflushed.ops())?;
             // An ingestion that has begun is still completed after a crash.
             let ingested_files = self.pointer.lock().ingested_files;
@@ -68,7 +68,7 @@ impl OpenEngine {
         // After any other failure, the pointer may name the folder.
         replace().inspect_err(|error| {
             if error.is_lack() || is_full(error) {
-                self.remover.remove(OldGeneration { database: None, path: path.clone() });
+                self.remover.remove(OldRocksGeneration { database: None, path: path.clone() });
             }
         })
     }
@@ -77,7 +77,7 @@ impl OpenEngine {
     pub(super) fn switch_to(
         &self,
         number: u64,
-        new: Generation,
+        new: RocksGeneration,
         ingested_files: usize,
     ) -> Result<(), StorageError> {
         let manifest = Some(Manifest::read(new.path())?);

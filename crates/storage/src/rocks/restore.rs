@@ -9,10 +9,10 @@ use self_cell::self_cell;
 
 use super::engine::OpenEngine;
 use super::error::translate;
-use super::generation::Generation;
+use super::generation::RocksGeneration;
 use super::ingest::add_files;
 use super::pointer::{generation_path, restore_path};
-use super::remover::OldGeneration;
+use super::remover::OldRocksGeneration;
 use crate::files::{create_folder, remove_folder};
 use crate::{Restore, StorageError, Table, WriteBatch};
 
@@ -105,12 +105,12 @@ impl RocksRestore {
     }
 
     /// Builds the new database, complete and durable, but not the current one yet.
-    fn build(&self) -> Result<Generation, StorageError> {
+    fn build(&self) -> Result<RocksGeneration, StorageError> {
         self.shared.probe_descriptors()?;
         let path = generation_path(&self.shared.path, self.number);
         // An earlier attempt may have lacked file descriptors.
         remove_folder(&path)?;
-        let generation = Generation::open(&path, &self.tables, &self.shared.options, true)?;
+        let generation = RocksGeneration::open(&path, &self.tables, &self.shared.options, true)?;
         for (table, files) in self.files.iter().filter(|(_, files)| !files.is_empty()) {
             add_files(&generation, generation.family(*table), files, true)?;
         }
@@ -156,7 +156,9 @@ impl Restore for RocksRestore {
 impl Drop for RocksRestore {
     fn drop(&mut self) {
         self.file = None;
-        self.shared.remover.remove(OldGeneration { database: None, path: self.folder.clone() });
+        self.shared
+            .remover
+            .remove(OldRocksGeneration { database: None, path: self.folder.clone() });
     }
 }
 

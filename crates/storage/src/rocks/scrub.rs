@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rocksdb::{ColumnFamilyDescriptor, DB, ReadOptions};
 
 use super::engine::OpenEngine;
-use super::generation::Generation;
+use super::generation::RocksGeneration;
 use super::options::scrubbing_options;
 use super::pointer::{CurrentFile, entries};
 use crate::checkpoint::pointer::POINTER_NAME;
@@ -34,7 +34,7 @@ impl OpenEngine {
 
     fn scrub_files(
         &self,
-        current: &Generation,
+        current: &RocksGeneration,
         from: &[u8],
         size_max: u64,
     ) -> Result<ScrubStep, StorageError> {
@@ -52,7 +52,7 @@ impl OpenEngine {
     }
 
     /// Verifies the manifest. The two files that name it are written again from memory.
-    fn scrub_metadata(&self, current: &Generation) -> Result<(), StorageError> {
+    fn scrub_metadata(&self, current: &RocksGeneration) -> Result<(), StorageError> {
         let paths = entries(current.path())?.into_iter().map(|entry| entry.path());
         paths.filter(|path| path.extension().is_none()).for_each(|path| evict(&path));
         let path = self.path.join(POINTER_NAME);
@@ -79,7 +79,7 @@ impl OpenEngine {
 
 /// Reads about `size_max` bytes of rows. With `is_direct`, the operating system caches nothing.
 fn read(
-    current: &Generation,
+    current: &RocksGeneration,
     from: &[u8],
     size_max: u64,
     is_direct: bool,

@@ -16,7 +16,7 @@ use rocksdb::{DBRawIterator, ErrorKind, Snapshot};
 use self_cell::self_cell;
 
 use super::ends::TableEnds;
-use super::generation::{Generation, range_options};
+use super::generation::{RocksGeneration, range_options};
 use super::row_cache::RowCache;
 use super::scan_cache::ScanCache;
 use crate::copier::RowCopier;
@@ -26,7 +26,7 @@ use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Tabl
 self_cell!(
     /// A snapshot together with its database.
     struct OwnedSnapshot {
-        owner: Arc<Generation>,
+        owner: Arc<RocksGeneration>,
         #[covariant]
         dependent: Snapshot,
     }
@@ -60,7 +60,7 @@ thread_local! {
 }
 
 impl RocksView {
-    pub(super) fn new(generation: Arc<Generation>) -> Self {
+    pub(super) fn new(generation: Arc<RocksGeneration>) -> Self {
         let snapshot = OwnedSnapshot::new(generation, |it| it.database().snapshot());
         let ends = snapshot.borrow_owner().ends();
         let memory = &snapshot.borrow_owner().memory;
@@ -69,7 +69,7 @@ impl RocksView {
         Self { snapshot, ends, empty: RwLock::default(), found, scanned }
     }
 
-    fn generation(&self) -> &Generation {
+    fn generation(&self) -> &RocksGeneration {
         self.snapshot.borrow_owner()
     }
 

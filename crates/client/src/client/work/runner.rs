@@ -15,8 +15,8 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_runtime::executor::TaskFuture;
 
-use self::attempt::{KeptClaim, RunContext, attempt};
-use self::pump::{ClaimPump, RunSettings};
+use self::attempt::{KeptWorkClaim, RunContext, attempt};
+use self::pump::{RunSettings, WorkClaimPump};
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_call::LazyCall;
@@ -51,7 +51,7 @@ pub(super) trait WorkSource: Send + Sync {
     fn name(&self) -> (&'static str, String);
 
     /// Waits for a claim. Returns `None` once the runner stops, unless a claim is in flight.
-    fn claim(&self, context: Arc<RunContext>) -> NextClaim;
+    fn claim(&self, context: Arc<RunContext>) -> NextWorkClaim;
 
     /// Returns the number of claims that would not have to wait.
     fn demand(&self) -> usize {
@@ -62,7 +62,7 @@ pub(super) trait WorkSource: Send + Sync {
     fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture;
 }
 
-pub(super) type NextClaim = Pending<Option<(AnyItem, KeptClaim)>>;
+pub(super) type NextWorkClaim = Pending<Option<(AnyItem, KeptWorkClaim)>>;
 
 /// A job or a tick. Only the code around a handler knows its type, so the rest is compiled once.
 pub(super) type AnyItem = Box<dyn Any + Send>;
@@ -145,7 +145,7 @@ impl<I: Send + Unpin + 'static> Runner<I> {
         F: AsyncFnOnce(&I) -> Result<(), E> + Clone,
     {
         LazyCall::new(&self.settings.client.clone(), async move {
-            let mut claims = ClaimPump::start(self.settings);
+            let mut claims = WorkClaimPump::start(self.settings);
             let mut attempts = FuturesUnordered::new();
             let running = poll_fn(move |context| {
                 for _ in 0..STARTS_PER_POLL {

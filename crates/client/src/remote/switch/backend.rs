@@ -15,7 +15,7 @@ use crate::client::base::backend::{Backend, Runtime as _, WatchPermit, is_local_
 use crate::client::base::error::Error;
 use crate::client::base::pending::{Pending, Wait};
 use crate::client::base::status::{Consensus, Status};
-use crate::dispatch::{in_own_time, shows_lost_history};
+use crate::dispatch::{in_own_time, shows_lost_log_history};
 
 #[derive(Clone)]
 pub(super) struct SwitchBackend {
@@ -172,9 +172,10 @@ impl RoutedRequest {
     ) -> Option<Result<Response, Error>> {
         let switch = &self.backend.switch;
         switch.note(&result);
-        let is_lost = shows_lost_history(self.query.as_ref().map(|it| &it.0), &result, self.seen);
+        let is_lost =
+            shows_lost_log_history(self.query.as_ref().map(|it| &it.0), &result, self.seen);
         if is_lost {
-            switch.lose_history();
+            switch.lose_log_history();
         }
         let is_stopped = is_lost || result.as_ref().is_err_and(Error::is_of_stopped_member);
         if let Some(failure) = is_stopped.then(|| switch.failure()).flatten() {

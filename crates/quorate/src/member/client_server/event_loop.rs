@@ -13,7 +13,7 @@ use tracing::debug;
 use super::Phase;
 use super::handshake::{Acceptor, Handshake, HandshakeStep};
 use super::mailbox::{ConnectionWaker, HANDSHAKES_MAX, Mailbox};
-use super::served::{NextTurn, ServedClient};
+use super::served::{NextConnectionTurn, ServedClient};
 use crate::client::Client;
 use crate::member::remote::{ClientHost, ClientIdentity};
 
@@ -132,15 +132,15 @@ impl EventLoop {
         for token in ready {
             let Some(served) = self.served.get_mut(&token) else { continue };
             match served.turn(buffer, now) {
-                Ok(NextTurn::Now) => self.ready.push(token),
+                Ok(NextConnectionTurn::Now) => self.ready.push(token),
                 // A timer that is too early does no harm, and saves moving it with each request.
-                Ok(NextTurn::At(due)) if now < served.due && served.due <= due => {}
-                Ok(NextTurn::At(due)) => {
+                Ok(NextConnectionTurn::At(due)) if now < served.due && served.due <= due => {}
+                Ok(NextConnectionTurn::At(due)) => {
                     self.timers.remove(&(served.due, token));
                     self.timers.insert((due, token));
                     served.due = due;
                 }
-                Ok(NextTurn::Never) | Err(_) => {
+                Ok(NextConnectionTurn::Never) | Err(_) => {
                     self.timers.remove(&(served.due, token));
                     served.channel.socket.deregister(self.poll.registry());
                     self.served.remove(&token);

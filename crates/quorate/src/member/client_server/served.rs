@@ -24,7 +24,7 @@ pub(super) struct ServedClient {
 }
 
 /// When a connection needs its next turn.
-pub(super) enum NextTurn {
+pub(super) enum NextConnectionTurn {
     Now,
     /// At this time, or at an event before it.
     At(Instant),
@@ -50,7 +50,11 @@ impl ServedClient {
     }
 
     /// Reads at most one buffer, advances the connection, and writes.
-    pub(super) fn turn(&mut self, buffer: &mut [u8], now: Instant) -> io::Result<NextTurn> {
+    pub(super) fn turn(
+        &mut self,
+        buffer: &mut [u8],
+        now: Instant,
+    ) -> io::Result<NextConnectionTurn> {
         let mut filled = 0;
         let mut failure = None;
         while filled < buffer.len() && self.can_read() {
@@ -78,11 +82,15 @@ impl ServedClient {
         }
         if self.closing.is_some() {
             let is_over = now >= due || (self.output.is_empty() && self.channel.flush()?);
-            return Ok(if is_over { NextTurn::Never } else { NextTurn::At(due) });
+            return Ok(if is_over {
+                NextConnectionTurn::Never
+            } else {
+                NextConnectionTurn::At(due)
+            });
         }
         // A long output may have kept the connection from adding more.
         let has_more = (was_long && written > 0) || self.can_read();
-        Ok(if has_more { NextTurn::Now } else { NextTurn::At(due) })
+        Ok(if has_more { NextConnectionTurn::Now } else { NextConnectionTurn::At(due) })
     }
 
     pub(super) fn is_written(&self) -> bool {

@@ -7,13 +7,13 @@ use quorate_mvcc::Store;
 use quorate_raft_node::driver::Timers;
 
 use super::{GC_RECORDS_MAX, Maintenance};
-use crate::member::memory::{HistoryCost, VERSION_SIZE};
+use crate::member::memory::{KeyHistoryCost, VERSION_SIZE};
 
 /// Connects the thread that applies commands with the one of the background maintenance.
 #[derive(Default)]
 pub(crate) struct GrowthSignal {
     /// The timers of that thread, and the size of changes after which it has work.
-    target: OnceLock<(Arc<Timers>, u64, HistoryCost)>,
+    target: OnceLock<(Arc<Timers>, u64, KeyHistoryCost)>,
     /// The size of the changes at the last signal.
     signalled: AtomicU64,
     /// The size of the changes for which garbage was collected.
@@ -31,7 +31,7 @@ impl GrowthSignal {
     pub(crate) fn look(&self, store: &Store) {
         let Some((timers, step_size, cost)) = self.target.get() else { return };
         let size = cost.of_changes(&store.reader());
-        if *cost == HistoryCost::Memory {
+        if *cost == KeyHistoryCost::Memory {
             self.collect_garbage(store, size);
         }
         if size - self.signalled.load(Ordering::Relaxed) >= *step_size {

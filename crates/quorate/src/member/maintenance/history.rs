@@ -14,7 +14,7 @@ use quorate_types::{ByteSize, Instant};
 
 use super::auto_compaction::{Compactor, SLACK_PARTS};
 use crate::config::maintenance::KeptHistory;
-use crate::member::memory::HistoryCost;
+use crate::member::memory::KeyHistoryCost;
 use crate::member::monitoring::clocks;
 use crate::member::space_quota::SpaceQuota;
 
@@ -44,7 +44,7 @@ pub struct HistoryMaintenance {
     reader: Reader,
     kept: Option<KeptHistory>,
     quota: SpaceQuota,
-    pub(super) cost: HistoryCost,
+    pub(super) cost: KeyHistoryCost,
     /// The size of the member's changes at the last look.
     size_seen: u64,
     /// The earliest time of the next look at the store.
@@ -76,7 +76,7 @@ impl HistoryMaintenance {
         Self {
             kept,
             quota: SpaceQuota::default(),
-            cost: HistoryCost::Encoded,
+            cost: KeyHistoryCost::Encoded,
             size_seen: 0,
             next_look: Instant::ZERO,
             next_mark: Instant::ZERO,
@@ -99,7 +99,7 @@ impl HistoryMaintenance {
     }
 
     /// Sets the unit of the kept size, and of the sizes in time marks.
-    pub(crate) fn counting(self, cost: HistoryCost) -> Self {
+    pub(crate) fn counting(self, cost: KeyHistoryCost) -> Self {
         Self { cost, ..self }
     }
 
@@ -181,7 +181,7 @@ impl HistoryMaintenance {
             (room / ROOM_PARTS).clamp(self.step_size().min(HELD_SIZE_MAX), HELD_SIZE_MAX)
         };
         let size = room.map_or(HELD_SIZE_MAX, share);
-        let overhead = if self.cost == HistoryCost::Memory { 0 } else { REVISION_OVERHEAD };
+        let overhead = if self.cost == KeyHistoryCost::Memory { 0 } else { REVISION_OVERHEAD };
         let space = |mark: &TimeMark| {
             mark.size.saturating_add(mark.revision.unsigned_abs().saturating_mul(overhead))
         };

@@ -20,7 +20,7 @@ use crate::member::space_quota::SpaceQuota;
 
 /// What callers need to know of the history.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct HistoryShare {
+pub(crate) struct KeyHistoryShare {
     /// The share of the history in the store, in percent, if that is worth a warning.
     pub(crate) percent: Option<u8>,
     /// The bytes that the cluster will not compact on its own, and the size of the changes then.
@@ -182,7 +182,7 @@ impl SpaceMaintenance {
         }
         let changes = reader.changes_size();
         if size < limit / 2 {
-            facts.room.history_share.lock().percent = None;
+            facts.room.key_history_share.lock().percent = None;
         } else if self.is_reclaim_due(reader, changes, size, limit) {
             self.reclaimed = LastReclaim { collected: reader.collected(), changes };
             work.reclaims = true;
@@ -230,8 +230,8 @@ impl SpaceMaintenance {
         let is_bounded = kept.is_some_and(|kept| kept < limit / 4);
         let percent = u8::try_from(percent).ok().filter(|_| is_large && !is_bounded);
         let lasting = kept.map(|kept| (current.saturating_add(kept), changes));
-        let share = HistoryShare { percent, lasting };
-        let before = std::mem::replace(&mut *facts.room.history_share.lock(), share);
+        let share = KeyHistoryShare { percent, lasting };
+        let before = std::mem::replace(&mut *facts.room.key_history_share.lock(), share);
         if let Some(percent) = percent.filter(|_| before.percent.is_none()) {
             let problem = Problem::HistoryGrows { percent };
             let member = facts.member;
@@ -288,7 +288,7 @@ impl Member {
     /// Returns the part of a state of `size` bytes that counts against the quota. History that the
     /// cluster compacts on its own does not, unless its removal is far behind, or memory is short.
     pub(crate) fn lasting_size(&self, size: u64) -> u64 {
-        let Some((lasting, then)) = self.room.history_share.lock().lasting else { return size };
+        let Some((lasting, then)) = self.room.key_history_share.lock().lasting else { return size };
         let Ok(reader) = self.reader() else { return size };
         if self.room.disk.is_none()
             || self.memory.limits_state

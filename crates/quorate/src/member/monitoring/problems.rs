@@ -264,7 +264,11 @@ impl Member {
         self.settle_repairs();
         problems.extend(self.repairs.problems());
         problems.extend(
-            self.room.history_share.lock().percent.map(|percent| Problem::HistoryGrows { percent }),
+            self.room
+                .key_history_share
+                .lock()
+                .percent
+                .map(|percent| Problem::HistoryGrows { percent }),
         );
         problems.extend(self.work_report().problems().into_iter().map(Problem::Work));
         problems

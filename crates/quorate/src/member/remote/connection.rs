@@ -14,7 +14,7 @@ use quorate_kv_api::Limits;
 use quorate_types::Instant;
 
 use super::greeting::{for_now, greet};
-use super::history::HistoryCheck;
+use super::history::LogHistoryCheck;
 use super::in_flight::InFlight;
 use super::intake::WriteIntake;
 use super::{ClientHost, ClientIdentity};
@@ -32,7 +32,7 @@ pub struct ClientConnection {
     intake: WriteIntake,
     /// The members that the client knows.
     members: Arc<Vec<MemberContact>>,
-    history: HistoryCheck,
+    history: LogHistoryCheck,
     has_received: bool,
     /// When bytes last arrived.
     heard: Instant,
@@ -73,7 +73,7 @@ impl ClientConnection {
             reader: MessageReader::default(),
             queue: FrameQueue::default(),
             members: Arc::default(),
-            history: HistoryCheck::default(),
+            history: LogHistoryCheck::default(),
             has_received: false,
             heard: now,
             heartbeat_due: None,
@@ -229,7 +229,7 @@ impl ClientConnection {
         {
             let (client, welcome) = result?;
             let in_flight = InFlight::new(self.host.clone(), client, *id, self.waker.clone());
-            self.history = HistoryCheck::after(&welcome);
+            self.history = LogHistoryCheck::after(&welcome);
             self.queue.set_version(welcome.version);
             self.queue.push(Lane::Quick, &MemberMessage::Welcome(Box::new(welcome)));
             self.phase = ConnectionPhase::Serving(in_flight);

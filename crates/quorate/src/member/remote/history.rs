@@ -8,7 +8,7 @@ use super::greeting::for_now;
 
 /// The part of one connection in that.
 #[derive(Default)]
-pub(super) struct HistoryCheck {
+pub(super) struct LogHistoryCheck {
     /// Whether a quorum has confirmed the member's history since the hello.
     is_confirmed: bool,
     takes_tips: bool,
@@ -17,7 +17,7 @@ pub(super) struct HistoryCheck {
     sent: Option<Era>,
 }
 
-impl HistoryCheck {
+impl LogHistoryCheck {
     pub(super) fn after(welcome: &Welcome) -> Self {
         Self {
             is_confirmed: welcome.confirmed_revision.is_some(),

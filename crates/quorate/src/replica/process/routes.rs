@@ -34,7 +34,7 @@ impl Routes {
     pub(super) fn follow(&mut self, choice: RouteChoice, node: Option<&Node>) {
         // A member that does not serve its own replica would not serve others well either.
         node.into_iter().for_each(|node| node.turn_clients_away(choice != RouteChoice::Local));
-        self.follow_history(
+        self.follow_log_history(
             node.filter(|_| [&choice, &self.choice].contains(&&RouteChoice::Local)),
         );
         if choice == self.choice {
@@ -74,7 +74,7 @@ impl Routes {
     }
 
     /// Ends the client if its route has another history than it has seen.
-    fn follow_history(&mut self, local: Option<&Node>) {
+    fn follow_log_history(&mut self, local: Option<&Node>) {
         if let Some(Err(error @ Error::Remote(RemoteError::HistoryLost))) = self.check_remote() {
             self.switch.end(error);
         }
@@ -83,7 +83,7 @@ impl Routes {
         self.seen = self.seen.into_iter().chain(of_remote).max_by_key(Era::end);
         let Some(lineage) = lineage.filter(|_| self.switch.is_used()) else { return };
         match self.seen.map(|seen| lineage.relation_of(&seen)) {
-            Some(Relation::Forked) => self.switch.lose_history(),
+            Some(Relation::Forked) => self.switch.lose_log_history(),
             Some(Relation::Ahead) => {}
             _ => self.seen = lineage.tip().or(self.seen),
         }
@@ -96,7 +96,7 @@ impl Routes {
 
     /// Lets new requests wait instead of going to the member.
     pub(super) fn leave_member(&mut self, node: Option<&Node>) {
-        self.follow_history(node.filter(|_| self.choice == RouteChoice::Local));
+        self.follow_log_history(node.filter(|_| self.choice == RouteChoice::Local));
         if self.choice == RouteChoice::Local {
             self.follow(RouteChoice::Nowhere, None);
         }

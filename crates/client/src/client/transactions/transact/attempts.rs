@@ -21,9 +21,9 @@ use crate::client::base::refusals;
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::transactions::transact::commit::{self, CommitVerdict};
 use crate::client::transactions::transact::draft::TxnDraft;
-use crate::client::transactions::transact::group::GroupView;
+use crate::client::transactions::transact::group::TxnGroupView;
 use crate::client::transactions::transact::lane::{
-    LaneSeat, TURN_MIN, TurnEnd, TurnRequest, TurnStart,
+    LaneSeat, TXN_TURN_MIN, TxnTurnEnd, TxnTurnRequest, TxnTurnStart,
 };
 
 /// All that changes in a transaction.
@@ -66,7 +66,7 @@ pub(super) struct AttemptState {
     /// A revision that was current after the call began.
     pub(super) confirmed: Option<i64>,
     /// What its group has fetched and written.
-    pub(super) view: Option<Arc<GroupView>>,
+    pub(super) view: Option<Arc<TxnGroupView>>,
     /// The single keys that it has read.
     pub(super) keys: Vec<Bytes>,
     /// Those of them that the draft writes.
@@ -175,9 +175,9 @@ impl AsyncTransaction {
         let Some(seat) = seat else { return Ok(()) };
         let TxnAttempts { is_alone, is_blocking, was_interrupted, took, .. } =
             self.state.lock().attempts;
-        let allowed = (TURN_MIN + took * 3).min(self.client.timeout / 2);
+        let allowed = (TXN_TURN_MIN + took * 3).min(self.client.timeout / 2);
         let needs_complete_view = is_blocking || was_interrupted;
-        let request = TurnRequest {
+        let request = TxnTurnRequest {
             is_alone,
             needs_complete_view,
             allowed,
@@ -185,11 +185,11 @@ impl AsyncTransaction {
             is_optional: wait_max.is_some(),
         };
         let (view, confirmed) = match seat.turn(request, expected).await? {
-            TurnStart::Continued(view) => (Some(view), None),
-            TurnStart::First { keys, confirmed } if keys.len() > 1 && !is_alone => {
+            TxnTurnStart::Continued(view) => (Some(view), None),
+            TxnTurnStart::First { keys, confirmed } if keys.len() > 1 && !is_alone => {
                 (Box::pin(self.prefetch(keys)).await, confirmed)
             }
-            TurnStart::First { confirmed, .. } => (None, confirmed),
+            TxnTurnStart::First { confirmed, .. } => (None, confirmed),
         };
         let mut state = self.state.lock();
         // A concurrent read has not waited for the view.
@@ -334,11 +334,11 @@ impl TxnState {
             let view = attempt.view.take().unwrap_or_default();
             let fits = view.has_room_for(&txn, client.backend.limits());
             if !fits && !view.is_empty() {
-                seat.wait_for_next_group();
+                seat.wait_for_next_txn_group();
                 return CommitVerdict::Repeat;
             }
             let is_last = attempts.is_alone || !fits;
-            match seat.commit(TurnEnd { view, draft, txn, is_last }).await {
+            match seat.commit(TxnTurnEnd { view, draft, txn, is_last }).await {
                 Some(verdict) => return verdict,
                 None if draft.has_sources() => return CommitVerdict::Repeat,
                 None => {}

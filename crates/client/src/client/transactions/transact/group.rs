@@ -13,7 +13,7 @@ use crate::client::transactions::transact::request::PreparedTxn;
 
 /// One revision of the store, with the writes of a group above it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct GroupView {
+pub(super) struct TxnGroupView {
     /// The revision of all reads, once one has pinned it.
     pub(super) revision: Option<i64>,
     /// The keys that were fetched or written.
@@ -25,7 +25,7 @@ pub(super) struct GroupView {
     size: usize,
 }
 
-impl GroupView {
+impl TxnGroupView {
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0
     }

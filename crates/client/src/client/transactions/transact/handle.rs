@@ -16,7 +16,7 @@ use crate::client::keys::request::{Range, TxnOp};
 use crate::client::keys::txn::{Txn, UnsentMark};
 use crate::client::transactions::transact::attempts::TxnState;
 use crate::client::transactions::transact::draft::{KeyRead, TxnDraft, within};
-use crate::client::transactions::transact::group::GroupView;
+use crate::client::transactions::transact::group::TxnGroupView;
 
 /// One attempt of [`Client::transact`]. All reads see one revision, and the earlier writes of the
 /// transaction. They may run concurrently. Return their errors from the closure, because it may
@@ -291,13 +291,13 @@ impl AsyncTransaction {
 
     /// Reads the keys of several transactions in one request, which pins the revision. After an
     /// error, each transaction reads its own.
-    pub(super) async fn prefetch(&self, mut keys: Vec<Bytes>) -> Option<Arc<GroupView>> {
+    pub(super) async fn prefetch(&self, mut keys: Vec<Bytes>) -> Option<Arc<TxnGroupView>> {
         keys.truncate(self.client.backend.limits().txn_ops_max as usize);
         let read = |txn: Txn, key: &Bytes| txn.then(Range::key(key.clone()));
         let found = keys.iter().fold(self.client.txn(), read).commit();
         let found = found.await.ok()?;
         let reads = (0..).map(|index| as_read(found.kv(index)));
-        let mut view = GroupView::default();
+        let mut view = TxnGroupView::default();
         view.keys = keys.into_iter().zip(reads).collect();
         view.revision = Some(found.header.revision);
         Some(Arc::new(view))

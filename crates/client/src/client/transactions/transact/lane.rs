@@ -21,19 +21,19 @@ use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::transactions::transact::commit::{CommitVerdict, leave_turn};
 use crate::client::transactions::transact::draft::TxnDraft;
-use crate::client::transactions::transact::group::GroupView;
+use crate::client::transactions::transact::group::TxnGroupView;
 use crate::client::transactions::transact::request::PreparedTxn;
 
 /// How long a closure may keep others waiting, unless it is known to be slower.
-pub(super) const TURN_MIN: Duration = Duration::from_millis(250);
+pub(super) const TXN_TURN_MIN: Duration = Duration::from_millis(250);
 
 /// Nothing reports that a caller is no longer polled, so a lane looks for that this often.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What a turn begins with.
-pub(super) enum TurnStart {
+pub(super) enum TxnTurnStart {
     /// The view of a group.
-    Continued(Arc<GroupView>),
+    Continued(Arc<TxnGroupView>),
     /// No group.
     First {
         /// The keys that the next transactions will probably read.
@@ -45,7 +45,7 @@ pub(super) enum TurnStart {
 
 /// What a transaction asks of its turn.
 #[derive(Clone, Copy)]
-pub(super) struct TurnRequest {
+pub(super) struct TxnTurnRequest {
     /// Whether it joins no group.
     pub(super) is_alone: bool,
     /// Whether it joins only a group that can serve every read.
@@ -59,9 +59,9 @@ pub(super) struct TurnRequest {
 }
 
 /// What a turn ends with.
-pub(super) struct TurnEnd<'a> {
+pub(super) struct TxnTurnEnd<'a> {
     /// The view on which the closure has run.
-    pub(super) view: Arc<GroupView>,
+    pub(super) view: Arc<TxnGroupView>,
     pub(super) draft: &'a TxnDraft,
     pub(super) txn: PreparedTxn,
     /// Whether no further transaction may join.
@@ -90,9 +90,9 @@ impl LaneSeat {
     /// Waits until the closure may run, which will probably read the `expected` keys.
     pub(super) async fn turn(
         &self,
-        request: TurnRequest,
+        request: TxnTurnRequest,
         expected: Vec<Bytes>,
-    ) -> Result<TurnStart, Error> {
+    ) -> Result<TxnTurnStart, Error> {
         self.lane.state.lock().expect_reads(self.ticket, expected);
         poll_fn(|context| {
             self.update(|state, now| state.poll_turn(self.ticket, context.waker(), request, now))
@@ -101,7 +101,7 @@ impl LaneSeat {
     }
 
     /// Joins the group, and waits for its commit; `None` if the turn was taken away.
-    pub(super) async fn commit(&self, end: TurnEnd<'_>) -> Option<CommitVerdict> {
+    pub(super) async fn commit(&self, end: TxnTurnEnd<'_>) -> Option<CommitVerdict> {
         self.update(|state, now| state.pass_on(self.ticket, &self.client, end, now))?;
         let verdict = poll_fn(|context| {
             let poll = || self.lane.state.lock().poll_verdict(self.ticket, context.waker());
@@ -115,7 +115,7 @@ impl LaneSeat {
     }
 
     /// Lets the earlier transactions commit without this one.
-    pub(super) fn wait_for_next_group(&self) {
+    pub(super) fn wait_for_next_txn_group(&self) {
         self.update(|state, _| state.step_back(self.ticket));
     }
 

@@ -241,7 +241,8 @@ impl OpenIndex {
             return Ok(None);
         };
         let entry = view.get(self.keys.entry(term, &value.name)).await?;
-        let is_taken = self.claim(view, (term, &value.name), entry.clone()).await?.is_none();
+        let is_taken =
+            self.guards_to_take_entry(view, (term, &value.name), entry.clone()).await?.is_none();
         let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
         Ok(entry.filter(|_| is_taken).map(|entry| DuplicateTerm {
             term: shown.clone(),

@@ -76,7 +76,7 @@ impl OpenIndex {
                 if is_own && !are_marked && !options.ends_with_compared {
                     continue;
                 }
-                let compares = self.claim(view, (term, name), entry).await?;
+                let compares = self.guards_to_take_entry(view, (term, name), entry).await?;
                 if let Some(compares) =
                     compares.filter(|_| !self.keys.is_unique || batch.taken.insert(term.clone()))
                 {
@@ -110,7 +110,7 @@ impl OpenIndex {
     }
 
     /// Returns the conditions under which a value may take an entry; `None` if another one has it.
-    pub(super) async fn claim(
+    pub(super) async fn guards_to_take_entry(
         &self,
         view: &PinnedView,
         (term, name): (&[u8], &[u8]),

@@ -50,7 +50,7 @@ impl Consumer {
             return Err(super::RecipeError::invalid("timeout", "it is zero"));
         }
         while !is_stopped(&delivery) {
-            match consumer.take_turn(&delivery, &mut is_created).await {
+            match consumer.take_consumer_turn(&delivery, &mut is_created).await {
                 Ok(()) | Err(End::Stopped) => break,
                 Err(End::Failed(error)) if !is_temporary(&error) => {
                     consumer.entry.set_ended(&error);
@@ -67,7 +67,11 @@ impl Consumer {
     }
 
     /// Waits for the turn, and delivers until the delivery is stopped.
-    async fn take_turn(&mut self, delivery: &Delivery, is_created: &mut bool) -> Result<(), End> {
+    async fn take_consumer_turn(
+        &mut self,
+        delivery: &Delivery,
+        is_created: &mut bool,
+    ) -> Result<(), End> {
         if !*is_created {
             delivery.create().await?;
             *is_created = true;

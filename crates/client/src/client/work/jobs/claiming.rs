@@ -256,7 +256,7 @@ impl JobQueue {
     }
 
     /// Waits until there seems to be a job for this worker.
-    async fn permit(&self, decoder: &dyn JobDecoder) -> Result<ClaimPermit, Error> {
+    async fn permit(&self, decoder: &dyn JobDecoder) -> Result<JobClaimPermit, Error> {
         let ticket = self.pool.line.join();
         if !ticket.is_first() {
             self.pool.supervision.get_or_init(|| {
@@ -279,11 +279,11 @@ impl JobQueue {
         .await
     }
 
-    async fn look_for_job(&self, decoder: &dyn JobDecoder) -> Result<ClaimPermit, Error> {
+    async fn look_for_job(&self, decoder: &dyn JobDecoder) -> Result<JobClaimPermit, Error> {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         let mut yielding: Option<(i64, Instant)> = None;
         loop {
-            if let Some(permit) = ClaimPermit::take(&self.pool) {
+            if let Some(permit) = JobClaimPermit::take(&self.pool) {
                 return Ok(permit);
             }
             let before = *self.pool.state.lock();
@@ -365,9 +365,9 @@ impl TakeBack<TxnResponse> for JobQueue {
 }
 
 /// Stands for a claim in flight.
-struct ClaimPermit(Arc<WorkerPool>);
+struct JobClaimPermit(Arc<WorkerPool>);
 
-impl ClaimPermit {
+impl JobClaimPermit {
     fn take(pool: &Arc<WorkerPool>) -> Option<Self> {
         let mut state = pool.state.lock();
         state.unclaimed = state.unclaimed.checked_sub(1)?;
@@ -390,7 +390,7 @@ impl ClaimPermit {
     }
 }
 
-impl Drop for ClaimPermit {
+impl Drop for JobClaimPermit {
     fn drop(&mut self) {
         self.0.state.lock().in_flight -= 1;
     }

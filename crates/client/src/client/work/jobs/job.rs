@@ -12,7 +12,7 @@ use crate::client::base::pending::Pending;
 use crate::client::keys::computed::whole_millis;
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::AsyncTransaction;
-use crate::client::work::runner::claim::AnyClaim;
+use crate::client::work::runner::claim::AnyWorkClaim;
 #[cfg(doc)]
 use crate::{error::KvError, recipes::RecipeError};
 
@@ -63,7 +63,7 @@ impl<T> Job<T> {
     ///
     /// None: the interruption is the result.
     pub fn interrupted(&self) -> Pending<()> {
-        AnyClaim(self.claim.clone()).interrupted()
+        AnyWorkClaim(self.claim.clone()).interrupted()
     }
 
     /// Returns whether a runner or `work` has [interrupted](Self::interrupted) this attempt. It

@@ -78,7 +78,7 @@ impl JobQueue {
             let mut state =
                 states.find_map(|(it, index)| Some((it, found.kv(index)?.value.clone())));
             if let (None, Some(group)) = (&state, &group) {
-                state = queue.state_in_group(group, &id, found.header.revision).await?;
+                state = queue.state_in_job_group(group, &id, found.header.revision).await?;
             }
             Ok(state.filter(|_| found.count(0) > 0).map(|(state, value)| {
                 let (attempts, reason) = decode_state(&value);
@@ -89,7 +89,7 @@ impl JobQueue {
         })
     }
 
-    async fn state_in_group(
+    async fn state_in_job_group(
         &self,
         group: &str,
         id: &str,

@@ -20,9 +20,9 @@ use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::Range;
-use crate::client::work::runner::attempt::{KeptClaim, RunContext};
-use crate::client::work::runner::claim::{AnyClaim, AttemptEnd, ClaimedWork, WorkClaim};
-use crate::client::work::runner::{NextClaim, Runner, WorkSource};
+use crate::client::work::runner::attempt::{KeptWorkClaim, RunContext};
+use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
+use crate::client::work::runner::{NextWorkClaim, Runner, WorkSource};
 
 impl<T: Send + Unpin + 'static> Jobs<T> {
     /// Returns a runner, which works on the jobs until its replica shuts down.
@@ -76,13 +76,13 @@ impl WorkSource for JobSource {
         ("jobs", self.queue.name())
     }
 
-    fn claim(&self, context: Arc<RunContext>) -> NextClaim {
+    fn claim(&self, context: Arc<RunContext>) -> NextWorkClaim {
         let source = self.clone();
         Pending::steps(self.queue.client.runtime(), async move {
             let Some(claimed) = source.claim_within(None, Some(&context)).await? else {
                 return Ok(None);
             };
-            let kept = KeptClaim::new(AnyClaim(claimed.claim), &context);
+            let kept = KeptWorkClaim::new(AnyWorkClaim(claimed.claim), &context);
             Ok(Some((claimed.job, kept)))
         })
     }

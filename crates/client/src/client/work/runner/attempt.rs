@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate_types::Instant;
 use tracing::{Instrument as _, warn};
 
-use super::claim::{AnyClaim, AttemptEnd};
+use super::claim::{AnyWorkClaim, AttemptEnd};
 use super::failure::{WorkFailure, failure_of};
 use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::{RETRY_INTERVAL, in_background, unless};
@@ -33,8 +33,8 @@ pub(in crate::client) struct RunContext {
 }
 
 /// A claim of a runner. Dropping it gives the work back.
-pub(in crate::client) struct KeptClaim {
-    work: AnyClaim,
+pub(in crate::client) struct KeptWorkClaim {
+    work: AnyWorkClaim,
     context: Arc<RunContext>,
     /// What has to be recorded; `None` once it is.
     end: Option<AttemptEnd>,
@@ -44,7 +44,7 @@ pub(in crate::client) struct KeptClaim {
 }
 
 /// Passes an item to a handler, and records the outcome.
-pub(super) fn attempt<I, E, F>(item: I, kept: KeptClaim, handler: F) -> impl Future<Output = ()>
+pub(super) fn attempt<I, E, F>(item: I, kept: KeptWorkClaim, handler: F) -> impl Future<Output = ()>
 where
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
     F: AsyncFnOnce(&I) -> Result<(), E>,
@@ -78,8 +78,8 @@ where
     attempt.instrument(span)
 }
 
-impl KeptClaim {
-    pub(in crate::client) fn new(work: AnyClaim, context: &Arc<RunContext>) -> Self {
+impl KeptWorkClaim {
+    pub(in crate::client) fn new(work: AnyWorkClaim, context: &Arc<RunContext>) -> Self {
         let client = &context.stop.client;
         let own = KeeperEnd(work.clone());
         let guard = WorkGuard::new(client);
@@ -132,7 +132,7 @@ impl KeptClaim {
     }
 }
 
-impl Drop for KeptClaim {
+impl Drop for KeptWorkClaim {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M483))]
     fn drop(&mut self) {
         let client = &self.context.stop.client;
@@ -161,7 +161,7 @@ impl RunContext {
 }
 
 /// Interrupts the handler when its claim is no longer kept, also because the member has stopped.
-struct KeeperEnd(AnyClaim);
+struct KeeperEnd(AnyWorkClaim);
 
 impl Drop for KeeperEnd {
     fn drop(&mut self) {
@@ -192,7 +192,7 @@ async fn keep(KeeperEnd(work): &KeeperEnd, context: &RunContext) {
 }
 
 /// Repeats the end of a claim until it was carried out or can no longer be.
-pub(in crate::client) async fn end_claim(work: &AnyClaim, end: &AttemptEnd) -> AttemptOutcome {
+pub(in crate::client) async fn end_claim(work: &AnyWorkClaim, end: &AttemptEnd) -> AttemptOutcome {
     if matches!(end, AttemptEnd::Lost) {
         return AttemptOutcome::Lost;
     }

@@ -63,7 +63,7 @@ pub(in crate::client) trait ClaimedWork: Send + Sync {
 
 /// A handle to the claim of any kind of work.
 #[derive(Clone)]
-pub(in crate::client) struct AnyClaim(pub(in crate::client) Arc<dyn ClaimedWork>);
+pub(in crate::client) struct AnyWorkClaim(pub(in crate::client) Arc<dyn ClaimedWork>);
 
 impl WorkClaim {
     pub(in crate::client) fn new(
@@ -139,7 +139,7 @@ impl WorkClaim {
     }
 }
 
-impl AnyClaim {
+impl AnyWorkClaim {
     pub(in crate::client) fn interrupted(self) -> Pending<()> {
         Pending::steps(self.0.claim().client.runtime(), async move {
             let claim = self.0.claim();

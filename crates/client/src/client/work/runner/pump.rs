@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 
-use super::attempt::{KeptClaim, RunContext};
+use super::attempt::{KeptWorkClaim, RunContext};
 use super::claim::AttemptEnd;
-use super::{AnyItem, NextClaim, WorkSource};
+use super::{AnyItem, NextWorkClaim, WorkSource};
 use crate::client::Client;
 use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::unless;
@@ -56,10 +56,10 @@ impl RunSettings {
 }
 
 /// Keeps one claim waiting while a handler could start, and more while there is work for them.
-pub(super) struct ClaimPump {
+pub(super) struct WorkClaimPump {
     settings: RunSettings,
     context: Arc<RunContext>,
-    claims: FuturesUnordered<NextClaim>,
+    claims: FuturesUnordered<NextWorkClaim>,
     /// The result, once the runner ends by itself.
     result: Option<Result<(), Error>>,
     stopped: Pending<()>,
@@ -67,7 +67,7 @@ pub(super) struct ClaimPump {
     _monitor: Arc<OnceLock<TaskHandle>>,
 }
 
-impl ClaimPump {
+impl WorkClaimPump {
     pub(super) fn start(settings: RunSettings) -> Self {
         let client = settings.client.clone();
         let (kind, name) = settings.source.name();
@@ -96,7 +96,7 @@ impl ClaimPump {
         &mut self,
         running: usize,
         context: &mut Context<'_>,
-    ) -> Poll<Option<(AnyItem, KeptClaim)>> {
+    ) -> Poll<Option<(AnyItem, KeptWorkClaim)>> {
         if self.settings.signal.take_if(|it| it.as_mut().poll(context).is_ready()).is_some() {
             self.end(Ok(()));
         }
@@ -145,7 +145,7 @@ impl ClaimPump {
 async fn next_claim(
     source: Arc<dyn WorkSource>,
     context: Arc<RunContext>,
-) -> Result<Option<(AnyItem, KeptClaim)>, Error> {
+) -> Result<Option<(AnyItem, KeptWorkClaim)>, Error> {
     let RunContext { stop, entry, .. } = &*context;
     loop {
         let claiming = source.claim(context.clone());

@@ -19,9 +19,9 @@ use crate::client::keys::request::{Range, version};
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
 use crate::client::locks::making::{CreationWait, TakeBack};
-use crate::client::work::runner::attempt::{KeptClaim, RunContext, end_claim};
+use crate::client::work::runner::attempt::{KeptWorkClaim, RunContext, end_claim};
 use crate::client::work::runner::claim::AttemptEnd;
-use crate::client::work::runner::{AnyItem, MONITOR_INTERVAL, NextClaim, WorkSource};
+use crate::client::work::runner::{AnyItem, MONITOR_INTERVAL, NextWorkClaim, WorkSource};
 use crate::client::work::stop::WorkGuard;
 
 impl Schedule {
@@ -140,14 +140,14 @@ impl WorkSource for Schedule {
         ("schedule", self.name.clone())
     }
 
-    fn claim(&self, context: Arc<RunContext>) -> NextClaim {
+    fn claim(&self, context: Arc<RunContext>) -> NextWorkClaim {
         let schedule = self.clone();
         Pending::steps(self.client.runtime(), async move {
             while let Some(due) = unless(context.stop.begun(), schedule.due(true)).await
                 && let Some(_guard) = context.stop.admit()
             {
                 if let Some(tick) = schedule.take(due?).await? {
-                    let kept = KeptClaim::new(tick.any_claim(), &context);
+                    let kept = KeptWorkClaim::new(tick.any_claim(), &context);
                     return Ok(Some((Box::new(tick) as AnyItem, kept)));
                 }
             }

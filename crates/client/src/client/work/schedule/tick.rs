@@ -17,7 +17,7 @@ use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{TxnOp, delete};
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::AsyncTransaction;
-use crate::client::work::runner::claim::{AnyClaim, AttemptEnd, ClaimedWork, WorkClaim};
+use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
 
 /// A tick that this caller has claimed. The claim is renewed until this is dropped.
 #[must_use = "a tick is claimed again unless it is completed"]
@@ -59,8 +59,8 @@ impl Tick {
         }
     }
 
-    pub(super) fn any_claim(&self) -> AnyClaim {
-        AnyClaim(self.claimed.clone())
+    pub(super) fn any_claim(&self) -> AnyWorkClaim {
+        AnyWorkClaim(self.claimed.clone())
     }
 
     /// Returns the time at which the tick was due. It is the same in all attempts.

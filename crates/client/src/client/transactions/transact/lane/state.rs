@@ -15,8 +15,10 @@ use quorate_types::errors::StopCause;
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::transactions::transact::commit::{CommitVerdict, send_in_turn};
-use crate::client::transactions::transact::group::GroupView;
-use crate::client::transactions::transact::lane::{TURN_MIN, TurnEnd, TurnRequest, TurnStart};
+use crate::client::transactions::transact::group::TxnGroupView;
+use crate::client::transactions::transact::lane::{
+    TXN_TURN_MIN, TxnTurnEnd, TxnTurnRequest, TxnTurnStart,
+};
 use crate::client::transactions::transact::request::PreparedTxn;
 
 /// Returns the verdicts, and the time of the last request.
@@ -38,9 +40,9 @@ pub(super) struct LaneState {
     /// Limits groups after a refusal, because all that have built on it run again.
     count_max: Option<usize>,
     queue: BTreeSet<u64>,
-    running: Option<RunningTurn>,
-    group: Option<OpenGroup>,
-    commit: Option<GroupCommit>,
+    running: Option<RunningTxnTurn>,
+    group: Option<OpenTxnGroup>,
+    commit: Option<TxnGroupCommit>,
     /// The name under which the lane may be waiting in the state machine.
     waiter: Option<u64>,
     /// How long the last commit took. All waits grow with it, because reads may be as slow.
@@ -64,17 +66,17 @@ struct SeatState {
     expected: Vec<Bytes>,
 }
 
-struct RunningTurn {
+struct RunningTxnTurn {
     ticket: u64,
     begun: Instant,
     until: Instant,
 }
 
 /// Transactions whose closures have run on one view.
-struct OpenGroup {
+struct OpenTxnGroup {
     /// The handle with the longest timeout.
     client: Client,
-    view: Arc<GroupView>,
+    view: Arc<TxnGroupView>,
     transactions: Vec<PreparedTxn>,
     tickets: Vec<u64>,
     begun: Instant,
@@ -83,7 +85,7 @@ struct OpenGroup {
     is_closed: bool,
 }
 
-struct GroupCommit {
+struct TxnGroupCommit {
     /// The last ticket of the lane when this commit was sent.
     ticket_last: u64,
     tickets: Vec<u64>,
@@ -122,13 +124,13 @@ impl LaneState {
         &mut self,
         ticket: u64,
         waker: &Waker,
-        request: TurnRequest,
+        request: TxnTurnRequest,
         now: Instant,
-    ) -> Poll<Result<TurnStart, Error>> {
+    ) -> Poll<Result<TxnTurnStart, Error>> {
         if self.is_stopped {
             return Poll::Ready(Err(STOPPED));
         }
-        let is_unfit = |group: &OpenGroup| {
+        let is_unfit = |group: &OpenTxnGroup| {
             request.is_alone || (request.needs_complete_view && !group.view.is_complete())
         };
         if self.group.as_ref().is_some_and(is_unfit) {
@@ -139,10 +141,10 @@ impl LaneState {
             seat.waker = None;
             running.until = now + request.allowed + self.round_trip * 2;
             return Poll::Ready(Ok(match &self.group {
-                Some(group) => TurnStart::Continued(group.view.clone()),
+                Some(group) => TxnTurnStart::Continued(group.view.clone()),
                 None => {
                     self.ticket_last_current = self.ticket_last;
-                    TurnStart::First {
+                    TxnTurnStart::First {
                         keys: self.expected_reads(ticket),
                         confirmed: self.confirmed(),
                     }
@@ -183,19 +185,19 @@ impl LaneState {
         &mut self,
         ticket: u64,
         client: &Client,
-        end: TurnEnd<'_>,
+        end: TxnTurnEnd<'_>,
         now: Instant,
     ) -> Option<()> {
         let begun = self.running.take_if(|running| running.ticket == ticket)?.begun;
-        let TurnEnd { view, draft, txn, is_last } = end;
+        let TxnTurnEnd { view, draft, txn, is_last } = end;
         // This drops the transaction's reference to the view, so the view is not copied.
-        let group = self.group.get_or_insert_with(|| OpenGroup {
+        let group = self.group.get_or_insert_with(|| OpenTxnGroup {
             client: client.clone(),
             view,
             transactions: Vec::new(),
             tickets: Vec::new(),
             begun,
-            closes: now.min(begun + FIRST_CLOSURE_MAX) + GROUP_AGE_MAX + self.round_trip * 2,
+            closes: now.min(begun + FIRST_CLOSURE_MAX) + TXN_GROUP_AGE_MAX + self.round_trip * 2,
             is_closed: false,
         });
         Arc::make_mut(&mut group.view).add(draft, &txn);
@@ -229,22 +231,23 @@ impl LaneState {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M452))]
     pub(super) fn settle(&mut self, now: Instant) -> Vec<Waker> {
         if self.running.is_none() && self.commit.is_none() {
-            let is_complete = |group: &mut OpenGroup| {
+            let is_complete = |group: &mut OpenTxnGroup| {
                 let has_next = self.queue.first().is_some_and(|it| *it <= self.ticket_last_current);
                 group.is_closed || !has_next || now >= group.closes
             };
             if let Some(group) = self.group.take_if(is_complete) {
                 self.begin_commit(group, now);
             } else if let Some(ticket) = self.queue.pop_first() {
-                self.running = Some(RunningTurn { ticket, begun: now, until: now + TURN_MIN });
+                self.running =
+                    Some(RunningTxnTurn { ticket, begun: now, until: now + TXN_TURN_MIN });
                 self.wake(ticket);
             }
         }
         std::mem::take(&mut self.to_wake)
     }
 
-    fn begin_commit(&mut self, group: OpenGroup, now: Instant) {
-        let OpenGroup { client, transactions, tickets, begun, .. } = group;
+    fn begin_commit(&mut self, group: OpenTxnGroup, now: Instant) {
+        let OpenTxnGroup { client, transactions, tickets, begun, .. } = group;
         let waiter = *self.waiter.get_or_insert_with(|| client.random().max(1));
         let took = (now.saturating_since(begun) + self.round_trip) * (1 + self.losses);
         let yielded = self.yielded.clone();
@@ -257,8 +260,13 @@ impl LaneState {
         });
         let waker = Waker::noop().clone();
         let ticket_last = self.ticket_last;
-        self.commit =
-            Some(GroupCommit { ticket_last, tickets, work: Some(work), waker, was_wanted: false });
+        self.commit = Some(TxnGroupCommit {
+            ticket_last,
+            tickets,
+            work: Some(work),
+            waker,
+            was_wanted: false,
+        });
         self.wake_committer();
     }
 
@@ -283,7 +291,7 @@ impl LaneState {
         took: Duration,
         now: Instant,
     ) {
-        let GroupCommit { ticket_last, tickets, .. } = self.commit.take().expect(BORROWED);
+        let TxnGroupCommit { ticket_last, tickets, .. } = self.commit.take().expect(BORROWED);
         self.learn(&verdicts);
         self.turn_start = match verdicts[0] {
             // A watch has reported it, so the member for local reads has it.
@@ -393,7 +401,7 @@ const BORROWED: &str = "only the thread that polls a commit ends it";
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// How long further closures join a group if commits take no time.
-const GROUP_AGE_MAX: Duration = Duration::from_millis(25);
+const TXN_GROUP_AGE_MAX: Duration = Duration::from_millis(25);
 
 /// A slower closure stays alone, because a second one could outlast the turn of the process.
 const FIRST_CLOSURE_MAX: Duration = Duration::from_secs(1);
