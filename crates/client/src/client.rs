@@ -1,7 +1,7 @@
 //! What an application holds: the client handle, its requests, and the recipes built on them.
 //!
-//! This part reaches a member only through [`base::backend`], so it runs unchanged in the simulator.
-//! Its modules are layers. Each uses only those above it:
+//! This part reaches a member only through [`base::backend`], so it runs unchanged in the
+//! simulator. Its modules are layers. Each uses only those above it:
 //!
 //! | layer | content |
 //! |---|---|

@@ -141,8 +141,8 @@ pub mod monitoring {
     pub use quorate_types::status::{Counters, HealthReport, MemberReport, Role, SnapshotProgress};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
+    pub use crate::client::base::known::Known;
     pub use crate::client::base::status::{Consensus, Progress, Status};
-    pub use crate::client::cluster::known::Known;
     #[cfg(feature = "metrics")]
     pub use crate::metrics::bridge::MetricsBridge;
     #[doc(hidden)]

@@ -56,7 +56,7 @@ impl MetricSet {
 
     /// Adds a metric that has no samples yet, and returns it. Not for applications.
     #[doc(hidden)]
-    pub fn add(&mut self, kind: MetricKind, name: &str, help: &str) -> &mut Metric {
+    pub fn add_metric(&mut self, kind: MetricKind, name: &str, help: &str) -> &mut Metric {
         self.0.push(Metric::new(kind, name, help));
         self.0.last_mut().expect("a metric was just added")
     }
@@ -64,13 +64,13 @@ impl MetricSet {
     /// Adds a gauge without labels. Not for applications.
     #[doc(hidden)]
     pub fn add_gauge(&mut self, name: &str, help: &str, value: impl Into<MetricValue>) {
-        self.add(MetricKind::Gauge, name, help).add_sample(&[], value);
+        self.add_metric(MetricKind::Gauge, name, help).add_sample(&[], value);
     }
 
     /// Adds a counter without labels. Not for applications.
     #[doc(hidden)]
     pub fn add_counter(&mut self, name: &str, help: &str, value: u64) {
-        self.add(MetricKind::Counter, name, help).add_sample(&[], value);
+        self.add_metric(MetricKind::Counter, name, help).add_sample(&[], value);
     }
 
     /// Adds a metric with one label. Not for applications.
@@ -83,7 +83,7 @@ impl MetricSet {
         label: &str,
         values: impl IntoIterator<Item = (impl Display, impl Into<MetricValue>)>,
     ) {
-        let metric = self.add(kind, name, help);
+        let metric = self.add_metric(kind, name, help);
         for (label_value, value) in values {
             metric.add_sample(&[(label, &label_value.to_string())], value);
         }
@@ -111,11 +111,11 @@ mod tests {
 
     fn example() -> MetricSet {
         let mut set = MetricSet::default();
-        let counter = set.add(MetricKind::Counter, "a_total", "some help");
+        let counter = set.add_metric(MetricKind::Counter, "a_total", "some help");
         counter.add_sample(&[("b", HOSTILE), ("c", "")], u64::MAX);
         set.add_gauge("d", "", -1_i64);
-        set.add(MetricKind::Histogram, "e", "times").add_histogram_part("_sum", &[], 0.25);
-        set.add(MetricKind::Gauge, "f", "no samples");
+        set.add_metric(MetricKind::Histogram, "e", "times").add_histogram_part("_sum", &[], 0.25);
+        set.add_metric(MetricKind::Gauge, "f", "no samples");
         set
     }
 

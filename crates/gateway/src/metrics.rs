@@ -116,12 +116,12 @@ impl GatewayMetrics {
     fn add_methods(&self, set: &mut MetricSet) {
         let mut methods: Vec<&Arc<MethodMetrics>> = self.methods.values().collect();
         methods.sort_by_key(|method| method.labels());
-        let started = set.add(MetricKind::Counter, STARTED, "calls that have started");
+        let started = set.add_metric(MetricKind::Counter, STARTED, "calls that have started");
         for method in &methods {
             started.add_sample(&method.labels(), method.started.load(Relaxed));
         }
         let handled =
-            set.add(MetricKind::Counter, HANDLED, "calls that have ended, by their status");
+            set.add_metric(MetricKind::Counter, HANDLED, "calls that have ended, by their status");
         for method in &methods {
             // A rate shows the first error only if its series was 0 before.
             let codes = if method.started.load(Relaxed) > 0 { &CODES[..] } else { &CODES[..1] };
@@ -131,11 +131,12 @@ impl GatewayMetrics {
                 handled.add_sample(&labels, count.load(Relaxed));
             }
         }
-        let durations = set.add(MetricKind::Histogram, DURATIONS, "duration of calls");
+        let durations = set.add_metric(MetricKind::Histogram, DURATIONS, "duration of calls");
         for method in methods.iter().filter(|method| method.started.load(Relaxed) > 0) {
             add_durations(durations, &method.labels(), &method.durations.read());
         }
-        let ranges = set.add(MetricKind::Histogram, RANGES, "duration of the calls of Range");
+        let ranges =
+            set.add_metric(MetricKind::Histogram, RANGES, "duration of the calls of Range");
         for [failed, succeeded] in methods.iter().filter_map(|method| method.by_success.as_ref()) {
             add_durations(ranges, &[("success", "false")], &failed.read());
             add_durations(ranges, &[("success", "true")], &succeeded.read());
@@ -144,7 +145,7 @@ impl GatewayMetrics {
 
     fn add_versions(&self, set: &mut MetricSet) {
         let help = "calls by the API version of their client";
-        let requests = set.add(MetricKind::Counter, REQUESTS, help);
+        let requests = set.add_metric(MetricKind::Counter, REQUESTS, help);
         let slots = self.versions.iter();
         let named = slots.filter_map(|(name, counts)| Some((name.get()?.as_str(), counts)));
         for (version, counts) in named.chain([("unknown", &self.unknown_version)]) {

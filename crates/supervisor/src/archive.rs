@@ -5,7 +5,7 @@
 //!
 //! | file | decides or holds |
 //! |---|---|
-//! | `ownership.rs` | whether an archive is that of a cluster, and whether it has gone on without it |
+//! | `ownership.rs` | whose archive it is, and whether it has gone on without a cluster |
 //! | `phases.rs` | the leader's next step: back up, freeze, claim, or let the replicas stop |
 //! | `start.rs` | what an empty replica does with an archive |
 //! | `state.rs` | what a replica has read of its archive, and the one task that it runs there |

@@ -10,7 +10,7 @@
 //! | `restoring.rs` | how it starts from the archive, and leaves a cluster that has ended |
 //! | `continuing.rs` | the operator's order to continue after a loss |
 //! | `forks.rs` | data with committed entries that the leader lacks |
-//! | `own_report.rs`, `asking.rs`, `hearing.rs` | what it says, whom it asks, what it concludes |
+//! | `own_report.rs`, `asking.rs`, `hearing.rs` | its report, its requests, its conclusions |
 //! | `leading.rs`, `seats.rs`, `verdicts.rs` | the leader's work, with the rules of `roles` |
 //! | `archiving.rs`, `generations.rs` | the work on the archive, with the rules of `archive` |
 //! | `serving.rs`, `waiting.rs` | its route and its readiness, and what it says while it waits |

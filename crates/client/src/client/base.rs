@@ -9,6 +9,7 @@ pub(crate) mod features;
 pub(crate) mod http_status;
 #[cfg(feature = "serde")]
 pub(crate) mod json;
+pub mod known;
 pub(crate) mod lazy_call;
 pub mod lazy_request;
 pub(crate) mod local;

@@ -3,8 +3,6 @@
 // The page of `Client` lists its methods in the order of these modules.
 pub mod auth;
 
-pub mod known;
-
 pub(crate) mod alarm;
 
 mod health;

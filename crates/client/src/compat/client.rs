@@ -17,9 +17,9 @@ use super::seam::{Promise, Request, Response, Seam};
 use crate::client::base::backend::{
     Backend, ResponsePromise, Runtime, TaskHandle, TaskKind, Unique, WatchPermit,
 };
+use crate::client::base::known::Known;
 use crate::client::base::pending::Pending;
 use crate::client::base::status::{Consensus, Status};
-use crate::client::cluster::known::Known;
 use crate::client::{Client, IN_KIND};
 
 impl Client {

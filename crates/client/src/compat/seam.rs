@@ -15,9 +15,9 @@ use quorate_types::{Instant, Task};
 
 use crate::client::base::backend::{TaskHandle, Unique, WatchPermit};
 use crate::client::base::error::Error;
+use crate::client::base::known::Known;
 use crate::client::base::pending::Pending;
 use crate::client::base::status::{Consensus, Status};
-use crate::client::cluster::known::Known;
 
 /// A request that was validated against the limits of its member.
 #[derive(Clone, Debug, PartialEq)]

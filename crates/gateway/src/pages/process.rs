@@ -30,7 +30,7 @@ pub(crate) fn add_metrics(set: &mut MetricSet) {
         ("start_time_seconds", Gauge, started),
     ] {
         if let Some(value) = value {
-            set.add(kind, &format!("process_{name}"), "").add_sample(&[], value);
+            set.add_metric(kind, &format!("process_{name}"), "").add_sample(&[], value);
         }
     }
 }

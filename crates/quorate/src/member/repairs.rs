@@ -184,7 +184,7 @@ pub(crate) fn add_metrics(metrics: &Metrics, set: &mut MetricSet) {
         *counts.entry((repair.path.to_string_lossy(), repair.remedy.name())).or_default() += 1;
     }
     let help = "files of the latest repairs, with the number of their repairs";
-    let repaired = set.add(MetricKind::Gauge, "quorate_repaired_file", help);
+    let repaired = set.add_metric(MetricKind::Gauge, "quorate_repaired_file", help);
     for ((file, remedy), count) in counts {
         repaired.add_sample(&[("file", &file), ("remedy", remedy)], count);
     }

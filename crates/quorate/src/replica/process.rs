@@ -368,9 +368,7 @@ impl Runner {
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
             if let Some(node) = &host.node {
-                let outlook = supervisor.outlook(&readiness, clock.now());
-                *node.member().inquiries.outlook.lock() = Some(outlook);
-                *node.member().inquiries.health.lock() = self.look_at_backups(&supervisor, node);
+                self.inform_member(node, &supervisor, &readiness);
             }
             shared.set_readiness(readiness);
             self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
@@ -381,6 +379,13 @@ impl Runner {
         }
         let closed = end_member(&mut host, is_killed, &shared);
         failure.or(shared.switch.failure()).map_or(closed, Err)
+    }
+
+    /// Gives the member what it shows of its replica to the console and in its metrics.
+    fn inform_member(&mut self, node: &Node, supervisor: &Supervisor, readiness: &Readiness) {
+        let inquiries = &node.member().inquiries;
+        *inquiries.outlook.lock() = Some(supervisor.outlook(readiness, self.shared.client.now()));
+        *inquiries.health.lock() = self.look_at_backups(supervisor, node);
     }
 
     /// Writes the backups that are due, and returns how they and the archive are.

@@ -10,7 +10,8 @@ pub(crate) const OTHER: u64 = 8;
 
 /// Returns the catalog that a text describes. `own N` and `other N` are the archive claim of
 /// generation N by one of the two clusters; `foreign N` is one for other data, and `renamed N` one
-/// of another service. With `forced N`, the other cluster has given up generation N - 1. `backup` and `final` add a backup to that generation.
+/// of another service. With `forced N`, the other cluster has given up generation N - 1. `backup`
+/// and `final` add a backup to that generation.
 pub(crate) fn catalog(text: &str) -> Catalog {
     let mut catalog = Catalog::default();
     let mut words = text.split_whitespace();

@@ -6,8 +6,8 @@
 //! 1. No orderly event loses the quorum.
 //! 2. The first crash or lost signal does not either, unless a voter has run out of time. Nor
 //!    does a further failure, once three voters run again.
-//! 3. From each state with a quorum, orderly events lead to the end of the deployment, and in an update
-//!    no voter has to run out of time for that.
+//! 3. From each state with a quorum, orderly events lead to the end of the deployment, and in an
+//!    update no voter has to run out of time for that.
 //! 4. No events lead in a circle.
 //!
 //! The search abstracts from consensus: a change takes effect at once, and the leader knows at once
@@ -135,7 +135,6 @@ impl StateGraph {
 fn check(deployment: Deployment) {
     let graph = StateGraph::explore(deployment);
     graph.check_progress();
-    println!("{} states: {deployment:?}", graph.nodes.len());
     let is_complete = |node: &StateNode| node.world.is_complete(&deployment);
     assert!(graph.nodes.iter().any(is_complete));
 }
@@ -157,7 +156,7 @@ fn update_of(replicas: usize) -> Deployment {
 /// Returns the crashes in a search that has millions of states with one. Like a sweep of seeds, it
 /// runs in full only with `QUORATE_SWEEPS=all`.
 fn crashes_in_large_search() -> u8 {
-    u8::from(std::env::var_os("QUORATE_SWEEPS").is_some_and(|sweeps| sweeps == "all"))
+    u8::from(std::env::var_os("QUORATE_SWEEPS").is_some_and(|value| value == "all"))
 }
 
 #[test]

@@ -82,7 +82,7 @@ impl Supervisor {
         }
     }
 
-    /// Returns the observations of this term. A leader that was suspended itself begins anew, so
+    /// Returns the observations of this term. A leader that was suspended itself begins again, so
     /// that it blames no other member.
     fn take_leadership(&mut self, view: &MemberView, now: Instant) -> Leadership {
         let term = view.consensus.term.get();
@@ -134,8 +134,8 @@ impl Supervisor {
         self.verdicts(view, leadership, &situation, now)
     }
 
-    /// Returns the wish of the leader. The rules for replicas without volumes hold as soon as one of
-    /// them reports, so they protect the update that turns `without_volumes` on, too.
+    /// Returns the wish of the leader. The rules for replicas without volumes hold as soon as one
+    /// of them reports, so they protect the update that turns `without_volumes` on, too.
     pub(super) fn leader_wish(&self, voters: Option<usize>, now: Instant) -> Wish {
         let mut wish = self.wish(voters);
         if self.of_cluster(FRESH, now).any(|report| report.is_without_volume) {
@@ -226,7 +226,8 @@ impl Supervisor {
             // The last voters stay for the final backup, and are then released together.
             self.has_archive() && !situation.remainder().has_holder
         } else {
-            // A change that seems stalled may yet take effect, and needs the former voters for that.
+            // A change that seems stalled may yet take effect, and needs the former voters for
+            // that.
             MemberId::from_u64(seat.id).is_some_and(|id| view.consensus.membership.has_voter(id))
         };
         !is_needed && !self.is_needed_for_work(seat, situation, now)
@@ -235,7 +236,8 @@ impl Supervisor {
     /// Returns whether a member has to stay for handlers of jobs, at its own replica or at another.
     fn is_needed_for_work(&self, seat: &Seat, situation: &Situation<'_>, now: Instant) -> bool {
         let is_of_quorum = seat.is_voter && (seat.is_leader || !situation.runs_without(seat));
-        // The signal of another replica may be late. But one that stays would claim jobs without end.
+        // The signal of another replica may be late. But one that stays would claim jobs without
+        // end.
         let awaits_signals = self
             .report_of(seat.id, now)
             .is_some_and(|report| !report.has_reached(Milestone::SignalsArrived));

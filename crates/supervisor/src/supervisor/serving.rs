@@ -21,7 +21,8 @@ pub(super) enum Stage {
 
 impl Supervisor {
     /// Returns whether its member can serve now. That decides the readiness and the route. The
-    /// leader neither gives the member a vote without that, nor relies on it when another one stops.
+    /// leader neither gives the member a vote without that, nor relies on it when another one
+    /// stops.
     pub(super) fn can_serve(&self) -> bool {
         self.state.running().is_some_and(|member| matches!(member.progress, CatchUp::Current(_)))
     }

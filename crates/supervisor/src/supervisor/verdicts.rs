@@ -74,8 +74,8 @@ impl Supervisor {
 
     /// Returns the nonces of the starting replicas without volumes that must not get ready yet.
     ///
-    /// The others are *cleared*. The leader learns only from its next report that one has got ready,
-    /// so a cleared replica counts as being on probation until that report is overdue.
+    /// The others are *cleared*. The leader learns only from its next report that one has got
+    /// ready, so a cleared replica counts as being on probation until that report is overdue.
     fn held_replicas(
         &self,
         view: &MemberView,
@@ -198,7 +198,8 @@ impl Supervisor {
 /// Returns whether the member of a replica was removed, and a quorum knows that.
 fn is_removed(report: &Report, view: &MemberView) -> bool {
     let id = report.member_or_nonce();
-    // The list of removed members is pruned. But one that was a member earlier must have been on it.
+    // The list of removed members is pruned. But one that was a member earlier must have been on
+    // it.
     let was_member =
         view.removed.contains(&id) || (report.changed != 0 && report.changed < view.changed);
     was_member && !view.has_member(id) && view.is_settled()

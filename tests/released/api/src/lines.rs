@@ -15,8 +15,9 @@ pub(crate) fn lines_of(crates: &Crates, scope: Scope) -> BTreeSet<String> {
     for (id, declaration) in &crates.declarations {
         let (kind, details) = crates.details(*id);
         // The head of an inherent implementation matters only for its bounds.
-        let is_plain_impl = kind == "impl" && details["trait"].is_null() && !declaration.contains('<');
-let says_nothing = kind == "module" || details["is_negative"] == true || is_plain_impl;
+        let is_plain_impl =
+            kind == "impl" && details["trait"].is_null() && !declaration.contains('<');
+        let says_nothing = kind == "module" || details["is_negative"] == true || is_plain_impl;
         if says_nothing
             || !exports.items.contains(id)
             || UNPROMISED.iter().any(|it| declaration.contains(it))

@@ -119,7 +119,7 @@ impl Client {
         let until = self.now() + self.timeout.min(REFUSED_AFTER);
         while !self.features().await?.has(feature) {
             if self.now() >= until {
-                let members = self.members().await?.members;
+                let members = self.known_members().await?.value.members;
                 let Some(absent) = members.into_iter().find(|member| member.version == 0) else {
                     return Ok(false);
                 };

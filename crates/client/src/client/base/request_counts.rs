@@ -38,7 +38,7 @@ impl RequestCounts {
 
     pub(crate) fn add_to(&self, set: &mut MetricSet) {
         let metric =
-            set.add(MetricKind::Counter, "quorate_client_requests_total", "ended requests");
+            set.add_metric(MetricKind::Counter, "quorate_client_requests_total", "ended requests");
         for (kind, counts) in KINDS.into_iter().zip(&self.0) {
             for (outcome, count) in OUTCOMES.into_iter().zip(counts) {
                 let labels = [("kind", kind), ("outcome", outcome)];

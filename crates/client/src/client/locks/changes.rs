@@ -34,7 +34,8 @@ impl ChangeFeed {
     ///
     /// # Errors
     ///
-    /// [`RecipeError::SessionLost`](crate::client::recipes::RecipeError::SessionLost), and the errors of the watch.
+    /// [`RecipeError::SessionLost`](crate::recipes::RecipeError::SessionLost), and the errors of
+    /// the watch.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Event>>, Error> {
         let response = poll_fn(|context| {
             if let Some((session, lost)) = &mut self.session

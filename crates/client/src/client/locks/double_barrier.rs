@@ -357,7 +357,7 @@ impl Participation {
     }
 
     /// Returns whether the participation may have ended with the session or its key; see
-    /// [`Guard::is_lost`](crate::client::recipes::Guard::is_lost).
+    /// [`Guard::is_lost`](crate::recipes::Guard::is_lost).
     ///
     /// ```
     /// # use quorate::recipes::{DoubleBarrier, Session};

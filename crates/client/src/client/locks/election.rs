@@ -224,7 +224,7 @@ impl Leadership {
     }
 
     /// Returns whether leadership may be lost with the session or its key; see
-    /// [`Guard::is_lost`](crate::client::recipes::Guard::is_lost).
+    /// [`Guard::is_lost`](crate::recipes::Guard::is_lost).
     ///
     /// ```
     /// # use quorate::recipes::{Election, Session};

@@ -65,10 +65,11 @@ impl Mutex {
     ///
     /// The lock is not held after an error, and no keys are left behind.
     ///
-    /// - [`RecipeError::SessionLost`](crate::client::recipes::RecipeError::SessionLost) if the session has ended, or
-    ///   if another caller has deleted the waiting key.
-    /// - [`RecipeError::AlreadyHeld`](crate::client::recipes::RecipeError::AlreadyHeld) if a thread blocks for a
-    ///   lock that it has acquired by blocking with the same session, and so would wait for itself.
+    /// - [`RecipeError::SessionLost`](crate::recipes::RecipeError::SessionLost) if the session has
+    ///   ended, or if another caller has deleted the waiting key.
+    /// - [`RecipeError::AlreadyHeld`](crate::recipes::RecipeError::AlreadyHeld) if a thread blocks
+    ///   for a lock that it has acquired by blocking with the same session, and so would wait for
+    ///   itself.
     /// - Otherwise the [errors of every request](crate::Client#errors).
     pub fn lock(&self) -> LazyRequest<Guard> {
         self.take(None).then(|guard| Ok(guard.expect("there is no time limit")))

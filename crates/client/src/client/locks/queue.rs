@@ -12,7 +12,7 @@ use crate::client::base::lazy_request::LazyRequest;
 /// the additions took effect.
 ///
 /// Taking an item removes it. If the consumer crashes before it has processed the item, the item is
-/// lost: this queue has no acknowledgements. [`Jobs`](crate::client::recipes::Jobs) has them.
+/// lost: this queue has no acknowledgements. [`Jobs`](crate::recipes::Jobs) has them.
 ///
 /// When an item is added, all waiting consumers read the queue, and one of them takes the item. The
 /// others send no writes, unless they try at the same moment.

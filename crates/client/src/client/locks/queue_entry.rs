@@ -137,8 +137,8 @@ impl QueueEntry {
     ///
     /// # Errors
     ///
-    /// [`RecipeError::SessionLost`](crate::client::recipes::RecipeError::SessionLost) if the entry was lost in the
-    /// meantime.
+    /// [`RecipeError::SessionLost`](crate::recipes::RecipeError::SessionLost) if the entry was lost
+    /// in the meantime.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M107))]
     pub(super) async fn served(
         self,

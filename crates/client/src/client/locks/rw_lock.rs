@@ -66,9 +66,9 @@ impl RwLock {
     ///
     /// # Errors
     ///
-    /// [`RecipeError::SessionLost`](crate::client::recipes::RecipeError::SessionLost) if the session has ended, and
-    /// the [errors of every request](crate::Client#errors). The lock is not held then, and no keys
-    /// are left behind.
+    /// [`RecipeError::SessionLost`](crate::recipes::RecipeError::SessionLost) if the session has
+    /// ended, and the [errors of every request](crate::Client#errors). The lock is not held then,
+    /// and no keys are left behind.
     pub fn read(&self) -> LazyRequest<Guard> {
         self.wait_for(LockMode::Read)
     }

@@ -62,8 +62,8 @@ impl Client {
     /// # Errors
     ///
     /// - The errors of `body`.
-    /// - [`RecipeError::RequirementFailed`](crate::client::recipes::RecipeError::RequirementFailed).
-    /// - [`RecipeError::TooManyConflicts`](crate::client::recipes::RecipeError::TooManyConflicts) after 100
+    /// - [`RecipeError::RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
+    /// - [`RecipeError::TooManyConflicts`](crate::recipes::RecipeError::TooManyConflicts) after 100
     ///   attempts.
     /// - [`Error::Overloaded`] if 32,768 callers queue already. The others wait as long as their
     ///   queue moves, also beyond the request timeout.

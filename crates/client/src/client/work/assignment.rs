@@ -69,8 +69,9 @@ impl Assignment {
         Self::new(client, name, 1)
     }
 
-    /// Sets the time to live of the replica's [`Session`](crate::client::recipes::Session). Default 10. The shards
-    /// of a dead replica move after that time, and so do those of one that is cut off as long.
+    /// Sets the time to live of the replica's [`Session`](crate::recipes::Session). Default 10. The
+    /// shards of a dead replica move after that time, and so do those of one that is cut off as
+    /// long.
     #[must_use]
     pub fn ttl_seconds(self, ttl_seconds: i64) -> Self {
         Self { ttl_seconds, ..self }

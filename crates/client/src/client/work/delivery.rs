@@ -119,8 +119,8 @@ impl Delivery {
         Self { held_revisions_max, ..self }
     }
 
-    /// Sets the time to live of the consumer's [session](crate::client::locks::session::Session), after which another one
-    /// takes over from a crashed consumer. Default 10.
+    /// Sets the time to live of the consumer's [session](crate::recipes::Session), after which
+    /// another one takes over from a crashed consumer. Default 10.
     #[must_use]
     pub fn session_seconds(self, session_seconds: i64) -> Self {
         Self { session_seconds, ..self }

@@ -23,8 +23,8 @@ use crate::client::base::lazy_call::LazyCall;
 use crate::client::base::pending::Pending;
 use crate::client::base::work_report::WorkEntry;
 
-/// Runs a handler for each [`Job`](crate::client::recipes::Job) of a queue, or for each [`Tick`](crate::client::recipes::Tick) of a
-/// schedule, and stops in order.
+/// Runs a handler for each [`Job`](crate::recipes::Job) of a queue, or for each
+/// [`Tick`](crate::recipes::Tick) of a schedule, and stops in order.
 ///
 /// It stops with the shutdown of its replica or member, or with the future of [`Self::until`]. It
 /// then claims no more, and lets its handlers finish within the grace period. It drops the others,

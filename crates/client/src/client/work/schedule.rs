@@ -162,7 +162,8 @@ impl Schedule {
     /// task. If one still runs a claim timeout after it has lost its claim, the next one starts
     /// beside it.
     ///
-    /// It returns only an error that does not end by itself, as [`Jobs::work`](crate::client::recipes::Jobs::work).
+    /// It returns only an error that does not end by itself, as
+    /// [`Jobs::work`](crate::recipes::Jobs::work).
     pub fn run<E, F>(&self, task: F) -> LazyCall<impl Future<Output = Error> + use<E, F>>
     where
         E: Into<Box<dyn std::error::Error + Send + Sync>>,

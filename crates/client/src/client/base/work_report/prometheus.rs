@@ -61,7 +61,7 @@ impl WorkReport {
         if self.0.values().all(|state| samples_of(state).is_empty()) {
             return;
         }
-        let metric = set.add(kind, name, help);
+        let metric = set.add_metric(kind, name, help);
         for ((recipe, recipe_name), state) in &self.0 {
             for (further_label, value) in samples_of(state) {
                 let mut labels = vec![("kind", *recipe), ("name", recipe_name.as_str())];

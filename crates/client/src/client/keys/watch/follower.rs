@@ -10,7 +10,7 @@ use quorate_kv_api::{KeyValue, KvError};
 use quorate_runtime::time_slice::YieldPoint;
 use quorate_types::{ByteSize, Instant};
 
-pub(in crate::client) use self::progress::{ProgressDemand, ProgressTracker};
+pub(crate) use self::progress::{ProgressDemand, ProgressTracker};
 use super::{Watch, Watcher};
 use crate::client::Client;
 use crate::client::base::error::Error;
@@ -28,7 +28,7 @@ pub(crate) struct KeyFollower {
     updates: VecDeque<KeyUpdate>,
     point: YieldPoint,
     /// With it, the follower also reports revisions at which only other keys have changed.
-    pub(in crate::client) progress: Option<ProgressTracker>,
+    pub(crate) progress: Option<ProgressTracker>,
 }
 
 /// An item of a [`KeyFollower`].
@@ -50,11 +50,11 @@ enum FollowerStage {
 }
 
 impl KeyFollower {
-    pub(in crate::client) fn of_key(client: &Client, key: Bytes) -> Self {
+    pub(crate) fn of_key(client: &Client, key: Bytes) -> Self {
         Self::new(client, Range::key(key.clone()), Watch::key(key))
     }
 
-    pub(in crate::client) fn of_prefix(client: &Client, prefix: Bytes) -> Self {
+    pub(crate) fn of_prefix(client: &Client, prefix: Bytes) -> Self {
         Self::new(client, Range::prefix(prefix.clone()), Watch::prefix(prefix))
     }
 
@@ -72,10 +72,7 @@ impl KeyFollower {
         follower
     }
 
-    pub(in crate::client) fn poll(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Result<KeyUpdate, Error>> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<KeyUpdate, Error>> {
         if !self.updates.is_empty() {
             ready!(self.point.poll(context));
         }

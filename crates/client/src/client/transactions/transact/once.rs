@@ -1,5 +1,7 @@
 //! Transactions with an idempotency key.
 
+#[cfg(doc)]
+use quorate_kv_api::KvError;
 use quorate_kv_api::extended::ReceiptKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,8 +15,6 @@ use crate::client::keys::txn::IdempotencyKey;
 use crate::client::transactions::transact::boxed::BoxedTransaction;
 use crate::client::transactions::transact::result_slot::ResultSlot;
 use crate::client::transactions::transact::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
-#[cfg(doc)]
-use crate::error::KvError;
 
 impl Client {
     /// Runs a transaction as [`Self::transact`] does, at most once for `key`. A repetition from any

@@ -20,7 +20,7 @@ use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::wait_line::WaitLine;
 use crate::client::base::work_report::WorkEntry;
-use crate::client::keys::request::{delete, put, version};
+use crate::client::keys::request::{self, delete, put, version};
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
 use crate::client::locks::session::Session;
@@ -95,7 +95,7 @@ impl Participant {
             if let Some(owner) = owner.filter(|it| it.value != self.replica) {
                 return Ok(ShardRoute::There(String::from_utf8_lossy(&owner.value).into()));
             }
-            let replicas = crate::Range::prefix(self.assignment.key(REPLICAS, "")).count_only();
+            let replicas = request::Range::prefix(self.assignment.key(REPLICAS, "")).count_only();
             if self.stop.has_begun() && client.range(replicas).await?.count == 0 {
                 break;
             }

@@ -14,7 +14,7 @@ use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::work::runner::claim::AnyWorkClaim;
 #[cfg(doc)]
-use crate::{error::KvError, recipes::RecipeError};
+use {crate::client::base::recipe_error::RecipeError, quorate_kv_api::KvError};
 
 /// A job that a worker has claimed. If it is dropped, the job returns after its visibility timeout.
 ///

@@ -21,9 +21,9 @@ use crate::client::base::work_report::{AttemptOutcome, RunningAttempt, WorkEntry
 use crate::client::work::stop::{RETURN_TIME, WorkGuard, WorkStop};
 
 /// What the attempts of a runner share.
-pub(in crate::client) struct RunContext {
-    pub(in crate::client) stop: WorkStop,
-    pub(in crate::client) entry: Arc<WorkEntry>,
+pub(crate) struct RunContext {
+    pub(crate) stop: WorkStop,
+    pub(crate) entry: Arc<WorkEntry>,
     pub(super) timeout: Option<Duration>,
     pub(super) drops_handlers: bool,
     /// The handlers that still run although they were interrupted.
@@ -33,7 +33,7 @@ pub(in crate::client) struct RunContext {
 }
 
 /// A claim of a runner. Dropping it gives the work back.
-pub(in crate::client) struct KeptWorkClaim {
+pub(crate) struct KeptWorkClaim {
     work: AnyWorkClaim,
     context: Arc<RunContext>,
     /// What has to be recorded; `None` once it is.
@@ -79,7 +79,7 @@ where
 }
 
 impl KeptWorkClaim {
-    pub(in crate::client) fn new(work: AnyWorkClaim, context: &Arc<RunContext>) -> Self {
+    pub(crate) fn new(work: AnyWorkClaim, context: &Arc<RunContext>) -> Self {
         let client = &context.stop.client;
         let own = KeeperEnd(work.clone());
         let guard = WorkGuard::new(client);
@@ -108,7 +108,7 @@ impl KeptWorkClaim {
         })
     }
 
-    pub(in crate::client) async fn record(&mut self, end: AttemptEnd) {
+    pub(crate) async fn record(&mut self, end: AttemptEnd) {
         let WorkEntry { kind, name, .. } = &*self.context.entry;
         match &end {
             AttemptEnd::Failed(WorkFailure { reason, refusal, .. }) => {
@@ -192,7 +192,7 @@ async fn keep(KeeperEnd(work): &KeeperEnd, context: &RunContext) {
 }
 
 /// Repeats the end of a claim until it was carried out or can no longer be.
-pub(in crate::client) async fn end_claim(work: &AnyWorkClaim, end: &AttemptEnd) -> AttemptOutcome {
+pub(crate) async fn end_claim(work: &AnyWorkClaim, end: &AttemptEnd) -> AttemptOutcome {
     if matches!(end, AttemptEnd::Lost) {
         return AttemptOutcome::Lost;
     }

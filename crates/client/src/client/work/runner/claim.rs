@@ -23,10 +23,10 @@ use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{Range, create_revision};
 use crate::client::keys::txn::UnsentMark;
 
-pub(in crate::client) struct WorkClaim {
-    pub(in crate::client) client: Client,
+pub(crate) struct WorkClaim {
+    pub(crate) client: Client,
     key: Bytes,
-    pub(in crate::client) token: i64,
+    pub(crate) token: i64,
     pub(super) timeout: Duration,
     /// Whether the handler has prepared a request that ends the claim.
     is_ending: AtomicBool,
@@ -40,7 +40,7 @@ pub(in crate::client) struct WorkClaim {
 
 /// Why an attempt is over.
 #[derive(Clone)]
-pub(in crate::client) enum AttemptEnd {
+pub(crate) enum AttemptEnd {
     Succeeded,
     Failed(WorkFailure),
     /// Its runner stops, which is no fault of the work.
@@ -49,7 +49,7 @@ pub(in crate::client) enum AttemptEnd {
 }
 
 /// What differs between jobs and ticks.
-pub(in crate::client) trait ClaimedWork: Send + Sync {
+pub(crate) trait ClaimedWork: Send + Sync {
     fn claim(&self) -> &WorkClaim;
 
     fn span(&self, name: &str) -> Span;
@@ -63,15 +63,10 @@ pub(in crate::client) trait ClaimedWork: Send + Sync {
 
 /// A handle to the claim of any kind of work.
 #[derive(Clone)]
-pub(in crate::client) struct AnyWorkClaim(pub(in crate::client) Arc<dyn ClaimedWork>);
+pub(crate) struct AnyWorkClaim(pub(crate) Arc<dyn ClaimedWork>);
 
 impl WorkClaim {
-    pub(in crate::client) fn new(
-        client: &Client,
-        key: Bytes,
-        token: i64,
-        timeout: Duration,
-    ) -> Self {
+    pub(crate) fn new(client: &Client, key: Bytes, token: i64, timeout: Duration) -> Self {
         let is_sent = Arc::default();
         observer::note(RecipeIncident::Claim(timeout, Arc::downgrade(&is_sent)));
         Self {
@@ -87,16 +82,16 @@ impl WorkClaim {
         }
     }
 
-    pub(in crate::client) fn held(&self) -> Compare {
+    pub(crate) fn held(&self) -> Compare {
         create_revision(self.key.clone()).equals(self.token)
     }
 
-    pub(in crate::client) fn prepare_ending(&self) -> UnsentMark {
+    pub(crate) fn prepare_ending(&self) -> UnsentMark {
         self.is_ending.store(true, Ordering::SeqCst);
         UnsentMark(self.is_sent.clone())
     }
 
-    pub(in crate::client) fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::SeqCst)
     }
 
@@ -105,7 +100,7 @@ impl WorkClaim {
     }
 
     /// Returns whether the handler must stop, for that handler.
-    pub(in crate::client) fn notice_interruption(&self) -> bool {
+    pub(crate) fn notice_interruption(&self) -> bool {
         self.interruption.get().inspect(|_| self.is_noticed.store(true, Ordering::SeqCst)).is_some()
     }
 
@@ -140,7 +135,7 @@ impl WorkClaim {
 }
 
 impl AnyWorkClaim {
-    pub(in crate::client) fn interrupted(self) -> Pending<()> {
+    pub(crate) fn interrupted(self) -> Pending<()> {
         Pending::steps(self.0.claim().client.runtime(), async move {
             let claim = self.0.claim();
             if unless(claim.interruption(), claim.lost()).await.is_some() {
@@ -154,7 +149,7 @@ impl AnyWorkClaim {
     /// Renews the claim four times within its timeout, and repeats a renewal that fails. It never
     /// completes.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M482))]
-    pub(in crate::client) async fn keep_renewing(&self) {
+    pub(crate) async fn keep_renewing(&self) {
         let WorkClaim { client, key, token, timeout, .. } = self.0.claim();
         let interval = (*timeout / 4).max(INTERVAL_MIN);
         let mut pause = interval;

@@ -13,17 +13,17 @@ use crate::client::base::refusals::{self, refusal_in};
 
 /// Why the application's work has failed.
 #[derive(Clone)]
-pub(in crate::client) struct WorkFailure {
-    pub(in crate::client) reason: String,
+pub(crate) struct WorkFailure {
+    pub(crate) reason: String,
     /// The refusal or outage that has caused it, so that the work itself may be sound.
-    pub(in crate::client) refusal: Option<Box<Error>>,
+    pub(crate) refusal: Option<Box<Error>>,
     /// Whether that is not a refusal which the error names.
-    pub(in crate::client) is_presumed: bool,
+    pub(crate) is_presumed: bool,
 }
 
 /// Awaits the application's work, and returns its error or panic. Otherwise work that always panics
 /// would end one worker after the other.
-pub(in crate::client) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
+pub(crate) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
     mut work: Pin<&mut impl Future<Output = Result<(), E>>>,
 ) -> impl Future<Output = Option<WorkFailure>> {
     let mut refusal = None;
@@ -51,11 +51,11 @@ pub(in crate::client) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
 }
 
 impl WorkFailure {
-    pub(in crate::client) fn new(reason: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), refusal: None, is_presumed: false }
     }
 
-    pub(in crate::client) fn timed_out(timeout: std::time::Duration) -> Self {
+    pub(crate) fn timed_out(timeout: std::time::Duration) -> Self {
         Self::new(format!("the handler has timed out after {timeout:?}"))
     }
 

@@ -20,5 +20,5 @@ pub fn add_durations(histogram: &mut Metric, labels: &[(&str, &str)], durations:
 
 /// Adds a histogram without labels.
 pub(super) fn add_histogram(set: &mut MetricSet, name: &str, help: &str, durations: &Durations) {
-    add_durations(set.add(MetricKind::Histogram, name, help), &[], durations);
+    add_durations(set.add_metric(MetricKind::Histogram, name, help), &[], durations);
 }

@@ -337,7 +337,7 @@ impl Metrics {
             "To",
             peers().map(|link| (link.peer, link.unreachable)),
         );
-        let histogram = set.add(
+        let histogram = set.add_metric(
             MetricKind::Histogram,
             "etcd_network_peer_round_trip_time_seconds",
             "round-trip times of the heartbeats of this member",

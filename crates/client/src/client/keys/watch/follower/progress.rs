@@ -20,13 +20,13 @@ use crate::client::keys::watch::{WatchResponse, Watcher};
 
 /// Lets a reader ask for the present revision of the watch.
 #[derive(Default)]
-pub(in crate::client) struct ProgressDemand {
+pub(crate) struct ProgressDemand {
     is_raised: AtomicBool,
     tracker: WaitLine,
 }
 
 /// Sends the requests of a watcher.
-pub(in crate::client) struct ProgressTracker {
+pub(crate) struct ProgressTracker {
     confirmations: Arc<Confirmations>,
     demand: Arc<ProgressDemand>,
     on_change: LineTicket,
@@ -40,17 +40,14 @@ pub(in crate::client) struct ProgressTracker {
 }
 
 impl ProgressDemand {
-    pub(in crate::client) fn raise(&self, client: &Client) {
+    pub(crate) fn raise(&self, client: &Client) {
         self.is_raised.store(true, Ordering::SeqCst);
         self.tracker.wake_all(&*client.runtime);
     }
 }
 
 impl ProgressTracker {
-    pub(in crate::client) fn new(
-        confirmations: Arc<Confirmations>,
-        demand: Arc<ProgressDemand>,
-    ) -> Self {
+    pub(crate) fn new(confirmations: Arc<Confirmations>, demand: Arc<ProgressDemand>) -> Self {
         let on_change = confirmations.changed.listen();
         let on_demand = demand.tracker.listen();
         Self {
