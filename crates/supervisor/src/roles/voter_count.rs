@@ -114,9 +114,10 @@ impl Situation<'_> {
         let reliable = self.seats.iter().filter(|seat| self.is_reliable(seat)).count();
         if reliable == 0 {
             // In a new cluster no replica is proven, and all get their votes at once. In an update,
-            // further votes wait for the proof of the voter that serves.
+            // further votes wait for the proof of the member that serves. That need not be a voter,
+            // or the vote that it gets would change this limit, and be taken away again.
             let serves = |seat: &Seat| seat.is_eligible() && seat.tenure.has_been_ready();
-            let awaits_first_proof = self.expects_stop() && self.voters().any(serves);
+            let awaits_first_proof = self.expects_stop() && self.seats.iter().any(serves);
             return if awaits_first_proof { self.voter_count() } else { usize::MAX };
         }
         let outvoted_at_most = 2 * reliable - 1;
@@ -256,6 +257,7 @@ mod tests {
             ("leader, voter late, voter ready, standby starting", 1),
             ("leader starting, standby starting, standby starting", 3),
             ("leader ready, standby starting, standby starting", 1),
+            ("leader starting, standby ready, standby ready", 1),
         ] {
             assert_eq!(voters_of(Case::without_volumes(replicas)), expected, "{replicas}");
         }
