@@ -108,7 +108,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     config.validate()?;
     #[cfg(feature = "tls-no-provider")]
     replicas.check_credentials(&config)?;
-    let archive = replicas.archive.as_ref().map(|it| it.open().map(ArchiveWorker::new));
+    let archive = replicas.archive.as_ref().map(|archive| archive.open().map(ArchiveWorker::new));
     let archive = archive.transpose().map_err(unusable)?;
     let backups =
         replicas.backups.as_ref().map(BackupSchedule::new).transpose().map_err(unusable)?;
@@ -130,8 +130,8 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let is_named = matches!(config.network, Network::Hub(_) | Network::Custom(_));
     let address = config.address.clone().or_else(|| is_named.then(|| config.name.clone()));
     let lister = Lister::new(replicas.clone(), address.is_none());
-    let former = note.addresses.last().filter(|it| replicas.source.could_list(&it.address));
-    let address = address.or(former.map(|it| it.address.clone()));
+    let former = note.addresses.last().filter(|own| replicas.source.could_list(&own.address));
+    let address = address.or(former.map(|own| own.address.clone()));
     let state = SharedState::new(&config, &replicas, address);
     let shared = Arc::new(Shared {
         client: switch.client(config.request_timeout),
@@ -154,7 +154,9 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     spawn("quorate-source", Box::new(move || lister.run(&listed)))
         .and_then(|_| spawn(THREAD, Box::new(move || runner.run_guarded(folder, note))))
         .inspect_err(|_| shared.finish(Ok(())))?;
-    machine.into_iter().for_each(|machine| machine.adopt(ReplicaControl(shared.clone())));
+    if let Some(machine) = machine {
+        machine.adopt(ReplicaControl(shared.clone()));
+    }
     Ok(shared)
 }
 
@@ -280,7 +282,9 @@ impl Shared {
         drop(state);
         self.changed.notify_all();
         awaiting_ready.into_iter().for_each(|promise| promise(Err(error.clone())));
-        awaiting_end.into_iter().for_each(|it| it(outcome.clone().map(|()| Response::Done)));
+        awaiting_end
+            .into_iter()
+            .for_each(|promise| promise(outcome.clone().map(|()| Response::Done)));
     }
 
     fn pause(&self) {
@@ -325,7 +329,7 @@ impl Runner {
             let stop = state.stop;
             let has_signal = state.deadline.is_some();
             let listing = state.listing.take();
-            let moved = state.location.clone().filter(|it| *it != location && stop.is_none());
+            let moved = state.location.clone().filter(|now| *now != location && stop.is_none());
             supervisor.set_source_failure(state.source_failure.clone());
             drop(state);
             if let Some(moved) = moved {
@@ -352,7 +356,7 @@ impl Runner {
             }
             let output = supervisor.step(clock.now(), &mut host);
             let awaits_work = clock.has_work() && supervisor.note().generation.is_open();
-            if let Some(outcome) = output.outcome.filter(|it| it.is_err() || !awaits_work) {
+            if let Some(outcome) = output.outcome.filter(|end| end.is_err() || !awaits_work) {
                 // A closing member would wait for a quorum that has gone.
                 let is_last = outcome.is_err() || !supervisor.note().generation.is_open();
                 let cause = outcome.err().map(|detail| StopCause::NotHandedOver { detail });
@@ -497,10 +501,11 @@ fn end_member(host: &mut ProcessHost, is_killed: bool, shared: &Shared) -> Resul
     host.stop_listening();
     match node {
         Some(node) if !is_killed => node.close_within(shared.time_to_close()),
-        node => {
-            node.into_iter().for_each(Node::kill);
+        Some(node) => {
+            node.kill();
             Ok(())
         }
+        None => Ok(()),
     }
 }
 

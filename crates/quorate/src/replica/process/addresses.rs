@@ -20,7 +20,7 @@ pub(super) struct AddressKeeper {
 
 impl AddressKeeper {
     pub(super) fn new(config: &Config, note: &ReplicaNote) -> Self {
-        for noted in note.addresses.iter().filter(|it| !it.records.is_empty()) {
+        for noted in note.addresses.iter().filter(|noted| !noted.records.is_empty()) {
             resolver::recall(&noted.address, records_of(noted));
         }
         Self {
@@ -41,19 +41,23 @@ impl AddressKeeper {
         let is_due = now >= self.next_look && !members.is_empty();
         if is_due {
             self.next_look = now + LOOK_INTERVAL;
-            members.iter().filter(|_| self.has_dns).for_each(|it| resolver::refresh(it));
+            if self.has_dns {
+                members.iter().for_each(|member| resolver::refresh(member));
+            }
         }
-        let is_outage = self.has_dns && members.iter().any(|it| resolver::failure(it).is_some());
+        let is_outage =
+            self.has_dns && members.iter().any(|member| resolver::failure(member).is_some());
         if is_outage {
             let heard = supervisor.heard_records(now).into_iter();
-            for noted in
-                heard.filter(|it| it.address != own.address && members.contains(&it.address))
+            for noted in heard
+                .filter(|noted| noted.address != own.address && members.contains(&noted.address))
             {
                 resolver::recall(&noted.address, records_of(noted));
             }
             if own.listens_anywhere {
                 let direct = address::without_name(&own.address, Ipv4Addr::UNSPECIFIED.into());
-                let records = address::each(&direct).flat_map(|it| address::parts(it).1.parse());
+                let records =
+                    address::each(&direct).flat_map(|each| address::parts(each).1.parse());
                 resolver::recall(&own.address, records.collect());
             }
         }
@@ -74,7 +78,7 @@ impl AddressKeeper {
 }
 
 fn records_of(noted: &NotedAddress) -> Vec<SocketAddr> {
-    noted.records.iter().flat_map(|it| it.parse()).collect()
+    noted.records.iter().flat_map(|record| record.parse()).collect()
 }
 
 /// Each look costs a lookup for each member.

@@ -57,7 +57,7 @@ impl ArchiveWorker {
             let outcome = contain(|| {
                 let result = running.carry_out(task, &config, source).map_err(ArchiveFault::from);
                 let catalog = running.archive.catalog().map_err(|error| error.to_string());
-                let newest = catalog.as_ref().ok().and_then(|it| it.backups.last());
+                let newest = catalog.as_ref().ok().and_then(|catalog| catalog.backups.last());
                 let key_fault = newest.and_then(|name| running.key_fault(name, &has_key));
                 ArchiveOutcome { result, catalog, key_fault }
             });
@@ -70,11 +70,13 @@ impl ArchiveWorker {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.running.as_ref().is_some_and(|it| it.outcome.lock().is_none())
+        self.running.as_ref().is_some_and(|task| task.outcome.lock().is_none())
     }
 
     pub(super) fn cancel(&self) {
-        self.running.iter().for_each(|it| it.is_cancelled.store(true, Ordering::Relaxed));
+        if let Some(task) = &self.running {
+            task.is_cancelled.store(true, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn take_outcome(&mut self) -> Option<ArchiveOutcome> {
@@ -127,7 +129,8 @@ impl RunningTask {
         }
         let error = self.archive.read(name).err();
         has_key.store(error.is_none(), Ordering::Relaxed);
-        error.filter(|it| matches!(it, ArchiveError::WrongKey { .. })).map(|it| it.to_string())
+        let wrong_key = error.filter(|error| matches!(error, ArchiveError::WrongKey { .. }));
+        wrong_key.map(|error| error.to_string())
     }
 
     fn back_up(&self, source: Source, generation: u64, is_final: bool) -> Result<(), TaskFault> {

@@ -85,8 +85,10 @@ impl ProcessHost {
         let placeholder = lone_identity(&self.config.name, &address, draw_number());
         let (transport, tcp) =
             open_transport(&self.config, &placeholder, &Default::default(), &[])?;
-        tcp.iter().for_each(|tcp| tcp.serve_only_contacts());
-        tcp.iter().for_each(|tcp| tcp.keep_contacts());
+        if let Some(tcp) = &tcp {
+            tcp.serve_only_contacts();
+            tcp.keep_contacts();
+        }
         let inbox = Arc::new(ReportInbox(self.shared.mailbox.clone()));
         transport.start(inbox).map_err(OpenError::Transport)?;
         self.shared.state.lock().tcp = tcp;
@@ -173,7 +175,9 @@ impl ReplicaHost for ProcessHost {
         node.member().inquiries.work.lock().push(self.shared.client.work_board().clone());
         let mut state = self.shared.state.lock();
         state.tcp.clone_from(&node.member().tcp);
-        state.tcp.iter().for_each(|tcp| tcp.keep_contacts());
+        if let Some(tcp) = &state.tcp {
+            tcp.keep_contacts();
+        }
         node.member().audit.of_replica.get_or_init(|| self.shared.audit.clone());
         if let Some(pages) = self.shared.gateway.peer_pages.get() {
             node.operator().serve_peer_pages(*pages);
@@ -190,9 +194,10 @@ impl ReplicaHost for ProcessHost {
             return Err(fault_of_stop(cause));
         }
         let reader = member.reader().map_err(|error| DataFault::Other(error.to_string()))?;
-        let set = reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut it| it.kvs.pop());
+        let set =
+            reader.range(&RangeRequest::key(VOTERS_KEY)).ok().and_then(|mut found| found.kvs.pop());
         let voters =
-            set.as_ref().and_then(|it| str::from_utf8(&it.value).ok()?.trim().parse().ok());
+            set.as_ref().and_then(|kv| str::from_utf8(&kv.value).ok()?.trim().parse().ok());
         let voters = voters.filter(|voters| (1..=MEMBERS_MAX).contains(voters));
         let now = member.driver.now();
         let members = reader.members();
@@ -242,7 +247,9 @@ impl ReplicaHost for ProcessHost {
     fn close(&mut self) {
         let is_in_use =
             self.shared.state.lock().readiness.is_ready() && !self.routes.has_left_member();
-        MACHINE.get().into_iter().for_each(|machine| machine.note_close(is_in_use));
+        if let Some(machine) = MACHINE.get() {
+            machine.note_close(is_in_use);
+        }
         // The supervisor has seen the cause if the member has stopped.
         let _stopped = self
             .take_node(Duration::ZERO)
@@ -254,7 +261,9 @@ impl ReplicaHost for ProcessHost {
             Some(folder) => folder.put_aside(is_kept)?,
             None => {
                 let data = MemoryData::new();
-                MACHINE.get().into_iter().for_each(|machine| machine.put_aside(is_kept, &data));
+                if let Some(machine) = MACHINE.get() {
+                    machine.put_aside(is_kept, &data);
+                }
                 self.config.data = Data::Memory(data);
             }
         }
@@ -262,8 +271,11 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn store_note(&mut self, note: &ReplicaNote) -> Result<(), String> {
-        MACHINE.get().into_iter().for_each(|machine| machine.store_note(note));
-        self.folder.iter().try_for_each(|it| it.store_note(note)).map_err(|it| it.to_string())
+        if let Some(machine) = MACHINE.get() {
+            machine.store_note(note);
+        }
+        let Some(folder) = &self.folder else { return Ok(()) };
+        folder.store_note(note).map_err(|error| error.to_string())
     }
 
     fn take_order(&mut self) -> bool {
@@ -282,7 +294,9 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn cancel_archive_task(&mut self) {
-        self.archive.iter().for_each(ArchiveWorker::cancel);
+        if let Some(archive) = &self.archive {
+            archive.cancel();
+        }
     }
 
     fn take_archive_outcome(&mut self) -> Option<ArchiveOutcome> {
@@ -302,7 +316,9 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn propose(&mut self, command: Command) {
-        MACHINE.get().into_iter().for_each(|machine| machine.note_proposal(&command));
+        if let Some(machine) = MACHINE.get() {
+            machine.note_proposal(&command);
+        }
         // A lost change is proposed again.
         let _abandoned = self.node().member().propose(&command, self.config.request_timeout);
     }

@@ -36,7 +36,9 @@ impl Lister {
     }
 
     pub(super) fn run(mut self, shared: &Weak<Shared>) {
-        while let Some(shared) = shared.upgrade().filter(|it| it.state.lock().outcome.is_none()) {
+        while let Some(shared) =
+            shared.upgrade().filter(|shared| shared.state.lock().outcome.is_none())
+        {
             let result = contain(|| self.list(&shared));
             let result = result.unwrap_or_else(|| Err("the source has panicked".to_owned()));
             let mut state = shared.state.lock();
@@ -67,12 +69,14 @@ impl Lister {
         let address = match own {
             None => Some(source.own_address(listing.as_ref())?),
             Some(own)
-                if self.finds_address && has_changed && listed().all(|it| *it != own.address) =>
+                if self.finds_address
+                    && has_changed
+                    && listed().all(|each| *each != own.address) =>
             {
                 source
                     .own_address(listing.as_ref())
                     .ok()
-                    .filter(|found| listed().any(|it| it == found))
+                    .filter(|found| listed().any(|each| each == found))
             }
             Some(Location { address, ip: Some(ip), .. }) if !interface_ips().contains(&ip) => {
                 own_ip(&address).map(|_| address)

@@ -89,8 +89,8 @@ impl ReportSender {
                 None => self.contacts.send(to, request, self.timeout),
             };
             // An outdated record leads to another process, so the name is looked up again.
-            let is_misled =
-                is_name && !response.as_ref().is_ok_and(|it| self.mailbox.lock().is_from(to, it));
+            let is_misled = is_name
+                && !response.as_ref().is_ok_and(|bytes| self.mailbox.lock().is_from(to, bytes));
             if is_misled || renewed.elapsed() > CONNECTION_AGE_MAX {
                 kept = KeptContact::default();
                 renewed = Instant::now();
@@ -98,8 +98,8 @@ impl ReportSender {
             let mut guard = self.idle.lock();
             let idle =
                 guard.as_mut().filter(|idle| idle.len() < IDLE_COUNT_MAX && !idle.contains_key(to));
-            let stays = idle.map(|it| {
-                it.insert(to.to_owned(), IdleReporter { parker: parker.clone(), next: None })
+            let stays = idle.map(|idle| {
+                idle.insert(to.to_owned(), IdleReporter { parker: parker.clone(), next: None })
             });
             drop(guard);
             let result = response.map_err(|error| self.explain(to, &error));
