@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate::error::KvError;
+use quorate_kv_api::extended::{ExtendedRequest, PutOptions};
 use quorate_kv_api::protocol::Command;
 
 use service::Release;
@@ -442,12 +443,15 @@ fn restore_with_fourth(cluster: &Cluster) -> Outcome {
 fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
     let client = cluster.present(0, |node| Ok(node.client()))?;
     let mut later = Command::of_each_row();
+    // Version 8 has no row of its own, but a new option of a put.
+    let put = quorate::put("unless equal", "");
+    later.push(Command::from(ExtendedRequest {
+        txn: quorate_kv_api::TxnRequest { success: vec![put.into()], ..Default::default() },
+        options: vec![PutOptions { unless_equal: true, ..PutOptions::default() }],
+        ..ExtendedRequest::default()
+    }));
     later.retain(|command| command.since() > version);
-    // Version 8 changes the rules of existing commands, so it needs no row.
-    assert!(
-        version == 7 || !later.is_empty(),
-        "no command is newer than cluster version {version}"
-    );
+    assert!(!later.is_empty(), "no command is newer than cluster version {version}");
     for command in later {
         let result = client.backend().submit(command.clone(), Duration::from_secs(60)).wait();
         let waits = matches!(result, Err(quorate::Error::Refused(KvError::NotKnownToAll)));
