@@ -56,6 +56,13 @@ seed! { in shrinks_for_stop: mutant!(M472, self.eligible_count() > 0, false) }
 // roles/zones.rs
 seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
+// supervisor/archiving.rs
+seed! { in is_in_archive:
+    mutant!(M493, later.given_up < report.generation.number.max(1),
+        later.given_up < report.generation.number.max(1)
+            || self.has_final_backup_of(standing_of(report)))
+}
+
 // supervisor/bootstrap.rs
 seed! { in possible_pact: mutant!(M410, missing.extend(self.objection_to_pact(&pact, now)), ()) }
 

@@ -189,13 +189,16 @@ impl Supervisor {
             || self.successor_generation(report, now).is_some()
     }
 
-    /// Returns whether all writes of the cluster of `report` are known to be elsewhere: in a final
-    /// backup, or in a cluster that has continued without giving them up.
+    /// Returns whether all writes of the cluster of `report` are known to be elsewhere: in a
+    /// cluster that has continued without giving them up, or else in a final backup.
+    ///
+    /// The final backup of a later generation says nothing about writes that were given up before.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M493))]
     pub(super) fn is_in_archive(&self, report: &Report, now: Instant) -> bool {
-        let number = report.generation.number.max(1);
-        let is_continued_whole =
-            self.successor_generation(report, now).is_some_and(|later| later.given_up < number);
-        is_continued_whole || self.has_final_backup_of(standing_of(report))
+        match self.successor_generation(report, now) {
+            Some(later) => later.given_up < report.generation.number.max(1),
+            None => self.has_final_backup_of(standing_of(report)),
+        }
     }
 
     fn has_final_backup_of(&self, standing: Standing) -> bool {

@@ -283,6 +283,9 @@ mod tests {
             (Open, "own 3 backup", 60, ""),
             (Open, "other 4", 1, "put aside"),
             (Open, "forced 4", 1, "keep aside"),
+            // That backup lacks the writes that were given up.
+            (Open, "forced 4 final", 1, "keep aside, restore"),
+            (Open, "other 4 final", 1, "put aside, restore"),
             (Open, "foreign 4", 60, ""),
             (Frozen, "fails", 60, ""),
         ] {

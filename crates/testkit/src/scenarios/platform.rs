@@ -39,7 +39,7 @@ pub fn episode(name: &str) -> Option<usize> {
 pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
         M161, M163, M411, M412, M413, M414, M415, M416, M417, M418, M419, M420, M421, M422, M470,
-        M471, M472, M473, M474, M475, M476, M477,
+        M471, M472, M473, M474, M475, M476, M477, M493,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
@@ -52,7 +52,7 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
         M422 => "meet another service",
         M419 => "slow all down",
         M470 | M471 | M472 | M474 | M476 | M477 => "deploy without volumes",
-        M473 | M475 => "recover without volumes",
+        M473 | M475 | M493 => "recover without volumes",
         _ => return None,
     })
 }

@@ -587,4 +587,6 @@ mutants! {
     M491,
     /// A value that is deleted keeps its mark in an index.
     M492,
+    /// A replica takes data that were given up as saved, because a later final backup exists.
+    M493,
 }

@@ -312,6 +312,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M490, M, "", "mvcc/src/keys/index_states.rs", Platform),
     recipe(Mutant::M491, M, "", "mvcc/src/apply/job_groups/admission.rs", Together),
     recipe(Mutant::M492, M, "", "mvcc/src/keys/indexes/tracker.rs", Together),
+    recipe(Mutant::M493, M, "", "supervisor/src/supervisor/archiving.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

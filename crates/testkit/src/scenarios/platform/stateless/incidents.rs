@@ -126,6 +126,11 @@ pub(super) async fn return_given_up() {
     if chance(50) {
         recreate().await;
     }
+    // The folders then find the final backup of a later generation, and no running cluster.
+    if chance(50) {
+        disturb();
+        stop_all().await;
+    }
     MAY_RESTORE.set(true);
     DECISIONS.set(Some(Vec::new()));
     for (pod, folder) in create(folders.len()).into_iter().zip(folders) {
