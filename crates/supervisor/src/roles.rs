@@ -37,6 +37,9 @@ use self::seat::{Candidate, Seat};
 use crate::deadlines::StopDeadlines;
 
 /// The roles that a cluster should have.
+///
+/// The settings give one. Without volumes, `Situation::feasible_wish` derives a second one with
+/// fewer voters and more stand-bys, and all other rules see only that.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wish {
     /// The number of voters.

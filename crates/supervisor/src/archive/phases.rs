@@ -150,6 +150,8 @@ impl PhaseFacts<'_> {
         if self.is_archive_complete && self.catalog.generation() == own.number {
             return self.step_after_final_backup();
         }
+        // The votes move to the replica that has the data, at the latest when a voter is late. Then
+        // the cluster can go on.
         if self.remainder.has_holder {
             return None;
         }

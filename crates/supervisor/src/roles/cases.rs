@@ -15,7 +15,7 @@
 //! | `zone=NAME` | is in this zone |
 //! | `fetching`, `slow` | lacks data; for too long |
 //! | `stopping`, `late` | has its signal; has used three quarters of its time |
-//! | `absent`, `silent`, `gone` | is not heard: since just now; for 1 s; for a minute |
+//! | `absent`, `silent`, `long-absent` | is absent: since just now; for 1 s; for a minute |
 //! | `wiped` | is absent, and its replica has come back without data |
 //! | `full`, `long-full` | has a full disk: since just now; for a minute |
 //! | `unconfirmed` | has not reported to the new leader yet |
@@ -123,6 +123,7 @@ fn seat_of(id: u64, words: &str) -> Seat {
     let mut seat = Seat {
         id,
         name: id.to_string(),
+        has_reported: true,
         zone: Some("0".to_owned()),
         is_caught_up: true,
         ..Seat::default()
@@ -167,7 +168,7 @@ fn apply_word(seat: &mut Seat, word: &str) {
         "late" => seat.stop = Some(StopProgress(Milestone::Late as u32)),
         "absent" => seat.absent = Some(seconds(0)),
         "silent" => seat.absent = Some(seconds(1)),
-        "gone" => seat.absent = Some(seconds(60)),
+        "long-absent" => seat.absent = Some(seconds(60)),
         "wiped" => {
             seat.absent = Some(seconds(0));
             seat.is_superseded = true;
@@ -176,6 +177,7 @@ fn apply_word(seat: &mut Seat, word: &str) {
         "long-full" => seat.impaired = Some(seconds(60)),
         "unconfirmed" => {
             seat.is_unconfirmed = true;
+            seat.has_reported = false;
             seat.zone = None;
         }
         "detached" => seat.is_detached = true,

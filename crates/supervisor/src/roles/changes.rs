@@ -107,7 +107,8 @@ impl Situation<'_> {
     /// Gives the best learner the vote of a voter that is gone, impaired or stopping.
     ///
     /// An absent voter is awaited until it counts as gone, because a restart should move no data.
-    /// But while another voter waits to stop, the quorum is at stake, and it is replaced at once.
+    /// But while another voter waits to stop, the quorum is at stake, and no absent one is awaited.
+    /// Voters that are gone come first, then those that are stopping or impaired, then absent ones.
     fn replace_voter(&self) -> Option<Decision> {
         let learner = self.best_learner()?;
         let is_stop_waiting = self.voters().any(Seat::waits_to_stop);
@@ -231,7 +232,7 @@ mod tests {
         let second = Some(Swap { learner: 4, voter: 2 });
         for (voters, replicas, expected) in [
             (3, "leader, voter absent, voter, standby, candidate", None),
-            (3, "leader, voter gone, voter, standby", second),
+            (3, "leader, voter long-absent, voter, standby", second),
             (3, "leader, voter stopping, voter, standby", second),
             (3, "leader, voter full, voter, standby", second),
             (3, "leader, voter stopping, voter, standby full", None),

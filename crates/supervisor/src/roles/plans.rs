@@ -92,7 +92,7 @@ mod tests {
                 "replica 3 loses its vote to 4 in 30 s unless it returns",
             ),
             (
-                "leader, voter, voter gone, candidate",
+                "leader, voter, voter long-absent, candidate",
                 "replica 3 loses its vote to another replica now",
             ),
             (

@@ -8,6 +8,9 @@
 //! | staying | has no stop signal |
 //! | healthy | has a disk that works |
 //! | eligible | has the data, and has reported to this leader. So it could vote or lead now |
+//!
+//! A member that is not alive is *absent*. It is *gone* once the leader no longer counts on it,
+//! which `Situation::is_gone` decides.
 
 use std::time::Duration;
 
@@ -19,7 +22,9 @@ use crate::deadlines::{Milestone, StopProgress};
 pub struct Seat {
     pub(crate) id: u64,
     pub(crate) name: String,
-    /// `None` unless its replica has lately reported to this leader.
+    /// Whether its replica has lately reported to this leader.
+    pub(crate) has_reported: bool,
+    /// `None` without such a report.
     pub(crate) zone: Option<String>,
     pub(crate) is_voter: bool,
     pub(crate) is_leader: bool,
@@ -69,6 +74,7 @@ impl Seat {
     ) -> Self {
         Self {
             id: member.id,
+            has_reported: true,
             zone: Some(String::new()),
             is_voter: !member.is_learner,
             replaces: member.replaces,
@@ -91,7 +97,7 @@ impl Seat {
     }
 
     pub(crate) fn is_eligible(&self) -> bool {
-        self.is_healthy() && self.is_caught_up && self.zone.is_some()
+        self.is_healthy() && self.is_caught_up && self.has_reported
     }
 
     /// Returns whether its replica has got the stop signal. It may have ended since.

@@ -134,8 +134,8 @@ mod tests {
         // The last replica asks.
         for (replicas, expected) in [
             ("leader, voter, voter starting", false),
-            ("leader, voter gone, standby, voter starting", true),
-            ("leader, voter gone, voter starting", false),
+            ("leader, voter long-absent, standby, voter starting", true),
+            ("leader, voter long-absent, voter starting", false),
             ("leader starting, standby starting fetching, candidate starting", true),
             ("leader starting, standby starting slow, candidate starting", false),
             ("leader, standby starting slow, candidate starting", true),
@@ -182,7 +182,7 @@ mod tests {
             (3, "leader, voter, voter unheard, standby starting", None, true),
             (
                 3,
-                "leader, voter gone, voter ready, standby restarted, standby starting",
+                "leader, voter long-absent, voter ready, standby restarted, standby starting",
                 swap(2),
                 true,
             ),

@@ -36,7 +36,7 @@ impl Situation<'_> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M411))]
     fn may_stop_with_vote(&self, voter: &Seat) -> bool {
         let can_pass_leadership = voter.is_leader && self.voters().any(Seat::is_eligible);
-        if can_pass_leadership || self.can_pass_vote(voter) {
+        if can_pass_leadership || self.may_get_to_pass_vote(voter) {
             return false;
         }
         let keeps_quorum = self.has_quorum(|seat| seat.id != voter.id && seat.is_eligible());
@@ -44,8 +44,9 @@ impl Situation<'_> {
         keeps_quorum || !may_get_help
     }
 
-    /// Returns whether a stand-by can take the vote of a voter, or may be about to report so.
-    fn can_pass_vote(&self, voter: &Seat) -> bool {
+    /// Returns whether a stand-by can take the vote of a voter, or may be about to report so. In
+    /// the first second of a stop or of a term, that is any learner that runs.
+    fn may_get_to_pass_vote(&self, voter: &Seat) -> bool {
         if let Some(learner) = self.best_learner()
             && self.keeps_living_quorum(RoleChange::Swap { learner: learner.id, voter: voter.id })
         {
@@ -88,7 +89,7 @@ impl Situation<'_> {
     /// With a volume it would be awaited for `replace_after`. Without one, the next stop of an
     /// update may come at any moment, so a stand-by takes the vote at once.
     pub(super) fn has_ended(&self, seat: &Seat) -> bool {
-        let is_silent = seat.absent.is_some_and(|time| time >= SILENCE_MAX);
+        let is_silent = seat.absent.is_some_and(|time| time >= ENDED_AFTER);
         let is_about_to_end = seat.is_stopping() && !seat.is_voter;
         self.wish.final_stops.is_some() && (is_silent || is_about_to_end)
     }
@@ -108,8 +109,9 @@ impl Situation<'_> {
     }
 }
 
-/// The absence of a member counts from an election timeout of silence. This time is added.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// A member without a volume counts as ended once it has been absent for so long. Its absence
+/// begins after an election timeout of silence.
+const ENDED_AFTER: Duration = Duration::from_secs(1);
 
 /// The time within which a member that may stop has finished its requests.
 const CLOSED_WITHIN: Duration = Duration::from_secs(3);
@@ -117,6 +119,7 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(3);
 #[cfg(test)]
 mod tests {
     use super::super::cases::Case;
+    use super::*;
 
     #[test]
     fn without_volumes_a_member_ends_only_without_a_vote() {
@@ -147,6 +150,16 @@ mod tests {
         ] {
             let may_stop = Case::with_volumes(replicas).ask(|all| all.may_stop(&all.seats[1]));
             assert_eq!(may_stop, expected, "{replicas}");
+        }
+    }
+
+    #[test]
+    fn with_a_volume_a_voter_first_waits_for_the_report_of_a_learner() {
+        let case = Case::with_volumes("leader, voter stopping, voter, standby fetching");
+        for (awaits_reports, expected) in [(true, false), (false, true)] {
+            let may_stop =
+                |all: &Situation<'_>| Situation { awaits_reports, ..*all }.may_stop(&all.seats[1]);
+            assert_eq!(case.ask(may_stop), expected);
         }
     }
 
@@ -187,7 +200,7 @@ mod tests {
             ("leader stopping, voter stopping, voter", true, true, false),
             ("leader stopping, standby fetching", true, false, false),
             ("leader stopping, candidate", true, false, false),
-            ("leader stopping, voter stopping, voter gone", false, false, false),
+            ("leader stopping, voter stopping, voter long-absent", false, false, false),
         ] {
             let rest = Case::without_volumes(replicas).ask(|all| all.remainder());
             let found = (rest.has_replica, rest.has_holder, rest.is_complete);

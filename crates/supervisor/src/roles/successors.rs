@@ -39,6 +39,7 @@ impl Situation<'_> {
     /// Admits a candidate for which there is a vote: a free one, or that of an older voter.
     ///
     /// An update waits for these replicas, so as many fetch the data at once as there are voters.
+    /// With a single voter two may, because the first may never finish.
     pub(super) fn recruit_successor(&self) -> Option<Decision> {
         let voters_max = self.wish.final_stops?.voters_max;
         let fetching = self.learners().filter(|seat| seat.is_fetching()).count();
@@ -63,7 +64,8 @@ impl Situation<'_> {
         Some(RoleChange::Admit(best.id).because("it has to take a vote"))
     }
 
-    /// Gives the youngest learner the vote of the voter that it will outlast by most.
+    /// Gives the youngest learner the vote of the voter that will probably end first. Among equal
+    /// ones that is one in the learner's zone, and not the leader.
     ///
     /// The platform stops any old replica once the learner is ready, and the signal may not arrive.
     /// So the vote has to move before that.

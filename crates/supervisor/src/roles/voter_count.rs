@@ -224,11 +224,11 @@ mod tests {
     #[test]
     fn the_voters_become_fewer_after_a_crash_if_three_remain() {
         for (voters, replicas, expected) in [
-            (5, "leader, voter, voter, voter gone, voter gone", 3),
-            (5, "leader, voter, voter, voter, voter gone", 4),
+            (5, "leader, voter, voter, voter long-absent, voter long-absent", 3),
+            (5, "leader, voter, voter, voter, voter long-absent", 4),
             (5, "leader, voter, voter, voter, voter absent", 5),
-            (5, "leader, voter, voter, voter gone, voter gone, candidate", 5),
-            (3, "leader, voter, voter gone", 3),
+            (5, "leader, voter, voter, voter long-absent, voter long-absent, candidate", 5),
+            (3, "leader, voter, voter long-absent", 3),
         ] {
             let found = voters_of(Case::without_volumes(replicas).voters(voters));
             assert_eq!(found, expected, "{voters} voters: {replicas}");

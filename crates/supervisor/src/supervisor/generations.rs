@@ -210,8 +210,10 @@ impl Supervisor {
             && self.own_archive_conflict().is_none()
     }
 
-    /// Writes the final backup that a leader has not finished. Any member with the frozen state has
-    /// all writes. In an open generation, the stopping member with the newest data saves those.
+    /// Writes a backup without a leader, if the cluster has the archive claim of its generation.
+    ///
+    /// Any member with the frozen state has all writes, so its backup is the final one. In an open
+    /// generation, the stopping member with the newest data saves those if the archive lacks them.
     pub(super) fn save_without_leader(&mut self, view: &MemberView, step: &mut Step<'_>) {
         let now = step.now;
         let own = view.generation;
@@ -254,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_frozen_member_without_a_leader_writes_the_final_backup() {
+    fn a_frozen_member_of_the_cluster_with_the_claim_writes_the_final_backup() {
         for (phase, archive, actions) in [
             (Frozen, "own 3", "final backup"),
             (Claiming, "own 3 backup", "final backup"),

@@ -105,7 +105,7 @@ impl Supervisor {
         let is_stop_waiting = seats.iter().any(|seat| seat.is_voter && seat.waits_to_stop());
         let stop_since = leadership.stop_waiting_since.unwrap_or(now);
         leadership.stop_waiting_since = is_stop_waiting.then_some(stop_since);
-        let situation = Situation {
+        let by_settings = Situation {
             seats: &seats,
             candidates: &self.candidates(now),
             wish: &self.leader_wish(view.voters, now),
@@ -117,7 +117,7 @@ impl Supervisor {
         } else {
             StopWait::Pointless
         };
-        let situation = Situation { wish: &situation.feasible_wish(wait), ..situation };
+        let situation = Situation { wish: &by_settings.feasible_wish(wait), ..by_settings };
 
         leadership.plans = situation.plans();
         leadership.remainder = Some(situation.remainder());

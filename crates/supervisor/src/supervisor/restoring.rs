@@ -107,8 +107,9 @@ impl Supervisor {
 
     /// Returns what becomes of the replica's data if its cluster has ended; else `None`.
     ///
-    /// Data are given up for a backup only after this replica has read that backup to its end. They
-    /// are kept if they may have a write that the archive lacks.
+    /// It has ended if another cluster has replaced it. Without a quorum it has also ended once
+    /// this replica has read its final backup to the end. The data are kept for good unless all
+    /// their writes are known to be elsewhere.
     pub(super) fn disposal_after_end(&self, now: Instant) -> Option<Disposal> {
         if self.gives_way_to_other_restore(now) {
             return Some(Disposal::Archived);

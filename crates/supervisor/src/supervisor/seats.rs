@@ -109,6 +109,7 @@ impl Supervisor {
         Seat {
             id,
             name: known.name.clone(),
+            has_reported,
             zone: report.filter(|_| has_reported).map(|report| report.zone.clone()),
             is_voter: known.is_voter,
             is_leader: id == self.own.member,

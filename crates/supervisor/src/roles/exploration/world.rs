@@ -271,10 +271,12 @@ impl World {
     fn seat_of(&self, pod: &Pod, id: u64, tenure: Tenure, stop: Option<StopProgress>) -> Seat {
         let is_leader = pod.role == PodRole::Leader;
         let is_unconfirmed = self.is_leader_new && !is_leader;
+        let has_reported = pod.runs() && !is_unconfirmed;
         Seat {
             id,
             name: id.to_string(),
-            zone: (pod.runs() && !is_unconfirmed).then(String::new),
+            has_reported,
+            zone: has_reported.then(String::new),
             is_voter: pod.votes(),
             is_leader,
             absent: match pod.process {
