@@ -94,7 +94,10 @@ pub(crate) enum DataState {
     Closed,
     Running(MemberActivity),
     /// The data are damaged or an old copy, or the cluster refuses them.
-    Rejected,
+    Rejected {
+        /// The replica whose data show that these are an old copy. Only release 0.1.2 says so here.
+        newer: Option<NewerReplica>,
+    },
     /// The data have committed entries that the leader lacks.
     Diverged,
 }
@@ -283,9 +286,12 @@ impl Report {
 
     /// Returns the replica with the newest committed entry that the log of its member lacks.
     pub(crate) fn awaited_replica(&self) -> Option<&NewerReplica> {
-        match &self.activity()?.contact {
-            LeaderContact::Awaits(newer) => Some(newer),
-            LeaderContact::Hears(_) | LeaderContact::Lost => None,
+        match &self.state {
+            DataState::Running(MemberActivity {
+                contact: LeaderContact::Awaits(newer), ..
+            }) => Some(newer),
+            DataState::Rejected { newer } => newer.as_ref(),
+            _ => None,
         }
     }
 
@@ -342,7 +348,7 @@ impl Report {
                 // An empty replica may also be about to open that very member.
                 is_same_replica && self.nonce != member.id && self.pact.is_empty()
             }
-            DataState::Rejected => self.member == member.id,
+            DataState::Rejected { .. } => self.member == member.id,
             DataState::Closed | DataState::Running(_) | DataState::Diverged => false,
         }
     }

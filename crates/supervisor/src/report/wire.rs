@@ -141,7 +141,7 @@ fn message_of(report: Report, verdict: Option<Verdict>) -> ReportMessage {
         DataState::Empty => StateCode::Empty,
         DataState::Closed => StateCode::Closed,
         DataState::Running(_) => StateCode::Running,
-        DataState::Rejected => StateCode::Rejected,
+        DataState::Rejected { .. } => StateCode::Rejected,
         DataState::Diverged => StateCode::Diverged,
     };
     ReportMessage {
@@ -234,7 +234,7 @@ impl ReportMessage {
                 is_behind: self.is_behind,
                 is_detached: self.is_detached,
             }),
-            StateCode::Rejected => DataState::Rejected,
+            StateCode::Rejected => DataState::Rejected { newer: self.newer.clone() },
             StateCode::Diverged => DataState::Diverged,
         }
     }
@@ -298,9 +298,18 @@ mod tests {
     #[test]
     fn each_state_has_the_documented_fields() {
         type Row = (fn(&mut Report), &'static [u8], &'static [u8]);
-        let rows: [Row; 13] = [
+        let rows: [Row; 14] = [
             (|report| report.state = DataState::Closed, b"\x40\x01", b""),
-            (|report| report.state = DataState::Rejected, b"\x40\x03", b""),
+            (|report| report.state = DataState::Rejected { newer: None }, b"\x40\x03", b""),
+            // An old copy at a replica of release 0.1.2.
+            (
+                |report| {
+                    let newer = Some(NewerReplica { term: 5, ..NewerReplica::default() });
+                    report.state = DataState::Rejected { newer };
+                },
+                b"\x40\x03\xd2\x01\x02\x20\x05",
+                b"",
+            ),
             (|report| report.state = DataState::Diverged, b"\x40\x04", b""),
             (
                 |report| report.state = running(LeaderContact::Hears("b".into()), false, true),

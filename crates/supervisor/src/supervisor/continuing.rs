@@ -49,7 +49,7 @@ impl Supervisor {
         {
             return Err(format!("{} has newer data", survivor.name));
         }
-        if self.own.state == DataState::Rejected {
+        if matches!(self.own.state, DataState::Rejected { .. }) {
             return Err("its data are of no use".to_owned());
         }
         if self.own.is_half_fetched && !self.has_archive() {

@@ -108,7 +108,7 @@ impl FolderState {
             Self::Closed => DataState::Closed,
             Self::Empty => DataState::Empty,
             Self::Running(_) => DataState::Running(MemberActivity::default()),
-            Self::Rejected { .. } => DataState::Rejected,
+            Self::Rejected { .. } => DataState::Rejected { newer: None },
             Self::Diverged => DataState::Diverged,
         }
     }

@@ -236,7 +236,7 @@ impl Supervisor {
         let is_member = |heard: &&HeardReport| match heard.report.state {
             DataState::Empty => heard.report.nonce == id,
             DataState::Running(_) | DataState::Closed => heard.report.member == id,
-            DataState::Rejected | DataState::Diverged => false,
+            DataState::Rejected { .. } | DataState::Diverged => false,
         };
         self.directory.within(MEMORY, now).filter(is_member).max_by_key(|heard| heard.at)
     }
