@@ -94,9 +94,10 @@ impl PhaseFacts<'_> {
         let own = self.standing.generation;
         let is_sound = match step {
             Enter(next) if next.is_open() => self.own_archive_claim(next.number).is_some(),
-            Enter(next) => next.number == own.number && next.phase > own.phase,
+            Enter(next) => next.number == own.number && next.phase() as i32 > own.phase() as i32,
             Run(ArchiveTask::Backup { generation, is_final }) => {
-                self.own_archive_claim(*generation).is_some() && *is_final != own.is_open()
+                let may_take_writes = own.phase() == Phase::Open;
+                self.own_archive_claim(*generation).is_some() && *is_final != may_take_writes
             }
             Run(ArchiveTask::Claim(claim)) if claim.generation > own.number.max(1) => {
                 own.phase() == Phase::Claiming

@@ -5,9 +5,12 @@
 //! | word | the member |
 //! |---|---|
 //! | alive | is heard by the leader |
-//! | staying | has no stop signal |
+//! | staying | is not *stopping* |
 //! | healthy | has a disk that works |
 //! | eligible | has the data, and has reported to this leader. So it could vote or lead now |
+//!
+//! A replica is stopping once it begins to hand over. That is at its stop signal, or up to a third
+//! of the grace period later while handlers of jobs run.
 //!
 //! A member that is not alive is *absent*. It is *gone* once the leader no longer counts on it,
 //! which `Situation::is_gone` decides.
@@ -46,7 +49,7 @@ pub struct Seat {
     pub(crate) is_slow: bool,
     /// For how long its disk has been full or stuck, while that of another member works.
     pub(crate) impaired: Option<Duration>,
-    /// `None` unless its replica has got the stop signal.
+    /// `None` unless its replica is stopping.
     pub(crate) stop: Option<StopProgress>,
     pub(crate) tenure: Tenure,
     /// Whether no request of its replica goes through the member.
@@ -100,12 +103,12 @@ impl Seat {
         self.is_healthy() && self.is_caught_up && self.has_reported
     }
 
-    /// Returns whether its replica has got the stop signal. It may have ended since.
+    /// Returns whether its replica has begun to stop. It may have ended since.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop.is_some()
     }
 
-    /// Returns whether it has got the stop signal, and still runs.
+    /// Returns whether it is stopping, and still runs.
     pub(crate) fn waits_to_stop(&self) -> bool {
         self.is_stopping() && self.is_alive()
     }

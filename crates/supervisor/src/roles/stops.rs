@@ -17,12 +17,12 @@ pub(crate) struct Remainder {
 }
 
 impl Situation<'_> {
-    /// Returns whether a member that has got the stop signal may end now.
+    /// Returns whether a stopping member may end now.
     ///
     /// Without volumes, a voter stays until it has lost its vote. It would never return, and a dead
     /// voter still counts for the quorum.
     pub(crate) fn may_stop(&self, seat: &Seat) -> bool {
-        assert!(seat.is_stopping(), "{seat:?} has no signal");
+        assert!(seat.is_stopping(), "{seat:?} is not stopping");
         if !seat.is_voter {
             return true;
         }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_remainder_is_what_has_no_signal() {
+    fn the_remainder_is_what_is_not_stopping() {
         for (replicas, has_replica, has_holder, is_complete) in [
             ("leader, voter, voter", true, true, true),
             ("leader, standby fetching", true, true, false),
