@@ -71,6 +71,12 @@ impl WakeRelay {
         }
     }
 
+    /// Calls the queued wakers on this thread, for a relay whose own thread could not be started.
+    pub fn call_queued(&self) {
+        let mut queued = mem::take(&mut self.state.lock().wakers);
+        self.calling.call_all(&mut queued);
+    }
+
     /// Returns the wakers that are about to be called, with which a woken task may help.
     pub fn calling(&self) -> &Arc<WakeQueue> {
         &self.calling
