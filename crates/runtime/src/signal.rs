@@ -109,8 +109,8 @@ pub fn block_on_guarded(
             return false;
         }
         guard();
-        if !signal.block(deadline) {
-            return false;
-        }
+        // A future may be ready without having woken the thread, so it is polled at the deadline,
+        // too.
+        signal.block(deadline);
     }
 }

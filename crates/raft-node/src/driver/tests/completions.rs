@@ -20,6 +20,17 @@ fn dropping_the_completer_ends_the_wait() {
 }
 
 #[test]
+fn a_timeout_may_be_longer_than_the_clock_counts() {
+    alone(|| {
+        for timeout in [Duration::from_secs(1 << 62), Duration::MAX] {
+            let (completer, mut completion) = completion();
+            completer.complete("early");
+            assert_eq!(completion.wait_timeout(timeout), Some(Ok("early")));
+        }
+    });
+}
+
+#[test]
 fn a_wait_can_time_out_and_be_resumed() {
     alone(|| {
         let (completer, mut completion) = completion();
