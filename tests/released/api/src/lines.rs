@@ -84,8 +84,8 @@ fn without_modules(path: &str) -> String {
     let first = segments.iter().position(|segment| segment.starts_with(char::is_uppercase));
     let first = first.unwrap_or(segments.len() - 1);
     let package = match segments[0] {
-        // `quorate` exports what it has given to the crate for workers.
-        "quorate_client" => "quorate",
+        // `quorate` exports what it has given to the crates for workers and for replicas.
+        "quorate_client" | "quorate_supervisor" => "quorate",
         package if package.starts_with("quorate") && first > 0 => package,
         _ => return path.to_owned(),
     };
