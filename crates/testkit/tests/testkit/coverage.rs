@@ -102,11 +102,11 @@ fn api() -> Vec<Function> {
     for (file, code) in sources("quorate/src").into_iter().chain(sources("client/src")) {
         let found = functions(&file, &code);
         let below = [
-            "client/backend.rs",
-            "client/background.rs",
-            "client/liveness.rs",
-            "client/observer.rs",
-            "client/recipes/queue_key.rs",
+            "client/base/backend.rs",
+            "client/base/background.rs",
+            "client/cluster/liveness.rs",
+            "client/base/observer.rs",
+            "client/locks/queue_key.rs",
         ];
         let is_below = below.contains(&&*file);
         let is_whole = (file.starts_with("client") && !is_below)

@@ -70,13 +70,16 @@ fn every_wait_of_the_recipes_can_be_dropped_half_way() {
     if !sampling::is_whole() {
         return;
     }
-    // Applications reach the requests of the shared queue only through locks and elections.
-    let recipes = files("client/src/client/recipes").into_iter().filter(|it| it != "queue_key");
-    let waits = recipes.flat_map(|file| {
-        let waits = waits(&module_source(&format!("client/src/client/recipes/{file}")));
-        waits.into_iter().map(move |wait| format!("{file}::{wait}"))
-    });
-    assert_eq!(*calls.lock().expect("all threads ended"), waits.collect::<BTreeSet<_>>());
+    let mut expected = BTreeSet::new();
+    for layer in ["locks", "transactions", "work"] {
+        let folder = format!("client/src/client/{layer}");
+        // Applications reach the requests of the shared queue only through locks and elections.
+        for file in files(&folder).into_iter().filter(|file| file != "queue_key") {
+            let waits = waits(&module_source(&format!("{folder}/{file}")));
+            expected.extend(waits.into_iter().map(|wait| format!("{file}::{wait}")));
+        }
+    }
+    assert_eq!(*calls.lock().expect("all threads ended"), expected);
 }
 
 #[test]
