@@ -284,15 +284,26 @@ mod tests {
             (Open, "own 3 backup", 60, ""),
             (Open, "other 4", 1, "put aside"),
             (Open, "forced 4", 1, "keep aside"),
-            // That backup lacks the writes that were given up.
-            (Open, "forced 4 final", 1, "keep aside, restore"),
-            (Open, "other 4 final", 1, "put aside, restore"),
             (Open, "foreign 4", 60, ""),
             (Frozen, "fails", 60, ""),
         ] {
             let mut replica = TestReplica::voter(phase).archive(archive);
             replica.run_for(seconds);
             assert_eq!(replica.actions(), actions, "{phase:?}, {archive}, {seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_later_final_backup_does_not_stand_for_writes_that_were_given_up() {
+        for (archive, actions) in
+            [("other 4 final", "put aside, restore"), ("forced 4 final", "keep aside, restore")]
+        {
+            // The listing has to be newer than the opening of the member.
+            let mut replica = TestReplica::voter(Open).archive("fails");
+            replica.run_for(1);
+            let mut replica = replica.archive(archive);
+            replica.run_for(5);
+            assert_eq!(replica.actions(), actions, "{archive}");
         }
     }
 }

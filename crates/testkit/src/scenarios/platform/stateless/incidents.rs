@@ -20,8 +20,8 @@ use crate::service::bucket::bucket;
 use crate::service::devices::{DECISIONS, Decision};
 use crate::service::executor::sleep;
 use crate::service::journal::ensure;
-use crate::service::machines;
-use crate::sim::secs;
+use crate::service::machines::{self, Volume};
+use crate::sim::{millis, secs};
 
 /// Restarts all processes on their folders.
 pub(super) async fn crash_all() {
@@ -126,10 +126,8 @@ pub(super) async fn return_given_up() {
     if chance(50) {
         recreate().await;
     }
-    // The folders then find the final backup of a later generation, and no running cluster.
     if chance(50) {
-        disturb();
-        stop_all().await;
+        return return_after_last_stop(folders).await;
     }
     MAY_RESTORE.set(true);
     DECISIONS.set(Some(Vec::new()));
@@ -144,6 +142,27 @@ pub(super) async fn return_given_up() {
         }
     }
     ensure(missing.is_empty(), "writes that were given up are kept aside", missing);
+}
+
+/// Lets one given-up folder find no cluster, but the final backup of a later generation. The
+/// archive responds only after a moment, so its listing is newer than all that the member has seen.
+async fn return_after_last_stop(mut folders: Vec<Volume>) {
+    disturb();
+    stop_all().await;
+    MAY_RESTORE.set(true);
+    DECISIONS.set(Some(Vec::new()));
+    bucket(|store| store.is_down = true);
+    let pod = create(1)[0];
+    pods::mount(pod, folders.swap_remove(0), "a folder that was given up");
+    machines::start(pod);
+    sleep(millis(500)).await;
+    bucket(|store| store.is_down = false);
+    fleet::settle().await;
+    let decisions = DECISIONS.take().unwrap_or_default();
+    let is_kept = decisions
+        .iter()
+        .any(|(_, decision)| matches!(decision, Decision::PutAside { is_kept: true, .. }));
+    ensure(is_kept, "a given-up folder is kept beside a later final backup", states());
 }
 
 /// Takes the archive away from a running cluster, which no caller may notice.
