@@ -73,6 +73,8 @@ fn member_with_a_wiped_folder_is_advised_to_rejoin() {
     let text = format!("{cause}: {}", cause.source().map(ToString::to_string).unwrap_or_default());
     assert!(text.contains("let it rejoin"), "{text}");
     drop(again);
+    // The killed member may have led, and a join request without a leader is refused for that.
+    agree(&nodes);
     let own = || config("c", &MemoryData::new()).at(&addresses[2]);
     let said = complaint(own().join(&addresses[0]));
     assert!(said.contains("belongs to another member: if that member has lost its data"), "{said}");
