@@ -178,6 +178,7 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("remote_error::is_retryable", "inspects an error"),
     exempt("remote_error::is_outcome_unknown", "inspects an error"),
     exempt("conversions::seen", "for members; a part of client::status"),
+    exempt("work_report::add_to", "for members; the samples of work_report::render_prometheus"),
     exempt("members::into_member", "for members; a part of change_members"),
     exempt("members::members_to_change", "for members; a part of change_members"),
     exempt("members::change_membership", "for members; a part of change_members"),

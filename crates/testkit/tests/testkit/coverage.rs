@@ -47,12 +47,17 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-/// Returns the name that the tables have for a file: its module below `client`, or its own name.
+/// Returns the name that the tables have for a file: its module in a layer of `client`, or its own
+/// name.
 fn part(file: &str) -> String {
     let file = file.trim_end_matches(".rs");
     let modules: Vec<&str> = file.split('/').collect();
     match modules[..] {
-        ["client", "recipes", recipe, ..] => format!("recipes/{recipe}"),
+        ["client", "keys", "calls"] => "keys".to_owned(),
+        ["client", "keys", "namespace", ..] => "recipes/namespace".to_owned(),
+        ["client", "work", "stop"] => "work_stop".to_owned(),
+        ["client", "locks" | "transactions" | "work", recipe, ..] => format!("recipes/{recipe}"),
+        ["client", "base" | "keys" | "cluster", module, ..] => module.to_owned(),
         ["client", module, ..] | [.., module] => module.to_owned(),
         [] => String::new(),
     }
