@@ -4,8 +4,8 @@
 //! The search checks four promises:
 //!
 //! 1. No orderly event loses the quorum.
-//! 2. The first crash or lost signal does not either, unless a voter has run out of time. Nor
-//!    does a further failure, once three voters run again.
+//! 2. Nor does one crash, or any number of lost signals, unless a voter has run out of time. A
+//!    further failure does not either, once three voters run again.
 //! 3. From each state with a quorum, orderly events lead to the end of the deployment, and in an
 //!    update no voter has to run out of time for that.
 //! 4. No events lead in a circle.
@@ -49,7 +49,7 @@ impl StateGraph {
             for event in world.events(&deployment) {
                 let next = world.after(event, &deployment);
                 if !next.has_quorum() {
-                    let is_excused = event.is_failure() && world.is_weakened();
+                    let is_excused = world.excuses_loss_by(event);
                     assert!(is_excused, "{event:?} loses the quorum\n{}", graph.path_to(position));
                     continue;
                 }

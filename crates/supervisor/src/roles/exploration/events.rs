@@ -1,6 +1,6 @@
 //! What can happen next in a deployment, and its effect. Pods are named by their positions.
 
-use super::world::{Deployment, Pod, PodProcess, PodRole, PodService, PodStop, World};
+use super::world::{Deployment, Disturbance, Pod, PodProcess, PodRole, PodService, PodStop, World};
 use crate::roles::tenure::Tenure;
 use crate::roles::{RoleChange, Situation};
 
@@ -38,13 +38,25 @@ pub(super) enum Event {
 }
 
 impl Event {
-    /// Returns whether a pod ends without the leader's consent.
-    pub(super) fn is_failure(self) -> bool {
-        matches!(self, Self::Crash { .. } | Self::Kill(_))
+    fn disturbance(self) -> Disturbance {
+        match self {
+            Self::Kill(_) => Disturbance::Kill,
+            Self::Crash { .. } | Self::RunOutOfTime(_) => Disturbance::Failure,
+            _ => Disturbance::None,
+        }
     }
 }
 
 impl World {
+    /// Returns whether no rule promises that the quorum outlasts an event.
+    pub(super) fn excuses_loss_by(&self, event: Event) -> bool {
+        match event {
+            Event::Kill(_) => self.lacks_voters() && self.disturbance == Disturbance::Failure,
+            Event::Crash { .. } => self.lacks_voters() && self.disturbance != Disturbance::None,
+            _ => false,
+        }
+    }
+
     /// Returns all that can happen next.
     pub(super) fn events(&self, deployment: &Deployment) -> Vec<Event> {
         let mut events = Vec::new();
@@ -196,7 +208,7 @@ impl World {
                 world.lost_signals += 1;
             }
         }
-        world.is_disturbed |= event.is_failure() || matches!(event, Event::RunOutOfTime(_));
+        world.disturbance = world.disturbance.max(event.disturbance());
         world.forget_irrelevant();
         world
     }

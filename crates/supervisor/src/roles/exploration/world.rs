@@ -32,10 +32,19 @@ pub(super) struct World {
     pub(super) pods: Vec<Pod>,
     /// Whether the leader is so new that no replica has reported to it.
     pub(super) is_leader_new: bool,
-    /// Whether a pod has failed, or a voter has run out of time.
-    pub(super) is_disturbed: bool,
+    /// The worst that has happened so far.
+    pub(super) disturbance: Disturbance,
     pub(super) crashes: u8,
     pub(super) lost_signals: u8,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) enum Disturbance {
+    None,
+    /// The platform has killed a pod whose signal was lost.
+    Kill,
+    /// A pod has crashed, or a voter has run out of time.
+    Failure,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -149,7 +158,13 @@ impl World {
             ..Pod::starting(deployment.is_update)
         };
         let pods = roles[..deployment.replicas_before].iter().map(pod).collect();
-        Self { pods, is_leader_new: false, is_disturbed: false, crashes: 0, lost_signals: 0 }
+        Self {
+            pods,
+            is_leader_new: false,
+            disturbance: Disturbance::None,
+            crashes: 0,
+            lost_signals: 0,
+        }
     }
 
     pub(super) fn count(&self, counts: impl Fn(&Pod) -> bool) -> usize {
@@ -164,10 +179,9 @@ impl World {
         self.pods.iter().any(|pod| pod.role == PodRole::Leader && pod.runs())
     }
 
-    /// Returns whether no rule promises that the quorum outlasts a failure: a voter has failed and
-    /// is not replaced yet, or the voters have become fewer because one has run out of time.
-    pub(super) fn is_weakened(&self) -> bool {
-        self.is_disturbed && self.count(|pod| pod.votes() && pod.runs()) < 3
+    /// Returns whether fewer than three voters run.
+    pub(super) fn lacks_voters(&self) -> bool {
+        self.count(|pod| pod.votes() && pod.runs()) < 3
     }
 
     /// Returns whether only the wanted pods run, all are ready, and as many vote as can.
