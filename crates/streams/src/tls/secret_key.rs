@@ -7,6 +7,7 @@ use super::secret::check_secret;
 
 /// What a derived key is used for. The key of one purpose reveals nothing of the other.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum KeyPurpose {
     /// The authority that signs the certificates of members.
     MemberAuthority,
