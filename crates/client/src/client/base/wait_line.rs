@@ -75,7 +75,7 @@ impl LineTicket {
 
     /// Waits until all earlier tickets are dropped.
     pub(crate) async fn first(&self) {
-        self.until(|| self.is_first().then_some(())).await;
+        self.until(|| if self.is_first() { Some(()) } else { None }).await;
     }
 
     /// Waits until `check` returns a value.

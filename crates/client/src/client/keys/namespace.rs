@@ -13,6 +13,7 @@ use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
 use crate::client::Client;
 use crate::client::base::backend::{Backend, WatchPermit};
 use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::status::{Consensus, Status};
 
 impl Client {
@@ -61,13 +62,11 @@ impl Client {
     }
 
     /// Checks that a key means the same to both handles.
-    pub(crate) fn check_same_namespace(
-        &self,
-        other: &Self,
-    ) -> Result<(), crate::client::base::recipe_error::RecipeError> {
-        (self.namespace == other.namespace)
-            .then_some(())
-            .ok_or(crate::client::base::recipe_error::RecipeError::OtherNamespace)
+    pub(crate) fn check_same_namespace(&self, other: &Self) -> Result<(), RecipeError> {
+        if self.namespace != other.namespace {
+            return Err(RecipeError::OtherNamespace);
+        }
+        Ok(())
     }
 }
 
