@@ -96,7 +96,7 @@ mod usage;
 mod v2;
 mod watch;
 
-use quorate_storage::Table;
+use quorate_storage::{RepeatedValues, Table};
 
 pub use apply::audit::{AuditOutcome, AuditRecord, Journal};
 pub use auth::{AuthState, Realm, User};
@@ -173,6 +173,11 @@ pub const APPENDED_TABLES: &[Table] = &[HISTORY];
 /// The tables in which many lookups find nothing. Not for applications.
 #[doc(hidden)]
 pub const FILTERED_TABLES: &[Table] = &[LIVE, META];
+
+/// The values that are in two tables. Not for applications.
+#[doc(hidden)]
+pub const REPEATED_VALUES: RepeatedValues =
+    RepeatedValues { originals: LIVE, copies: HISTORY, find: keys::record::find_repetition };
 
 pub(crate) const LIVE: Table = Table("live");
 pub(crate) const HISTORY: Table = Table("history");

@@ -13,7 +13,7 @@ use quorate::{ByteSize, Config, Error, Node, Range, put};
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{PutRequest, SortOrder, SortTarget};
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
-use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
+use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 use quorate_types::{
     CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, MemberId, Term,
 };
@@ -60,7 +60,10 @@ fn a_snapshot_a_sorted_range_and_an_undo_take_little_memory() {
 
 /// Returns a store on the checkpoint engine with 30 MB of this byte.
 fn filled(folder: &TempDir, byte: u8) -> Store {
-    let room = Some(ByteSize::mib(64));
+    let room = CheckpointMemory {
+        room: Some(ByteSize::mib(64)),
+        repeats: Some(&quorate_mvcc::REPEATED_VALUES),
+    };
     let engine =
         CheckpointEngine::open_within(folder.path(), TABLES, CheckpointOptions::default(), room);
     let mut store = Store::open(Arc::new(engine.expect("it opens"))).expect("it is empty");

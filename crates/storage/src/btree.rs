@@ -7,6 +7,7 @@
 mod content;
 mod group;
 mod keys;
+mod repeats;
 #[cfg(feature = "durable")]
 pub(crate) mod rewrite;
 mod rows;
@@ -21,7 +22,8 @@ use bytes::Bytes;
 pub(crate) use self::content::Content;
 use self::group::PathHint;
 use self::keys::PackedKeys;
-use self::value::LeafValue;
+pub use self::repeats::{RepeatedValues, Repetition};
+use self::value::{LeafValue, NewValue};
 use crate::KeyRange;
 use crate::copier::Copier;
 
@@ -37,6 +39,10 @@ pub(crate) struct NodeSize {
     pub(crate) rows: u64,
     /// Bytes of keys and values.
     pub(crate) bytes: u64,
+    /// The part of `bytes` that the keys have.
+    pub(crate) key_bytes: u64,
+    /// The part of `bytes` that also counts for a row of another table.
+    pub(crate) lent_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -92,10 +98,10 @@ impl BTree {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.put_near(key, value, PathHint::END);
+        self.put_near(key, NewValue::Copied(value), PathHint::END);
     }
 
-    fn put_near(&mut self, key: &[u8], value: &[u8], hint: PathHint) {
+    fn put_near(&mut self, key: &[u8], value: NewValue<'_>, hint: PathHint) {
         let Some(split) = self.root.put(key, value, hint) else { return };
         // The tree grows by a root above both halves.
         let left = std::mem::replace(&mut self.root, Child::empty());
@@ -104,15 +110,6 @@ impl BTree {
         bounds.insert(1, &split.bound);
         let branch = Branch { bounds, children: vec![left, split.child] };
         self.root = Child::of(BTreeNode::Branch(branch));
-    }
-
-    /// Sets a value behind all others. Returns false if its key does not sort after them.
-    pub(crate) fn append(&mut self, key: &[u8], value: &[u8]) -> bool {
-        if !self.ends_before(key) {
-            return false;
-        }
-        self.put(key, value);
-        true
     }
 
     /// Returns whether all keys sort before `key`.
@@ -199,20 +196,18 @@ impl Child {
     }
 
     /// Sets a value. Returns what was split off if the node became too large.
-    fn put(&mut self, key: &[u8], value: &[u8], hint: PathHint) -> Option<Split> {
+    fn put(&mut self, key: &[u8], value: NewValue<'_>, hint: PathHint) -> Option<Split> {
         let split = match Arc::make_mut(&mut self.node) {
             BTreeNode::Leaf(leaf) => {
-                let row_size = (key.len() + value.len()) as u64;
                 let index = leaf.keys.lower_bound_near(key, hint.index());
                 if index < leaf.keys.len() && leaf.keys.get(index) == key {
-                    self.size.bytes -= (key.len() + leaf.values[index].len()) as u64;
+                    self.size.take(leaf.row_size(index));
                     leaf.values[index].set(value);
                 } else {
                     leaf.keys.insert(index, key);
                     leaf.values.insert(index, LeafValue::new(value));
-                    self.size.rows += 1;
                 }
-                self.size.bytes += row_size;
+                self.size.add(leaf.row_size(index));
                 if leaf.keys.len() <= ENTRIES_MAX {
                     return None;
                 }
@@ -311,9 +306,17 @@ impl Leaf {
         (index < self.keys.len() && self.keys.get(index) == key).then_some(index)
     }
 
+    fn row_size(&self, index: usize) -> NodeSize {
+        let key_bytes = self.keys.get(index).len() as u64;
+        let value = &self.values[index];
+        let bytes = key_bytes + value.len() as u64;
+        NodeSize { rows: 1, bytes, key_bytes, lent_bytes: value.lent_len() as u64 }
+    }
+
     fn size_of(&self, first: usize, end: usize) -> NodeSize {
-        let row_size = |index| (self.keys.get(index).len() + self.values[index].len()) as u64;
-        NodeSize { rows: (end - first) as u64, bytes: (first..end).map(row_size).sum() }
+        let mut size = NodeSize::default();
+        (first..end).for_each(|index| size.add(self.row_size(index)));
+        size
     }
 
     /// Removes rows and returns how much that was.
@@ -412,11 +415,15 @@ impl NodeSize {
     fn add(&mut self, other: Self) {
         self.rows += other.rows;
         self.bytes += other.bytes;
+        self.key_bytes += other.key_bytes;
+        self.lent_bytes += other.lent_bytes;
     }
 
     fn take(&mut self, other: Self) {
         self.rows -= other.rows;
         self.bytes -= other.bytes;
+        self.key_bytes -= other.key_bytes;
+        self.lent_bytes -= other.lent_bytes;
     }
 }
 

@@ -19,5 +19,5 @@ mod old_views;
 pub(crate) mod pointer;
 mod restore;
 
-pub use engine::{CheckpointEngine, CheckpointOptions};
+pub use engine::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 pub use pointer::has_checkpoints;

@@ -242,6 +242,17 @@ pub trait Engine: Send + Sync {
     #[doc(hidden)]
     fn resize(&self, _cache: ByteSize, _write_buffer: ByteSize) {}
 
+    /// Returns the number of a table's keys and their bytes, if the engine keeps all rows in
+    /// memory that can run out. Not for applications.
+    #[doc(hidden)]
+    fn keys_in_memory(&self, _table: Table) -> Option<ContentBound> {
+        None
+    }
+
+    /// Tells such an engine how much memory its rows may take. Not for applications.
+    #[doc(hidden)]
+    fn limit_memory(&self, _room: ByteSize) {}
+
     /// Verifies about `size_max` bytes on the disk, concurrently with all other calls. `from` is
     /// empty, or the result of the previous step. Not for applications.
     ///

@@ -57,6 +57,7 @@ pub mod space;
 mod threads;
 
 pub use batch::{WriteBatch, WriteOp};
+pub use btree::{RepeatedValues, Repetition};
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
 #[doc(hidden)]
 pub use growth::reserve_in_own_heap;

@@ -1,7 +1,10 @@
 //! Records of the tables `live`, `history` and `versions`; see `docs/disk_format.md`.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_kv_api::KeyValue;
+use quorate_storage::Repetition;
 
 use crate::keys::rows::RowContent;
 use crate::keys::single_copy::{DIGEST_LEN, ValueDigest};
@@ -278,24 +281,8 @@ impl HistoryRecord {
     }
 
     pub(crate) fn decode(record: Bytes) -> Result<Self, Malformed> {
-        let mut decoder = Decoder::new(&record);
-        decoder.version(RECORD_VERSION)?;
-        let kind = decoder.byte()?;
-        let superseded = Revision::new(decoder.natural()?, decoder.natural()?);
-        let change = match kind {
-            KIND_PUT | KIND_DIGEST | KIND_FIRST => KeyChange::Put(decode_attributes(&mut decoder)?),
-            KIND_DELETE => KeyChange::Delete,
-            _ => return Err("unknown kind"),
-        };
-        let key_len = decoder.sized()?.len();
-        let key_end = decoder.position();
-        if kind == KIND_DIGEST {
-            decoder.take(DIGEST_LEN)?;
-        }
-        if matches!(kind, KIND_DELETE | KIND_DIGEST) {
-            decoder.end()?;
-        }
-        Ok(Self { record, key_start: key_end - key_len, key_end, superseded, change })
+        let (superseded, change, key) = decode_history_head(&record)?;
+        Ok(Self { record, key_start: key.start, key_end: key.end, superseded, change })
     }
 
     /// Returns the encoded record.
@@ -334,6 +321,35 @@ impl HistoryRecord {
         out[1] = KIND_DIGEST;
         out.extend_from_slice(&ValueDigest::of(value).encode());
     }
+}
+
+/// Returns the superseded version and the change in a record of `history`, and where its key is.
+#[inline]
+fn decode_history_head(record: &[u8]) -> Result<(Revision, KeyChange, Range<usize>), Malformed> {
+    let mut decoder = Decoder::new(record);
+    decoder.version(RECORD_VERSION)?;
+    let kind = decoder.byte()?;
+    let superseded = Revision::new(decoder.natural()?, decoder.natural()?);
+    let change = match kind {
+        KIND_PUT | KIND_DIGEST | KIND_FIRST => KeyChange::Put(decode_attributes(&mut decoder)?),
+        KIND_DELETE => KeyChange::Delete,
+        _ => return Err("unknown kind"),
+    };
+    let key_len = decoder.sized()?.len();
+    let key_end = decoder.position();
+    if kind == KIND_DIGEST {
+        decoder.take(DIGEST_LEN)?;
+    }
+    if matches!(kind, KIND_DELETE | KIND_DIGEST) {
+        decoder.end()?;
+    }
+    Ok((superseded, change, key_end - key_len..key_end))
+}
+
+/// Returns the key of a record of `history`, and the size of the value that `live` may have, too.
+pub(crate) fn find_repetition(record: &[u8]) -> Option<Repetition<'_>> {
+    let (_, _, key) = decode_history_head(record).ok()?;
+    Some(Repetition { size: record.len() - key.end, key: &record[key] })
 }
 
 /// A record of `versions`: a version that is no longer current.

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_mvcc::TABLES;
+use quorate_mvcc::{REPEATED_VALUES, TABLES};
 use quorate_storage::StorageError;
 #[cfg(feature = "rocksdb")]
 use quorate_storage::buffer::{BufferOptions, BufferedEngine};
-use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
+use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 #[cfg(feature = "rocksdb")]
 use quorate_storage::rocks::{RocksEngine, RocksOptions, TableKinds};
 use quorate_storage::space::Disk;
@@ -62,9 +62,12 @@ impl Engine {
         match self {
             Self::Checkpoint => {
                 let options = CheckpointOptions { data_id: Some(data_id) };
-                let room = config.budget().for_state();
+                let memory = CheckpointMemory {
+                    room: config.budget().for_state(),
+                    repeats: Some(&REPEATED_VALUES),
+                };
                 Ok(Arc::new(
-                    CheckpointEngine::open_within(state, TABLES, options, room)?.on_disk(disk),
+                    CheckpointEngine::open_within(state, TABLES, options, memory)?.on_disk(disk),
                 ))
             }
             #[cfg(feature = "rocksdb")]

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::BTree;
 use super::group::GROUP_MAX;
+use super::repeats::REPEATED_SIZE_MIN;
+use super::{BTree, RepeatedValues};
 use crate::copier::RowCopier;
 use crate::{
     ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch,
@@ -16,13 +17,20 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     tables: Arc<Vec<(Box<str>, BTree)>>,
+    repeats: Option<&'static RepeatedValues>,
 }
 
 impl Content {
     /// Creates empty tables.
     pub(crate) fn new(tables: &[Table]) -> Self {
         let tables = tables.iter().map(|table| (table.0.into(), BTree::default())).collect();
-        Self { tables: Arc::new(tables) }
+        Self { tables: Arc::new(tables), repeats: None }
+    }
+
+    /// Keeps these values once, from now on.
+    #[cfg(feature = "durable")]
+    pub(crate) fn sharing(self, repeats: Option<&'static RepeatedValues>) -> Self {
+        Self { repeats, ..self }
     }
 
     /// Returns the index of a table, which is created if it is missing. Tables that the engine was
@@ -65,8 +73,25 @@ impl Content {
 
     /// Adds a row behind all others of a table. Returns false if its key does not sort after them.
     pub(crate) fn append(&mut self, index: usize, key: &[u8], value: &[u8]) -> bool {
+        if !self.btree(index).ends_before(key) {
+            return false;
+        }
+        self.put(index, key, value);
+        true
+    }
+
+    /// Puts a row, in the memory of its original if it has one.
+    fn put(&mut self, index: usize, key: &[u8], value: &[u8]) {
+        let mut joined = None;
+        if let Some(repeats) = self.repeats.filter(|it| *self.tables[index].0 == *it.copies.0) {
+            let originals = self.index_of(repeats.originals);
+            joined = repeats.join(&mut Arc::make_mut(&mut self.tables)[originals].1, value);
+        }
         let btree = &mut Arc::make_mut(&mut self.tables)[index].1;
-        btree.append(key, value)
+        match joined {
+            Some(joined) => btree.put_joined(key, joined),
+            None => btree.put(key, value),
+        }
     }
 
     pub(crate) fn apply(&mut self, batch: &WriteBatch) {
@@ -77,9 +102,29 @@ impl Content {
             _ => last.insert((op.table(), self.index_of(op.table()))).1,
         };
         let indexes: Vec<usize> = batch.ops().map(index_of).collect();
+        let ops = || batch.ops().zip(indexes.iter().copied());
+        let copies = self.repeats.map(|repeats| self.index_of(repeats.copies));
+        let is_long_copy = |(op, index): (WriteOp<'_>, usize)| {
+            Some(index) == copies && op.size() >= REPEATED_SIZE_MIN
+        };
+        if !ops().any(is_long_copy) {
+            return self.apply_in_groups(ops());
+        }
+        // The originals come first. The changes of each table keep their order.
+        self.apply_in_groups(ops().filter(|(_, index)| Some(*index) != copies));
+        for (op, index) in ops().filter(|(_, index)| Some(*index) == copies) {
+            match op {
+                WriteOp::Put { key, value, .. } => self.put(index, key, value),
+                _ => self.apply_in_groups(std::iter::once((op, index))),
+            }
+        }
+    }
+
+    /// Applies changes, each with the index of its table.
+    fn apply_in_groups<'a>(&mut self, ops: impl Iterator<Item = (WriteOp<'a>, usize)>) {
         let tables = Arc::make_mut(&mut self.tables);
         let mut group = Vec::with_capacity(GROUP_MAX);
-        let mut ops = batch.ops().zip(indexes).peekable();
+        let mut ops = ops.peekable();
         while let Some((op, index)) = ops.next() {
             let btree = &mut tables[index].1;
             match op {
@@ -96,6 +141,14 @@ impl Content {
                 WriteOp::DeleteRange { range, .. } => btree.delete_range(range),
             }
         }
+    }
+
+    /// Returns the rows, and the bytes that they have in memory.
+    #[cfg(feature = "durable")]
+    pub(crate) fn memory_bound(&self) -> ContentBound {
+        let lent: u64 = self.tables().map(|(_, btree)| btree.size().lent_bytes).sum();
+        let bound = self.bound();
+        ContentBound { bytes: bound.bytes - lent, ..bound }
     }
 
     pub(crate) fn bound(&self) -> ContentBound {

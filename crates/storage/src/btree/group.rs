@@ -6,7 +6,7 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use super::{BTree, BTreeNode, Child, ENTRIES_MAX, LeafValue, NodeSize};
+use super::{BTree, BTreeNode, Child, ENTRIES_MAX, LeafValue, NewValue, NodeSize};
 
 /// A key and its value.
 type NewRow<'a> = (&'a [u8], &'a [u8]);
@@ -39,7 +39,7 @@ impl BTree {
             return self.append_all(rows);
         }
         for ((key, value), hint) in rows.iter().zip(self.preload(rows)) {
-            self.put_near(key, value, hint);
+            self.put_near(key, NewValue::Copied(value), hint);
         }
     }
 
@@ -104,7 +104,7 @@ impl Child {
                 let first = leaf.keys.len();
                 for (index, (key, value)) in (first..ENTRIES_MAX).zip(rows) {
                     leaf.keys.insert(index, key);
-                    leaf.values.push(LeafValue::new(value));
+                    leaf.values.push(LeafValue::new(NewValue::Copied(value)));
                 }
                 leaf.size_of(first, leaf.keys.len())
             }

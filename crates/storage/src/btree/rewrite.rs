@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::BTree;
+use super::{BTree, LeafValue, RepeatedValues};
 use crate::{ContentBound, KeyRange};
 
 /// Its table has the new rows so far, and then the old rows with later keys.
@@ -19,17 +19,26 @@ impl TableRewrite {
         Self { table: old.clone(), count: 0, added: ContentBound::default() }
     }
 
-    /// Adds the next row, whose key must sort after the others.
-    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) {
-        if self.next_old() != Some((key, value)) {
-            self.drop_old(Some(key));
-            if self.next_old() != Some((key, value)) {
-                self.table.put(key, value);
-                self.added.records += 1;
-                self.added.bytes += (key.len() + value.len()) as u64;
-            }
-        }
+    /// Adds the next row, whose key must sort after the others. A table of copies gets the complete
+    /// table of its `originals`.
+    pub(crate) fn push(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        originals: Option<(RepeatedValues, &mut Self)>,
+    ) {
+        self.drop_old(Some(key));
+        let is_kept = self.next_old().is_some_and(|old| old.0 == key && old.1.equals(value));
         self.count += 1;
+        if is_kept {
+            return;
+        }
+        self.added.records += 1;
+        self.added.bytes += (key.len() + value.len()) as u64;
+        match originals.and_then(|(repeats, other)| repeats.join(&mut other.table, value)) {
+            Some(joined) => self.table.put_joined(key, joined),
+            None => self.table.put(key, value),
+        }
     }
 
     pub(crate) fn finish(mut self) -> BTree {
@@ -37,9 +46,11 @@ impl TableRewrite {
         self.table
     }
 
-    fn next_old(&self) -> Option<(&[u8], &[u8])> {
-        (self.count < self.table.size().rows).then_some(())?;
-        self.table.rows(self.count..u64::MAX).next().map(|(key, value)| (key, &value[..]))
+    fn next_old(&self) -> Option<(&[u8], &LeafValue)> {
+        if self.count >= self.table.size().rows {
+            return None;
+        }
+        self.table.rows(self.count..u64::MAX).next()
     }
 
     /// Removes the old rows before `end`.
@@ -67,17 +78,17 @@ mod tests {
             new in btree_map(0..600_u16, 0..2_u8, 0..400),
         ) {
             let mut before = BTree::default();
-            old.iter().for_each(|(key, value)| before.put(&key.to_be_bytes(), &[*value; 20]));
+            old.iter().for_each(|(key, value)| before.put(&key.to_be_bytes(), &[*value; 40]));
             let mut rewrite = TableRewrite::of(&before);
             for (key, value) in &new {
-                rewrite.push(&key.to_be_bytes(), &[*value; 20]);
+                rewrite.push(&key.to_be_bytes(), &[*value; 40], None);
             }
             let after = rewrite.finish();
             prop_assert_eq!(before.size().rows, old.len() as u64);
             prop_assert_eq!(after.size().rows, new.len() as u64);
             for (key, value) in &new {
-                let address = |it: &BTree| it.find(&key.to_be_bytes()).map(|it| it.as_ptr());
-                prop_assert!(after.get(&key.to_be_bytes()).is_some_and(|it| *it == [*value; 20]));
+                let address = |it: &BTree| it.find(&key.to_be_bytes()).map(|it| it.parts()[0].as_ptr());
+                prop_assert!(after.get(&key.to_be_bytes()).is_some_and(|it| *it == [*value; 40]));
                 prop_assert_eq!(address(&before) == address(&after), old.get(key) == Some(value));
             }
         }

@@ -72,7 +72,7 @@ impl BTree {
     }
 
     fn content(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.rows(0..u64::MAX).map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+        self.rows(0..u64::MAX).map(|(key, value)| (key.to_vec(), value.parts().concat())).collect()
     }
 }
 

@@ -25,8 +25,9 @@ fn size_beside(node: &Arc<BTreeNode>, newer: &BTree) -> u64 {
     let mut size = 0;
     for (index, value) in leaf.values.iter().enumerate() {
         let key = leaf.keys.get(index);
-        let is_shared = newer.find(key).is_some_and(|it| it.as_ptr() == value.as_ptr());
-        size += key.len() + SLOT_SIZE + if is_shared { 0 } else { value.len() + SLOT_SIZE };
+        let is_shared = newer.find(key).is_some_and(|it| it.is_same(value));
+        let own_size = value.len() - value.lent_len() + SLOT_SIZE;
+        size += key.len() + SLOT_SIZE + if is_shared { 0 } else { own_size };
     }
     size as u64
 }

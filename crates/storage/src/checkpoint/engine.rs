@@ -23,8 +23,8 @@ use crate::job_thread::JobThread;
 use crate::latch::FailureLatch;
 use crate::space::{Disk, SpaceNeeds};
 use crate::{
-    ContentBound, Engine, Remedy, Repair, Restore, ScrubStep, StorageError, Table, View,
-    WriteBatch, WriteOp,
+    ContentBound, Engine, Remedy, Repair, RepeatedValues, Restore, ScrubStep, StorageError, Table,
+    View, WriteBatch, WriteOp,
 };
 
 /// An [`Engine`] that keeps everything in memory and makes it durable with checkpoint files. A
@@ -63,6 +63,16 @@ pub struct CheckpointOptions {
     pub data_id: Option<DataId>,
 }
 
+/// How a [`CheckpointEngine`] uses memory. Not for applications.
+#[doc(hidden)]
+#[derive(Clone, Copy, Default, Debug)]
+pub struct CheckpointMemory {
+    /// What the content should not exceed, until [`Engine::limit_memory`] changes it.
+    pub room: Option<ByteSize>,
+    /// The values that it keeps once.
+    pub repeats: Option<&'static RepeatedValues>,
+}
+
 impl std::fmt::Debug for CheckpointEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("CheckpointEngine").finish_non_exhaustive()
@@ -83,7 +93,8 @@ pub(super) struct OpenCheckpoint {
     /// The number of the checkpoint that counts, for callers that cannot wait for `saved`.
     saved_number: AtomicU64,
     /// The memory for the content.
-    room: u64,
+    room: AtomicU64,
+    pub(super) repeats: Option<&'static RepeatedValues>,
     /// Allocates the rows of a large content, if the room is limited.
     rows: JobThread,
     /// The bytes written since a write last waited for a save.
@@ -127,10 +138,10 @@ impl CheckpointEngine {
         tables: &[Table],
         options: CheckpointOptions,
     ) -> Result<Self, StorageError> {
-        Self::open_within(path.as_ref(), tables, options, None)
+        Self::open_within(path.as_ref(), tables, options, CheckpointMemory::default())
     }
 
-    /// Opens an engine whose content should not take more memory than `room`. Not for applications.
+    /// Opens an engine that saves memory. Not for applications.
     ///
     /// # Errors
     ///
@@ -140,8 +151,9 @@ impl CheckpointEngine {
         path: &Path,
         tables: &[Table],
         options: CheckpointOptions,
-        room: Option<ByteSize>,
+        memory: CheckpointMemory,
     ) -> Result<Self, StorageError> {
+        let CheckpointMemory { room, repeats } = memory;
         create_folder(path)?;
         let lock = lock_file(&path.join("LOCK"))?;
         let expected = |label: Label| Label { data_id: options.data_id.or(label.data_id), ..label };
@@ -150,7 +162,7 @@ impl CheckpointEngine {
             None => create_first(path, tables, options.data_id)?,
         };
         let rows = room.and_then(|_| JobThread::start("quorate-rows").ok()).unwrap_or_default();
-        let content = read_checkpoint(&rows, path, label, tables)?;
+        let content = read_checkpoint(&rows, path, label, Content::new(tables).sharing(repeats))?;
         let mut newest = label.number;
         for (number, path) in checkpoints(path)? {
             newest = newest.max(number);
@@ -167,7 +179,8 @@ impl CheckpointEngine {
             saved: Mutex::new(LastSave { label, version: Some(0) }),
             next_number: AtomicU64::new(newest + 1),
             saved_number: AtomicU64::new(label.number),
-            room: room.map_or(u64::MAX, ByteSize::bytes),
+            room: room.map_or(u64::MAX, ByteSize::bytes).into(),
+            repeats,
             rows,
             unsaved_size: AtomicU64::new(0),
             old_views: OldViews::default(),
@@ -201,11 +214,19 @@ impl OpenCheckpoint {
 
     /// Returns the memory of the rows that other threads than that of `rows` may allocate.
     pub(super) fn small_size(&self) -> u64 {
-        self.room / 16
+        self.room() / 16
+    }
+
+    fn room(&self) -> u64 {
+        self.room.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn empty_content(&self) -> Content {
+        Content::new(&self.tables).sharing(self.repeats)
     }
 
     fn content_size(&self) -> u64 {
-        memory_of(self.current.read().content.bound())
+        memory_of(self.current.read().content.memory_bound())
     }
 
     /// Limits the writes beside a save, which keeps the rows that they replace.
@@ -288,10 +309,10 @@ impl OpenCheckpoint {
         let content = match content {
             Some(content) => content,
             None => {
-                drop(swap(Content::new(&self.tables), true));
-                let read = self
-                    .waits
-                    .repeat(|| read_checkpoint(&self.rows, &self.path, label, &self.tables));
+                drop(swap(self.empty_content(), true));
+                let read = self.waits.repeat(|| {
+                    read_checkpoint(&self.rows, &self.path, label, self.empty_content())
+                });
                 read.map_err(|cause| self.latch.stop(cause))?
             }
         };
@@ -388,11 +409,10 @@ fn read_checkpoint(
     rows: &JobThread,
     folder: &Path,
     label: Label,
-    tables: &[Table],
+    empty: Content,
 ) -> Result<Content, StorageError> {
     let path = checkpoint_path(folder, label.number);
-    let tables = tables.to_vec();
-    rows.run(move || file::read(&path, label, &tables))
+    rows.run(move || file::read(&path, label, empty))
 }
 
 /// Writes a whole checkpoint.
@@ -406,7 +426,7 @@ fn write_checkpoint(
     for (name, btree) in content.tables() {
         writer.begin_table(name)?;
         for (key, value) in btree.rows(0..u64::MAX) {
-            writer.put(key, value)?;
+            writer.put_parts(key, value.parts())?;
         }
     }
     writer.finish()
@@ -435,11 +455,11 @@ fn drop_content(content: Content, left: u64) {
 
 impl Engine for CheckpointEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        if self.shared.room == u64::MAX || self.memory_bytes() < self.shared.small_size() {
+        if self.shared.room() == u64::MAX || self.memory_bytes() < self.shared.small_size() {
             let _writer = self.shared.writer.lock();
             return self.shared.write(batch);
         }
-        if self.memory_bytes() > self.shared.room / 2 {
+        if self.memory_bytes() > self.shared.room() / 2 {
             self.shared.wait_for_save(batch.size() as u64);
         }
         let shared = self.shared.clone();
@@ -463,7 +483,7 @@ impl Engine for CheckpointEngine {
 
     fn view(&self) -> Result<Arc<dyn View>, StorageError> {
         let view = Arc::new(self.shared.loaded()?.content.clone());
-        if memory_of(view.bound()) > self.shared.small_size() {
+        if memory_of(view.memory_bound()) > self.shared.small_size() {
             self.shared.old_views.add(&view);
         }
         Ok(view)
@@ -479,7 +499,7 @@ impl Engine for CheckpointEngine {
     /// and the rows that it adds twice.
     fn flush_size(&self) -> u64 {
         let bound = self.shared.current.read().content.bound();
-        let fitting = self.shared.room.saturating_sub(memory_of(bound)) / 3;
+        let fitting = self.shared.room().saturating_sub(self.shared.content_size()) / 3;
         fitting.clamp(bound.bytes / 8, bound.bytes)
     }
 
@@ -494,6 +514,16 @@ impl Engine for CheckpointEngine {
 
     fn memory_bytes(&self) -> u64 {
         self.shared.content_size() + self.shared.old_views.size()
+    }
+
+    fn keys_in_memory(&self, table: Table) -> Option<ContentBound> {
+        let content = &self.shared.current.read().content;
+        let size = content.btree(content.index_of(table)).size();
+        Some(ContentBound { records: size.rows, bytes: size.key_bytes })
+    }
+
+    fn limit_memory(&self, room: ByteSize) {
+        self.shared.room.store(room.bytes(), Ordering::Relaxed);
     }
 
     fn is_reclaiming(&self) -> bool {

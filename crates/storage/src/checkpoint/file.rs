@@ -12,7 +12,7 @@ use crate::btree::Content;
 use crate::descriptors::WaitPolicy;
 use crate::files::options;
 use crate::scrub::reading::{decode, encode, evict, unreadable};
-use crate::{ScrubStep, StorageError, Table};
+use crate::{ScrubStep, StorageError};
 
 /// What a checkpoint file says of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,14 +75,24 @@ impl FileWriter {
 
     /// Adds a row to the table begun last; keys ascend.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
+        self.put_parts(key, [value, &[]])
+    }
+
+    /// Does the same for a value in two parts.
+    pub(super) fn put_parts(
+        &mut self,
+        key: &[u8],
+        [head, end]: [&[u8]; 2],
+    ) -> Result<(), StorageError> {
         if self.block.is_empty() {
             self.block.extend([0; BLOCK_HEAD_SIZE]);
             self.block.push(KIND_ROWS);
         }
         self.block.extend(size_of(key).to_be_bytes());
-        self.block.extend(size_of(value).to_be_bytes());
+        self.block.extend((size_of(head) + size_of(end)).to_be_bytes());
         self.block.extend(key);
-        self.block.extend(value);
+        self.block.extend(head);
+        self.block.extend(end);
         self.rows += 1;
         if self.block.len() >= BLOCK_SIZE { self.end_block() } else { Ok(()) }
     }
@@ -127,16 +137,19 @@ impl FileWriter {
     }
 }
 
-/// Reads a checkpoint file.
+/// Reads a checkpoint file into an empty `content`.
 ///
 /// # Errors
 ///
 /// [`StorageError::Corrupt`] with the offset of the damage if the file is not whole;
 /// [`StorageError::Foreign`] if it belongs to another data folder; [`StorageError::Io`].
-pub(super) fn read(path: &Path, label: Label, tables: &[Table]) -> Result<Content, StorageError> {
+pub(super) fn read(
+    path: &Path,
+    label: Label,
+    mut content: Content,
+) -> Result<Content, StorageError> {
     let mut reader = FileReader::open(path)?;
     reader.check_head(label)?;
-    let mut content = Content::new(tables);
     let mut index = None;
     let mut rows = 0;
     while let Some(block) = reader.next_block()? {

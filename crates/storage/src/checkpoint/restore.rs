@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::engine::{OpenCheckpoint, memory_of, remove};
 use super::file::{FileWriter, Label};
 use super::pointer::checkpoint_path;
-use crate::btree::Content;
 use crate::btree::rewrite::TableRewrite;
 use crate::{Restore, StorageError, Table};
 
@@ -78,8 +77,14 @@ impl Restore for CheckpointRestore {
             return Err(self.disorder(format!("keys of table {} are not ascending", table.0)));
         }
         key.clone_into(self.last.get_or_insert_default());
-        if let Some(rows) = self.rows.as_mut().and_then(|it| it.last_mut()) {
-            rows.push(key, value);
+        if let Some((rows, earlier)) = self.rows.as_mut().and_then(|it| it.split_last_mut()) {
+            let mut originals = None;
+            if let Some(repeats) = self.shared.repeats.filter(|it| it.copies == table)
+                && let Some(index) = self.begun.iter().position(|it| *it == repeats.originals)
+            {
+                originals = Some((*repeats, &mut earlier[index]));
+            }
+            rows.push(key, value, originals);
             if memory_of(rows.added) > self.room {
                 self.rows = None;
             }
@@ -95,7 +100,7 @@ impl Restore for CheckpointRestore {
         let Some(writer) = self.writer.take() else { return Ok(()) };
         writer.finish().map_err(|cause| self.shared.stop(cause))?;
         let content = self.rows.take().map(|rows| {
-            let mut content = Content::new(&self.shared.tables);
+            let mut content = self.shared.empty_content();
             self.begun
                 .iter()
                 .zip(rows)

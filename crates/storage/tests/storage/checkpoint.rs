@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
+use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 use quorate_storage::conformance::{TABLES, engine_suite};
 use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch};
 use quorate_types::{ByteSize, DataId};
@@ -43,7 +43,7 @@ fn readers_and_writers_wait_while_a_restore_is_read() {
 }
 
 fn open_tight(path: &Path) -> CheckpointEngine {
-    let room = Some(ByteSize::new(0));
+    let room = CheckpointMemory { room: Some(ByteSize::new(0)), repeats: None };
     CheckpointEngine::open_within(path, &TABLES, CheckpointOptions::default(), room)
         .expect("it opens")
 }
@@ -230,7 +230,7 @@ fn each_engine_refuses_a_folder_of_the_other() {
 #[test]
 fn the_size_includes_the_replaced_rows_that_a_view_keeps() {
     let folder = tempfile::tempdir().unwrap();
-    let room = Some(ByteSize::mib(2));
+    let room = CheckpointMemory { room: Some(ByteSize::mib(2)), repeats: None };
     let engine =
         CheckpointEngine::open_within(folder.path(), &TABLES, Default::default(), room).unwrap();
     let overwrite = |keys: u32| {
