@@ -11,6 +11,7 @@ use crate::group::GroupRequest;
 use crate::jobs::JobRequest;
 use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
 use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
+use crate::room::SessionGrantRequest;
 use crate::{
     AlarmRequest, AlarmResponse, AuthChange, Caller, CommandRequest, CompactionRequest,
     CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest,
@@ -102,6 +103,8 @@ macro_rules! with_commands {
             Generation(GenerationRequest) -> ResponseHeader: Nested(14), 7, Urgent;
             /// Renews the claim of a job or of a tick.
             Renew(RenewRequest) -> TxnResponse: Nested(15), 7, Urgent;
+            /// Creates the lease of a session in a full store.
+            SessionGrant(SessionGrantRequest) -> LeaseGrantResponse: Nested(16), 8, Urgent;
         }
     };
 }
@@ -155,6 +158,7 @@ macro_rules! define_commands {
                     // All forms of a restore or transaction are the same to an operator.
                     Self::GuardedRestore(_) => "Restore",
                     Self::Extended(_) | Self::Group(_) => "Txn",
+                    Self::SessionGrant(_) => "LeaseGrant",
                     // Released metrics and log lines have these names.
                     Self::Renew(_) => "Job",
                     Self::V2(_) => "Tree",

@@ -46,6 +46,7 @@ impl Command {
             | Self::Tick(_)
             | Self::Renew(_)
             | Self::LeaseGrant(_)
+            | Self::SessionGrant(_)
             | Self::LeaseCheckpoint(_)
             | Self::LeaseKeepAlive(_)
             | Self::Compaction(_)

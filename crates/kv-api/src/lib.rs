@@ -52,6 +52,8 @@ pub mod receipts;
 mod request;
 mod request_error;
 mod response;
+#[doc(hidden)]
+pub mod room;
 mod span;
 mod stored;
 mod txn;

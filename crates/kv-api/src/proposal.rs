@@ -10,6 +10,7 @@ use prost::encoding::{
 use crate::command::{Command, CommandField, NESTING};
 use crate::decode::{check_parts, for_each_message, is_transient};
 use crate::receipts::WriteTag;
+use crate::room::FullStore;
 use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits, PutRequest};
 
 /// A command with its caller, as it was read from the log.
@@ -24,6 +25,8 @@ pub struct Proposal {
     pub caller: Caller,
     /// The name of a write that a remote client may send more than once.
     pub tag: Option<WriteTag>,
+    /// The mark of a member that knows of no room.
+    pub full: Option<FullStore>,
 }
 
 impl Command {
@@ -98,6 +101,16 @@ impl Command {
     }
 }
 
+impl FullStore {
+    /// Returns a payload with this mark.
+    pub fn mark(&self, payload: &[u8]) -> Bytes {
+        let mut marked = Vec::with_capacity(payload.len() + message::encoded_len(FULL, self));
+        marked.extend_from_slice(payload);
+        message::encode(FULL, self, &mut marked);
+        marked.into()
+    }
+}
+
 impl Proposal {
     /// Decodes the payload of a log entry, which may be anything.
     ///
@@ -110,7 +123,7 @@ impl Proposal {
         if let Some((_, [])) = split_field(payload, PUT_FIELD_KEY) {
             let (command, since) =
                 read_fields(payload.clone(), CommandField::Top).ok_or(KvError::MalformedCommand)?;
-            return Ok(Self { command, since, caller: Caller::default(), tag: None });
+            return Ok(Self { command, since, caller: Caller::default(), tag: None, full: None });
         }
         check_parts(payload)?;
         Self::decode(payload).ok_or(KvError::MalformedCommand)
@@ -122,6 +135,7 @@ impl Proposal {
         let mut caller = Caller::default();
         let mut later = None;
         let mut tag = None;
+        let mut full = None;
         // Most of these fields are copied, because the state keeps parts of them in memory.
         for_each_message(payload, |number, field| {
             match number {
@@ -139,13 +153,14 @@ impl Proposal {
                 }
                 CALLER => caller = Caller::decode(field).ok().filter(Caller::is_known)?,
                 TAG => tag = WriteTag::decode(field).ok(),
+                FULL => full = FullStore::decode(field).ok(),
                 _ => {}
             }
             Some(())
         })?;
         // Earlier versions skip these fields, so one counts only in a payload that they refuse.
         let command = first.or(later.filter(|command| since >= command.since()));
-        Some(Self { command, since, caller, tag })
+        Some(Self { command, since, caller, tag, full })
     }
 }
 
@@ -206,6 +221,8 @@ pub(crate) const CALLER: u32 = 3001;
 
 /// The field number of the tag.
 const TAG: u32 = 3002;
+/// The field number of the mark of a full store.
+const FULL: u32 = 3003;
 
 #[cfg(test)]
 mod tests {
@@ -226,7 +243,10 @@ mod tests {
         let read = Proposal::from_payload(&payload).unwrap();
         assert!(!format!("{read:?}").contains("201"));
         let command = Some(command);
-        assert_eq!(read, Proposal { command, since: AUTH_VERSION, caller: user(), tag: None });
+        assert_eq!(
+            read,
+            Proposal { command, since: AUTH_VERSION, caller: user(), tag: None, full: None }
+        );
     }
 
     #[test]

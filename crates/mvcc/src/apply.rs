@@ -26,5 +26,6 @@ mod leases;
 mod membership;
 mod receipts;
 mod restore;
+mod room;
 mod users;
 mod v2;

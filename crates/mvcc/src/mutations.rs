@@ -295,3 +295,9 @@ seed! { in reaches_back: mutant!(M489, self.slot(key).load(Ordering::SeqCst), 0_
 
 // keys/index_states.rs
 seed! { in note: mutant!(M490, key.contains(&b'%'), false) }
+
+// usage/turnover.rs
+seed! { in need: mutant!(M494, self.freed() > self.written(), false) }
+
+// usage/reserve.rs
+seed! { in repay: mutant!(M495, self.current.saturating_sub(size), self.current) }

@@ -8,6 +8,7 @@ pub(crate) mod leases;
 pub(crate) mod metrics;
 pub(crate) mod query;
 pub(crate) mod renewals;
+mod room;
 pub(crate) mod shared;
 mod single_copy;
 pub(crate) mod v2_events;

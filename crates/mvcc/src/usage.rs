@@ -1,6 +1,9 @@
-//! Limits by prefix: which prefixes have any, and how much their keys use.
+//! Limits by prefix: which prefixes have any, and how much their keys use. And the reserve of a
+//! full store.
 
 pub(crate) mod accounts;
+pub(crate) mod reserve;
+pub(crate) mod turnover;
 
 use bytes::Bytes;
 use quorate_kv_api::PrefixLimits;

@@ -55,7 +55,7 @@ impl Proposal {
     ///
     /// As [`Command::from_payload`].
     pub fn from_payload(payload: &Bytes) -> Result<Self, KvError> {
-        let protocol::Proposal { command, since, caller, tag: _ } =
+        let protocol::Proposal { command, since, caller, .. } =
             protocol::Proposal::from_payload(payload)?;
         let kind = command.clone().and_then(|command| command.try_into().ok());
         let (auth, native) = match command {

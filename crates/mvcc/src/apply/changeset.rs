@@ -166,19 +166,31 @@ impl<'a> Changeset<'a> {
         main: i64,
         is_wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<bool, StoreError> {
+        let mut is_changed = false;
+        self.visit_changes(main, |_, change| {
+            is_changed = is_changed || is_wanted(change.key());
+            Ok(())
+        })?;
+        Ok(is_changed)
+    }
+
+    /// Calls `visit` with each change of the newest revision, `main`, in any order.
+    pub(crate) fn visit_changes(
+        &self,
+        main: i64,
+        mut visit: impl FnMut(Revision, &HistoryRecord) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         if self.parted < Some(main) {
             let mut changes = self.history.iter().rev().take_while(|(at, _)| at.main == main);
-            return Ok(changes.any(|(_, change)| is_wanted(change.key())));
+            return changes.try_for_each(|(at, change)| visit(*at, change));
         }
         for row in self.history_scan(Revision::new(main, 0)..Revision::new(main + 1, 0))? {
             let (key, record) = row?;
             let at =
                 Revision::from_key(&key).map_err(|it| StoreError::corrupt(HISTORY, &key, it))?;
-            if is_wanted(decode_history(at, record)?.key()) {
-                return Ok(true);
-            }
+            visit(at, &decode_history(at, record)?)?;
         }
-        Ok(false)
+        Ok(())
     }
 
     /// Adds a version that was superseded or deleted.

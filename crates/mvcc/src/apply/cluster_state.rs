@@ -21,6 +21,7 @@ use crate::members::receipts::ReceiptTable;
 use crate::read::shared::SharedState;
 use crate::tables::meta::{self, FORMAT_KEY};
 use crate::usage::accounts::PrefixAccounts;
+use crate::usage::reserve::{RESERVE_KEY, ReserveTable};
 use crate::{META, StoreError};
 
 /// The state of the table `meta` that commands change.
@@ -32,6 +33,7 @@ pub(crate) struct ClusterState {
     pub(crate) timeline: Timeline,
     pub(crate) holds: HoldSet,
     pub(crate) accounts: PrefixAccounts,
+    pub(crate) reserve: ReserveTable,
     pub(crate) receipts: ReceiptTable,
     pub(crate) expiry: ExpiryTable,
     pub(crate) turns: TxnTurnQueue,
@@ -53,6 +55,7 @@ impl ClusterState {
             timeline: Timeline::load(view)?,
             holds: HoldSet::load(view)?,
             accounts: PrefixAccounts::load(view)?,
+            reserve: ReserveTable::load(view.get(META, RESERVE_KEY)?)?,
             receipts: ReceiptTable::load(view)?,
             expiry: ExpiryTable::load(view)?,
             indexes: IndexTable::load(view)?,
@@ -90,6 +93,7 @@ impl ClusterState {
         *shared.limited_prefixes.write() = self.accounts.prefixes.clone();
         shared.has_limits.store(self.accounts.prefixes.count() > 0, Ordering::Release);
         shared.is_frozen.store(!self.members.generation.is_open(), Ordering::Release);
+        shared.has_space_alarm.store(self.alarms.is_full(), Ordering::Relaxed);
         let members = self.members().clone();
         let alarms = self.alarms.list();
         let members_before = std::mem::replace(&mut *shared.members.lock(), members.clone());
@@ -105,6 +109,7 @@ impl ClusterState {
     }
 
     fn publish_for_maintenance(&self, shared: &SharedState) {
+        shared.reserve_history_size.store(self.reserve.used.history_size(), Ordering::Relaxed);
         *shared.expiry_clock.lock() = self.expiry.clock();
         shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }
@@ -125,6 +130,7 @@ impl ClusterState {
         self.receipts.write_changed(batch);
         self.expiry.write_changed(batch);
         self.turns.write_changed(batch);
+        self.reserve.write_changed(batch);
         self.indexes.write_changed(batch);
         let limits = self.accounts.write_changed(batch);
         alarms || comparison || members || limits

@@ -18,6 +18,7 @@ impl Execute for CompactionRequest {
         execution.check_holds(self.revision)?;
         execution.cluster.holds.remove_released(&*execution.changeset)?;
         execution.cluster.accounts.compact(self.revision);
+        execution.cluster.reserve.used.compact(self.revision);
         *execution.head = head;
         assert_eq!(execution.changes(), 0, "a compaction keeps the revision");
         Ok(CompactionResponse { header: execution.header() })

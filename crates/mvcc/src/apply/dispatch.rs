@@ -20,7 +20,7 @@ impl Execution<'_, '_> {
         payload: &Bytes,
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
-        let Proposal { command, since, caller, tag } = match Proposal::from_payload(payload) {
+        let Proposal { command, since, caller, tag, full } = match Proposal::from_payload(payload) {
             Ok(proposal) => proposal,
             Err(refused) => return Ok(Err(refused)),
         };
@@ -34,6 +34,8 @@ impl Execution<'_, '_> {
             self.room = self.room.for_storing();
         }
         self.caller = caller;
+        // Earlier versions ignore the mark, too.
+        self.full = full.filter(|_| self.has_reserve());
         let version = self.cluster.members().version();
         let is_open = self.cluster.members().generation.is_open();
         let result = match command {
@@ -57,8 +59,12 @@ impl Execution<'_, '_> {
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
         let before = *self.head;
         let executed = self.dispatch(command, since).and_then(|response| {
-            self.cluster.accounts.check()?;
-            self.settle(command).map(|()| response)
+            let command = command.expect("an unknown command is refused");
+            self.check_limits(command)?;
+            let used = self.check_room(command)?;
+            self.settle(Some(command))?;
+            self.cluster.reserve.used = used;
+            Ok(response)
         });
         let result = match executed {
             Ok(response) => Ok(response),
@@ -175,14 +181,17 @@ impl Execution<'_, '_> {
 macro_rules! define_execution {
     ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident:
         $level:ident($number:literal), $since:literal, $urgency:ident;)*) => {
-        /// Executes a command, unless an alarm blocks it.
+        /// Executes a command, unless an alarm or the lack of room blocks it.
         fn execute(
             command: &Command,
             execution: &mut Execution<'_, '_>,
         ) -> Result<CommandResponse, RequestError> {
             match command {
                 $(Command::$name(request) => {
-                    execution.cluster.alarms.check(command, request.changes_content())?;
+                    if request.changes_content() {
+                        execution.cluster.alarms.check_intact()?;
+                    }
+                    execution.check_room_ahead(command)?;
                     request.execute(execution).map(Into::into)
                 })*
             }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use quorate_kv_api::protocol::CommandRow;
+use quorate_kv_api::room::FullStore;
 use quorate_kv_api::{Caller, ResponseHeader};
 use quorate_types::CommandId;
 
@@ -43,6 +44,11 @@ pub(crate) struct Execution<'a, 'p> {
     pub(crate) id: CommandId,
     /// The caller of the command.
     pub(crate) caller: Caller,
+    /// The mark of the command's member, if that knew of no room.
+    pub(super) full: Option<FullStore>,
+    /// The bytes of the current keys and leases that the command has added, less those it has
+    /// ended.
+    pub(super) growth: i64,
     /// The space left in the response.
     pub(crate) room: ResponseRoom,
     /// The labelled jobs that the command has changed.
@@ -70,6 +76,8 @@ impl<'a, 'p> Execution<'a, 'p> {
             v2,
             id,
             caller: Caller::default(),
+            full: None,
+            growth: 0,
             room,
             jobs: JobChanges::default(),
             deferred: FollowUp::new(),
@@ -95,6 +103,7 @@ impl<'a, 'p> Execution<'a, 'p> {
     /// Begins to count the changes of the next revision.
     pub(super) fn reset_changes(&mut self) {
         self.changes = 0;
+        self.growth = 0;
     }
 
     /// Returns the revision for the next change.

@@ -16,6 +16,7 @@ use crate::keys::rows::VersionRow;
 use crate::keys::source::Source;
 use crate::keys::txn::{Path, check, check_lease};
 use crate::tables::meta::Head;
+use crate::usage::turnover::KEY_SIZE;
 use crate::{LIVE, RequestError, StoreError};
 
 impl Execute for PutRequest {
@@ -231,6 +232,8 @@ impl Execution<'_, '_> {
         let ended_at = self.is_guarded().then(|| self.revision());
         self.cluster.accounts.count(key, before, after, ended_at);
         self.cluster.holds.count(key);
+        let size = |value: u32| key.len() as i64 + i64::from(value) + KEY_SIZE as i64;
+        self.growth += after.map_or(0, size) - before.map_or(0, size);
     }
 
     /// Reserves response space for a key and its value, and returns them if a caller waits for the

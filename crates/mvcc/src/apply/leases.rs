@@ -1,6 +1,7 @@
 //! Commands about leases.
 
 use bytes::Bytes;
+use quorate_kv_api::room::SessionGrantRequest;
 use quorate_kv_api::{
     KvError, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse,
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -10,6 +11,7 @@ use quorate_types::LogIndex;
 
 use crate::apply::execute::{Execute, Execution};
 use crate::lease::{Lease, attached_key, attachments, user_key};
+use crate::usage::turnover::{KEY_SIZE, RoomNeed};
 use crate::{LEASE_KEYS, RequestError, StoreError};
 
 impl Execute for LeaseGrantRequest {
@@ -30,6 +32,19 @@ impl Execute for LeaseGrantRequest {
         leases.set(id, Lease { granted_ttl: ttl, renewed_at, remaining_ttl: None });
         let header = execution.header();
         Ok(LeaseGrantResponse { header, id, ttl, error: String::new() })
+    }
+}
+
+/// A lease cannot be rolled back, so the reserve is asked first.
+impl Execute for SessionGrantRequest {
+    fn execute(
+        &self,
+        execution: &mut Execution<'_, '_>,
+    ) -> Result<LeaseGrantResponse, RequestError> {
+        let is_short = self.ttl <= SHORT_SESSION_TTL_MAX;
+        let need = if is_short { RoomNeed::Reserve } else { RoomNeed::HalfReserve };
+        execution.draw_for_lease(need)?;
+        self.as_lease().execute(execution)
     }
 }
 
@@ -136,6 +151,7 @@ impl Execution<'_, '_> {
             }
         }
         self.changeset.leases.remove(id);
+        self.growth -= KEY_SIZE as i64;
         Ok(())
     }
 
@@ -160,3 +176,6 @@ impl Execution<'_, '_> {
 
 /// The number of keys collected before they are deleted.
 const ENDED_MAX: usize = 1000;
+
+/// In seconds. A longer session holds the reserve for long after its process has died.
+const SHORT_SESSION_TTL_MAX: i64 = 300;

@@ -1,6 +1,7 @@
 //! Restores and undos: keys get the values that they had at an earlier revision.
 
 use quorate_kv_api::protocol::Command;
+use quorate_kv_api::room::FullStore;
 use quorate_kv_api::undo::{
     ConflictRule, ExpiryChanges, UndoOptions, UndoneKeys, is_restored, needs_expiry_check,
 };
@@ -159,15 +160,25 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let mut cost = 0;
+        let mut freed = 0;
+        // A restore that mostly deletes passes beyond its room. The reserve serves its few puts.
+        let spare = if self.has_reserve() { FullStore::RESERVE_SIZE_MAX } else { 0 };
         self.visit_keys(request, undone, |execution, difference, is_restored| {
+            if let Some(current) = difference.before.filter(|_| is_restored) {
+                freed += space_of(&PutRequest::new(current.key, current.value));
+            }
             let Some(old) = difference.after.filter(|_| is_restored) else { return Ok(()) };
             let put = PutRequest::new(old.key, old.value).lease(old.lease);
             cost += space_of(&put);
             if put.lease != 0 {
                 execution.authorize(caller, Operation::Apply(&Command::Put(put)))?;
             }
-            if room.is_some_and(|room| cost > room) { Err(KvError::NoSpace.into()) } else { Ok(()) }
+            let is_too_large = room.is_some_and(|room| cost > room.max(spare));
+            if is_too_large { Err(KvError::NoSpace.into()) } else { Ok(()) }
         })?;
+        if room.is_some_and(|room| cost > room) && freed < 2 * cost {
+            return Err(KvError::NoSpace.into());
+        }
         self.cluster.timeline.note_restore(if room.is_some() { cost } else { 0 });
         Ok(())
     }

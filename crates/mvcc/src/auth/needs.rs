@@ -98,7 +98,7 @@ fn of_command(command: &Command, check: &mut impl FnMut(Need<'_>) -> AuthTarget)
             check(keys(Write, &request.key, b""))?;
             check(keys(Read, &request.key, b""))
         }
-        Command::LeaseGrant(_) => check(Need::AnyUser),
+        Command::LeaseGrant(_) | Command::SessionGrant(_) => check(Need::AnyUser),
         Command::LeaseRevoke(request) => check(attached(Write, request.id)),
         Command::LeaseKeepAlive(request) => check(attached(Write, request.id)),
         Command::Alarm(alarm) if alarm.action == AlarmAction::Get as i32 => check(Need::AnyUser),

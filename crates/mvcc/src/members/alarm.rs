@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType, KvError};
 use quorate_storage::WriteBatch;
 
@@ -75,20 +74,6 @@ impl AlarmSet {
             }
             AlarmAction::Deactivate => vec![],
         })
-    }
-
-    /// Returns an error if an alarm blocks the command.
-    pub(crate) fn check(&self, command: &Command, changes_content: bool) -> Result<(), KvError> {
-        if self.raised.is_empty() {
-            return Ok(());
-        }
-        if self.is_raised(AlarmType::Corrupt) && changes_content {
-            return Err(KvError::Corrupt);
-        }
-        if self.is_raised(AlarmType::NoSpace) && command.space_cost() > 0 {
-            return Err(KvError::NoSpace);
-        }
-        Ok(())
     }
 
     /// Returns an error if an alarm blocks commands that add keys or values.

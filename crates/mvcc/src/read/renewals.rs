@@ -177,6 +177,7 @@ impl RenewalLookahead {
             | Command::DeleteRange(_)
             | Command::Compaction(_)
             | Command::LeaseGrant(_)
+            | Command::SessionGrant(_)
             | Command::Alarm(_)
             | Command::LeaseCheckpoint(_)
             | Command::LeaseKeepAlive(_)

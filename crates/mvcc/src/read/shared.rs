@@ -40,6 +40,8 @@ pub(crate) struct SharedState {
     pub(crate) incarnation: AtomicU64,
     /// The last index of the client that has been idle for longest; 0 without receipts.
     pub(crate) oldest_receipt: AtomicU64,
+    pub(crate) has_space_alarm: AtomicBool,
+    pub(crate) reserve_history_size: AtomicU64,
     pub(crate) expiry_clock: Mutex<ExpiryClock>,
     lessor: Lessor,
     /// The oldest readable revision; that of the engine may be newer.
@@ -85,6 +87,8 @@ impl SharedState {
             applied: Mutex::new(head.applied),
             incarnation: AtomicU64::new(0),
             oldest_receipt: AtomicU64::new(0),
+            has_space_alarm: AtomicBool::new(false),
+            reserve_history_size: AtomicU64::new(0),
             expiry_clock: Mutex::default(),
             lessor,
             compact_revision: AtomicI64::new(head.compact_revision),

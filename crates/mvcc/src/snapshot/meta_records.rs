@@ -17,6 +17,7 @@ use crate::tables::meta::{
     COLLECTED_KEY, FORMAT_KEY, Head, MEMBERSHIP_KEY, check_format, read_collected,
 };
 use crate::usage::accounts::{LIMIT_PREFIX, without_usage};
+use crate::usage::reserve::{RESERVE_KEY, ReserveTable};
 use crate::v2::{V2_KEY, V2Head};
 use crate::{META, StoreError};
 
@@ -36,6 +37,7 @@ pub(crate) fn check_record(
         (MEMBERSHIP_KEY, _) => Ok(()),
         (V2_KEY, _) => V2Head::load(Some(record)).map(|_| ()),
         (TIMELINE_KEY, _) => TimelineHead::load(Some(record)).map(|_| ()),
+        (RESERVE_KEY, _) => ReserveTable::load(Some(record)).map(|_| ()),
         (TURNS_KEY, _) => TxnTurnQueue::load(Some(record)).map(|_| ()),
         _ if key.starts_with(EXPIRY_PREFIX) => expiry::check_record(key, &record),
         _ if key.starts_with(STRETCH_PREFIX) => check_stretch(key, record),

@@ -23,7 +23,7 @@ use crate::{META, StoreError};
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
 /// | 10 | receipts and the results of idempotency keys in protobuf; eras |
-/// | 11 | the same records, under the rules of cluster version 8 |
+/// | 11 | the use of the reserves; the rules of cluster version 8 |
 ///
 /// Each cluster version needs a format of its own. An earlier release then refuses a snapshot or a
 /// backup at its head, and does not take the unknown version in its rows for damage.

@@ -9,6 +9,7 @@ use quorate_kv_api::{KvError, LimitKind, Limits, PrefixLimits, Usage, prefix_end
 use quorate_storage::{Direction, Engine, KeyRange, Scan, View, WriteBatch};
 
 use super::LimitedPrefixes;
+use super::turnover::{KEY_SIZE, RoomNeed};
 use crate::keys::record::decode_live;
 use crate::keys::source::Source;
 use crate::{LIVE, META, RequestError, StoreError};
@@ -39,9 +40,17 @@ struct UsedAmount {
     old_first: i64,
     #[prost(int64, tag = "5")]
     old_last: i64,
+    /// What claims and records have taken beyond the limits, less what has ended since.
+    #[prost(uint64, tag = "6")]
+    reserved: u64,
 }
 
 impl UsedAmount {
+    /// Returns the size of the current keys, as a reserve counts it.
+    fn size(&self) -> u64 {
+        self.bytes.saturating_add(self.keys.saturating_mul(KEY_SIZE))
+    }
+
     fn add_old(&mut self, size: u64, revision: i64) {
         if self.old_bytes == 0 {
             self.old_first = revision;
@@ -61,6 +70,9 @@ impl UsedAmount {
 
 /// The space of an old version besides its key and value, as the quota counts it for a put.
 const OLD_VERSION_OVERHEAD: u64 = 256;
+
+/// The reserve of each prefix. It holds about a hundred claims.
+const RESERVE_SIZE: u64 = 16 << 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PrefixAccount {
@@ -137,10 +149,19 @@ impl PrefixAccounts {
         }
     }
 
-    /// Refuses the running command if it grows a prefix beyond a limit, and names the first such
-    /// prefix. A prefix that is over its limit may keep its usage or shrink.
+    /// Refuses the running command if it has exceeded a limit, and names the first such prefix.
     pub(crate) fn check(&mut self) -> Result<(), KvError> {
+        match self.exceeded().into_iter().next() {
+            Some((_, refusal)) => Err(refusal),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the indexes of the prefixes that the running command has grown beyond a limit, each
+    /// with its refusal. A prefix that is over its limit may keep its usage or shrink.
+    pub(crate) fn exceeded(&mut self) -> Vec<(usize, KvError)> {
         self.changing.sort_unstable();
+        let mut exceeded = Vec::new();
         for index in &self.changing {
             let (prefix, limits) = &self.prefixes.entries[*index];
             let PrefixAccount { used, before, .. } = self.accounts[*index];
@@ -150,11 +171,22 @@ impl PrefixAccounts {
                 (LimitKind::Bytes, limits.bytes_max, before.bytes, used.bytes),
             ] {
                 if let Some(limit) = max.filter(|max| now > *max && now > before) {
-                    return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
+                    let prefix = prefix.to_vec();
+                    exceeded.push((*index, KvError::LimitExceeded { prefix, kind, limit }));
+                    break;
                 }
             }
         }
-        Ok(())
+        exceeded
+    }
+
+    /// Counts the growth of a prefix by the running command for its reserve. Returns whether that
+    /// has room.
+    pub(crate) fn draw_on_reserve(&mut self, index: usize, need: RoomNeed) -> bool {
+        let PrefixAccount { used, before, .. } = &mut self.accounts[index];
+        let growth = used.size().saturating_sub(before.unwrap_or(*used).size());
+        used.reserved = used.reserved.saturating_add(growth);
+        used.reserved <= if need == RoomNeed::Reserve { RESERVE_SIZE } else { RESERVE_SIZE / 2 }
     }
 
     /// Ends the running command: keeps its counts if it was applied, and undoes them otherwise.
@@ -163,9 +195,14 @@ impl PrefixAccounts {
         while let Some(index) = self.changing.pop() {
             let account = &mut self.accounts[index];
             let before = account.before.take();
+            let before = before.unwrap_or(account.used);
             if !is_applied {
-                account.used = before.unwrap_or(account.used);
-            } else if !std::mem::replace(&mut account.is_unwritten, true) {
+                account.used = before;
+                continue;
+            }
+            let repaid = before.size().saturating_sub(account.used.size());
+            account.used.reserved = account.used.reserved.saturating_sub(repaid);
+            if !std::mem::replace(&mut account.is_unwritten, true) {
                 self.unwritten.push(index);
             }
         }

@@ -110,6 +110,7 @@ impl FeatureNames {
             | Command::Group(_)
             | Command::Job(_)
             | Command::Renew(_)
+            | Command::SessionGrant(_)
             | Command::HoldHistory(_)
             | Command::Delivery(_) => {}
         }

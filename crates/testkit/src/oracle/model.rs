@@ -30,6 +30,7 @@ mod permissions;
 mod queries;
 mod receipts;
 mod restored_keys;
+mod room;
 mod shape;
 mod standing;
 mod times;
@@ -82,6 +83,7 @@ pub(crate) struct Model {
     users: ValueHistory<users::Users>,
     native: native::Native,
     receipts: receipts::ModelReceipts,
+    reserve: room::ModelReserve,
     timers: expiry::ModelTimers,
     jobs: job_groups::JobNotes,
     indexes: index_marks::TrackedIndexes,
@@ -131,6 +133,7 @@ impl Model {
             users: ValueHistory::new(users::Users::default()),
             native: native::Native::new(),
             receipts: receipts::ModelReceipts::default(),
+            reserve: room::ModelReserve::default(),
             timers: expiry::ModelTimers::default(),
             jobs: job_groups::JobNotes::default(),
             indexes: BTreeMap::new(),
@@ -239,16 +242,22 @@ impl Model {
         if let Some(command @ Command::Group(group)) = &proposal.command
             && self.check_known(command).is_ok()
         {
-            return self.group(caller, group, id);
+            return self.group(proposal, group, id);
         }
         let first_change = self.history.len();
         let result = self.or_undone(|model| {
             let command = proposal.command.as_ref().ok_or(KvError::MalformedCommand)?;
             model.check_known(command)?;
             model.check_keeper(caller, command)?;
-            model.check_alarms(command)?;
+            model.check_corruption(command)?;
+            model.enter_room(proposal, command)?;
+            let lease_count = model.lease_count();
             let response = model.carry_out(caller, command, id)?;
+            let ended_leases = lease_count.saturating_sub(model.lease_count());
+            let reserve = model.judge_room(proposal, command, ended_leases as i64)?;
             model.settle(command)?;
+            model.reserve = reserve;
+            model.repay_prefixes();
             Ok(response)
         });
         let changed = self.changes > 0;
@@ -274,7 +283,6 @@ impl Model {
             Command::Put(put) => {
                 self.check_lease(put)?;
                 self.check_kept(put, false)?;
-                self.check_put_limits(put)?;
                 CommandResponse::Put(self.put(put))
             }
             Command::DeleteRange(delete) => CommandResponse::DeleteRange(self.delete_range(delete)),
@@ -284,9 +292,10 @@ impl Model {
             Command::Generation(_) => unreachable!("only replicas have an archive"),
             Command::Tick(tick) => self.with_header(|model| model.tick(tick)),
             Command::Renew(request) => self.renew(request).into(),
-            Command::Job(request) => self.within_limits(|model| Ok(model.job(request)))?.into(),
+            Command::Job(request) => self.job(request).into(),
             Command::Compaction(request) => CommandResponse::Compaction(self.compact(request)?),
             Command::LeaseGrant(request) => self.lease_grant(request, id)?.into(),
+            Command::SessionGrant(request) => self.lease_grant(&request.as_lease(), id)?.into(),
             Command::LeaseRevoke(request) => {
                 CommandResponse::LeaseRevoke(self.lease_revoke(request.id)?)
             }
@@ -402,7 +411,6 @@ impl Model {
 
     fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
         self.check_operations(txn, &mut Vec::new())?;
-        self.check_txn_limits(txn)?;
         let mut response = self.branch(txn);
         response.header = header(self.present());
         Ok(response)

@@ -235,17 +235,23 @@ impl World<'_> {
                     completer.complete(Err(Error::Refused(refused)));
                     return Ok(());
                 }
-                if let Some(refused) = self.refusal_for_space(slot, &mut request)? {
-                    completer.complete(Err(Error::Refused(refused)));
-                    return Ok(());
-                }
+                let full = match self.verdict_on_space(slot, &mut request)? {
+                    Ok(full) => full,
+                    Err(refused) => {
+                        completer.complete(Err(Error::Refused(refused)));
+                        return Ok(());
+                    }
+                };
                 // The call may end at once, so its caller is recorded first.
                 let ticket = self.history.len();
                 self.callers.insert(ticket, completer);
                 self.holders.begin_call(ticket);
                 let call = match &request {
                     CallKind::Command(command) => {
-                        Call::Write(command.to_tagged_payload(&caller, tag.as_ref()))
+                        let payload = command.to_tagged_payload(&caller, tag.as_ref());
+                        Call::Write(
+                            full.map_or_else(|| payload.clone(), |full| full.mark(&payload)),
+                        )
                     }
                     CallKind::Query(query) => call_of(query.clone()),
                 };

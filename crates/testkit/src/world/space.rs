@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate::simulation::SpaceQuota;
 use quorate_kv_api::protocol::Command;
+use quorate_kv_api::room::FullStore;
 use quorate_kv_api::{CompactionRequest, DeleteRangeRequest, KvError, Limits};
 use quorate_mvcc::RequestError;
 use quorate_types::ByteSize;
@@ -49,34 +50,40 @@ impl World<'_> {
         self.call(slot, Call::write(alarm), Limits::default(), CALL_TIMEOUT).map(drop)
     }
 
-    /// Returns why a member refuses the request of an actor for lack of space, if it does. A
-    /// restore gets the room that is left instead.
-    pub(super) fn refusal_for_space(
+    /// Returns the mark that a member gives the request of an actor for lack of space, or why it
+    /// refuses the request. A restore gets the room that is left instead.
+    pub(super) fn verdict_on_space(
         &mut self,
         slot: usize,
         request: &mut CallKind,
-    ) -> Result<Option<KvError>, Violation> {
+    ) -> Result<Result<Option<FullStore>, KvError>, Violation> {
         let (Some(size), Some(running)) = (self.size_of(slot), &self.members[slot].running) else {
-            return Ok(None);
+            return Ok(Ok(None));
         };
         if running.machine.awaits_repair() {
-            return Ok(None);
+            return Ok(Ok(None));
         }
         let reader = running.machine.kv.store().reader();
         let unreadable = |error: RequestError| Violation::new("state-readable", error.to_string());
-        let CallKind::Command(command) = request else { return Ok(None) };
+        let CallKind::Command(command) = request else { return Ok(Ok(None)) };
         let counted = self.quota().counted_write(&reader, command).map_err(unreadable)?;
+        let may_pass = counted.is_none()
+            && reader.may_make_room(command).map_err(|error| unreadable(error.into()))?;
         let command = counted.as_ref().unwrap_or(command);
-        if self.has_no_room(slot, &Call::write(command.clone()))? {
-            if !matches!(command, Command::Group(_)) {
-                self.raise_alarm(slot)?;
-            }
-            return Ok(Some(KvError::NoSpace));
+        let has_no_room = self.has_no_room(slot, &Call::write(command.clone()))?;
+        let refusal = match self.quota().check_old_versions(&reader, command, || size) {
+            _ if has_no_room => KvError::NoSpace,
+            Ok(()) => return Ok(Ok(None)),
+            Err(RequestError::Refused(cause)) => cause,
+            Err(failure) => return Err(unreadable(failure)),
+        };
+        if may_pass {
+            return Ok(Ok(Some(FullStore::at(self.plan.limits.space_quota))));
         }
-        match self.quota().check_old_versions(&reader, command, || size) {
-            Err(RequestError::Refused(cause)) => Ok(Some(cause)),
-            other => other.map(|()| None).map_err(unreadable),
+        if has_no_room && !matches!(command, Command::Group(_)) {
+            self.raise_alarm(slot)?;
         }
+        Ok(Err(refusal))
     }
 
     /// Returns the quota of the members. Actors have none unless they are audited.

@@ -589,4 +589,8 @@ mutants! {
     M492,
     /// A replica takes data that were given up as saved, because a later final backup exists.
     M493,
+    /// A full store judges only what a command adds.
+    M494,
+    /// Keys that expire or are deleted stay in the reserve of a full store.
+    M495,
 }

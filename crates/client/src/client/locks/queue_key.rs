@@ -35,8 +35,7 @@ impl QueueKey {
     /// Returns the end of a lease's key, as etcd's clients write it: hexadecimal digits, with a
     /// sign and without leading zeros.
     pub fn suffix(lease: i64) -> String {
-        let sign = if lease < 0 { "-" } else { "" };
-        format!("{sign}{:x}", lease.unsigned_abs())
+        quorate_kv_api::room::lease_name(lease)
     }
 
     /// Returns the range that reads the first key of a queue.

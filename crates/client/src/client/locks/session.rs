@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_kv_api::LeaseGrantResponse;
+use quorate_kv_api::room::SessionGrantRequest;
+use quorate_kv_api::{KvError, LeaseGrantResponse};
 use quorate_types::Instant;
 
 use super::making::{CreationWait, TakeBack};
@@ -73,7 +74,7 @@ impl Session {
         let client = client.clone();
         LazyRequest::new(client.runtime(), async move {
             let mut asked = client.now();
-            let granted = Self::granted(&client, client.lease_grant(ttl_seconds)).await?;
+            let granted = Self::grant(&client, ttl_seconds).await?;
             // Behind a long command, a grant takes so long that it proves little time to live.
             let now = client.now();
             if now - asked > std::time::Duration::from_secs(granted.ttl.unsigned_abs()) / 2
@@ -83,6 +84,19 @@ impl Session {
             }
             Ok(Self::keeping(client, &granted, asked))
         })
+    }
+
+    /// Grants the lease of a session. A full store takes it from its reserve.
+    async fn grant(client: &Client, ttl_seconds: i64) -> Result<LeaseGrantResponse, Error> {
+        let ordinary = Self::granted(client, client.lease_grant(ttl_seconds)).await;
+        if !matches!(ordinary, Err(Error::Refused(KvError::NoSpace))) {
+            return ordinary;
+        }
+        let ttl = ttl_seconds.max(client.backend().limits().lease_ttl_min);
+        match Self::granted(client, client.write(SessionGrantRequest { ttl })).await {
+            Err(Error::Refused(KvError::NotKnownToAll)) => ordinary,
+            reserved => reserved,
+        }
     }
 
     /// Waits for a grant. If this is dropped halfway, the lease is revoked in the background.

@@ -225,7 +225,7 @@ impl std::fmt::Debug for Shards {
 const REPLICAS: &str = "replicas/";
 
 /// The owned shards, by their numbers. The value is the name of the owner.
-const OWNERS: &str = "owners/";
+const OWNERS: &str = quorate_kv_api::room::SHARD_OWNERS;
 
 /// Every replica reads all owners after a change.
 const SHARDS_MAX: u32 = 4_096;

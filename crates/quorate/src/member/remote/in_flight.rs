@@ -389,6 +389,7 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::Renew(_)
         | Command::Compaction(_)
         | Command::LeaseGrant(_)
+        | Command::SessionGrant(_)
         | Command::LeaseRevoke(_)
         | Command::LeaseKeepAlive(_)
         | Command::Alarm(_)

@@ -37,10 +37,17 @@ impl Model {
         Ok(AlarmResponse { header: header(self.revision), alarms })
     }
 
-    /// Rejects a command that an alarm forbids: every change of content under a CORRUPT alarm,
-    /// every command that needs space under a NOSPACE alarm.
-    pub(super) fn check_alarms(&self, command: &Command) -> Result<(), KvError> {
-        let is_raised = |kind| self.alarms.last().iter().any(|alarm| alarm.alarm == kind);
+    /// Returns whether a NOSPACE alarm is raised.
+    pub(super) fn is_full(&self) -> bool {
+        self.is_raised(NO_SPACE)
+    }
+
+    fn is_raised(&self, kind: i32) -> bool {
+        self.alarms.last().iter().any(|alarm| alarm.alarm == kind)
+    }
+
+    /// Rejects every change of content under a CORRUPT alarm.
+    pub(super) fn check_corruption(&self, command: &Command) -> Result<(), KvError> {
         let changes = match command {
             Command::Txn(txn) => {
                 txn.success.iter().chain(&txn.failure).any(|op| !is_range(op.request.as_ref()))
@@ -69,13 +76,7 @@ impl Model {
             | Command::Delivery(_) => false,
             _ => true,
         };
-        if changes && is_raised(CORRUPT) {
-            return Err(KvError::Corrupt);
-        }
-        if takes_space(command) && is_raised(NO_SPACE) {
-            return Err(KvError::NoSpace);
-        }
-        Ok(())
+        if changes && self.is_raised(CORRUPT) { Err(KvError::Corrupt) } else { Ok(()) }
     }
 
     /// Returns the alarms that were raised at these moments.
@@ -102,7 +103,7 @@ pub(crate) fn takes_space(command: &Command) -> bool {
             !it.reason.is_empty()
                 || matches!(&it.step, Some(JobStep::Bury(reason)) if !reason.is_empty())
         }
-        Command::Put(_) | Command::LeaseGrant(_) => true,
+        Command::Put(_) | Command::LeaseGrant(_) | Command::SessionGrant(_) => true,
         Command::V2(request) => !request.action().removes(),
         _ => false,
     }

@@ -18,6 +18,7 @@ impl Model {
             return Err(KvError::FutureRevision { requested, current: self.revision });
         }
         self.pass_holds(requested)?;
+        self.repay_history(requested);
         self.compacted.set(self.next_moment(), requested);
         Ok(CompactionResponse { header: header(self.revision) })
     }

@@ -11,6 +11,7 @@ use quorate_kv_api::{
     ResponseOp, TxnRequest, TxnResponse,
 };
 
+use super::native::WrittenSizes;
 use super::{Model, compare, header};
 
 /// A transaction that waits for its turn. Simulations never fill the queue.
@@ -21,23 +22,14 @@ pub(super) struct ModelWaiter {
 }
 
 impl Model {
-    /// Makes the changes of a command, and undoes them if it fails or exceeds a limit.
-    pub(super) fn within_limits<T>(
-        &mut self,
-        change: impl FnOnce(&mut Self) -> Result<T, KvError>,
-    ) -> Result<T, KvError> {
-        self.or_undone(|model| {
-            let result = change(model)?;
-            model.check_changes()?;
-            Ok(result)
-        })
-    }
-
     /// Checks the changes of the running command against the limits of prefixes.
     pub(super) fn check_changes(&self) -> Result<(), KvError> {
-        let changes = self.own_changes().iter();
+        self.check_limits(&self.written_sizes())
+    }
+
+    pub(super) fn written_sizes(&self) -> WrittenSizes {
         let size = |now: &Option<KeyValue>| now.as_ref().map(|now| now.value.len());
-        self.check_limits(&changes.map(|change| (change.key.clone(), size(&change.now))).collect())
+        self.own_changes().iter().map(|change| (change.key.clone(), size(&change.now))).collect()
     }
 
     pub(super) fn or_undone<T>(
@@ -62,7 +54,7 @@ impl Model {
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
         self.check_new_indexes(caller, request)?;
-        let response = self.within_limits(|model| model.at_most_once(caller, request))?;
+        let response = self.at_most_once(caller, request)?;
         Ok(ExtendedResponse { header: header(self.present()), ..response })
     }
 

@@ -3,7 +3,7 @@
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult, GroupedTxn};
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
-use quorate_kv_api::{Caller, TargetUnion, TxnRequest};
+use quorate_kv_api::{TargetUnion, TxnRequest};
 use quorate_types::CommandId;
 
 use super::{CommandEffect, Model, header};
@@ -11,10 +11,11 @@ use super::{CommandEffect, Model, header};
 impl Model {
     pub(super) fn group(
         &mut self,
-        caller: &Caller,
+        proposal: &Proposal,
         group: &GroupRequest,
         id: CommandId,
     ) -> CommandEffect {
+        let caller = &proposal.caller;
         let before = self.revision;
         let all = group.requests().map(|request| request.txn.clone());
         let permitted = all.filter(|txn| self.check_caller(caller, &txn.clone().into()).is_ok());
@@ -33,7 +34,13 @@ impl Model {
                 continue;
             };
             let command = Some(Command::Extended(request.clone()));
-            let single = Proposal { command, since: 0, caller: caller.clone(), tag: None };
+            let single = Proposal {
+                command,
+                since: 0,
+                caller: caller.clone(),
+                tag: None,
+                full: proposal.full,
+            };
             results.push(match self.execute(&single, id).result {
                 Ok(CommandResponse::Extended(response)) => {
                     if failed.is_none() {

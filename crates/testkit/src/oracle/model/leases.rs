@@ -74,6 +74,10 @@ impl Model {
         Ok(LeaseGrantResponse { header, id, ttl: request.ttl, error: String::new() })
     }
 
+    pub(super) fn lease_count(&self) -> usize {
+        self.leases.times.all().count()
+    }
+
     pub(super) fn lease_revoke(&mut self, lease: i64) -> Result<LeaseRevokeResponse, KvError> {
         if !self.has_lease(lease) {
             return Err(KvError::LeaseNotFound { lease });

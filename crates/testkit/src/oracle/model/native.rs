@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Caller, GuardedRestoreRequest, HoldRequest, KeyValue, KvError, LimitKind, OpRequest,
-    PrefixLimits, PutRequest, Restored, SetLimitsRequest, TimeMark, TxnRequest,
+    Caller, GuardedRestoreRequest, HoldRequest, KeyValue, KvError, LimitKind, PrefixLimits,
+    PutRequest, Restored, SetLimitsRequest, TimeMark,
 };
 
 use super::deliveries::ModelHold;
@@ -42,7 +42,7 @@ impl Native {
 }
 
 /// The keys that a command changes, with the sizes of their new values; `None` for a deletion.
-type WrittenSizes = BTreeMap<Bytes, Option<usize>>;
+pub(super) type WrittenSizes = BTreeMap<Bytes, Option<usize>>;
 
 impl Model {
     /// Rejects commands that some members do not support yet.
@@ -62,6 +62,7 @@ impl Model {
             {
                 EXPIRY_SINCE
             }
+            Command::SessionGrant(_) => super::room::RESERVE_SINCE,
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
             Command::Extended(request) if request.options.iter().any(|put| put.unless_equal) => {
                 EXPIRY_SINCE
@@ -110,12 +111,13 @@ impl Model {
 
     /// Rejects what an alarm forbids for a put.
     pub(super) fn check_space(&self) -> Result<(), KvError> {
-        self.check_alarms(&Command::Put(PutRequest::default()))
+        self.check_intact()?;
+        if self.is_full() { Err(KvError::NoSpace) } else { Ok(()) }
     }
 
     /// Rejects what an alarm forbids for a deletion.
     pub(super) fn check_intact(&self) -> Result<(), KvError> {
-        self.check_alarms(&Command::DeleteRange(Default::default()))
+        self.check_corruption(&Command::DeleteRange(Default::default()))
     }
 
     /// Records the caller of the command that has made the current revision.
@@ -151,14 +153,20 @@ impl Model {
         let limit = request.room.map(|room| room + request.restored_size);
         let room = limit.map(|limit| limit.saturating_sub(self.native.restored_size));
         let room = if self.check_space().is_err() { Some(0) } else { room };
+        let space = |kv: &KeyValue| (256 + kv.key.len() + 2 * kv.value.len()) as u64;
+        let spare = if self.has_reserve() { 2 << 20 } else { 0 };
         let mut cost = 0;
         for old in wanted.iter().filter_map(|(_, _, old)| old.as_ref()) {
             let put = PutRequest::new(old.key.clone(), "").lease(old.lease);
             self.check_caller(caller, &Command::Put(put))?;
-            cost += (256 + old.key.len() + 2 * old.value.len()) as u64;
-            if room.is_some_and(|room| cost > room) {
+            cost += space(old);
+            if room.is_some_and(|room| cost > room.max(spare)) {
                 return Err(KvError::NoSpace);
             }
+        }
+        let freed: u64 = wanted.iter().filter_map(|(_, now, _)| now.as_ref()).map(space).sum();
+        if room.is_some_and(|room| cost > room) && freed < 2 * cost {
+            return Err(KvError::NoSpace);
         }
         if room.is_some() {
             self.native.restored_size += cost;
@@ -208,44 +216,19 @@ impl Model {
     }
 
     pub(super) fn check_put_limits(&self, put: &PutRequest) -> Result<(), KvError> {
-        let mut writes = WrittenSizes::new();
-        self.add_put(put, &mut writes);
-        self.check_limits(&writes)
-    }
-
-    pub(super) fn check_txn_limits(&self, txn: &TxnRequest) -> Result<(), KvError> {
-        let mut writes = WrittenSizes::new();
-        if !self.native.limits.last().is_empty() {
-            self.add_txn(txn, &mut writes);
-        }
-        self.check_limits(&writes)
-    }
-
-    fn add_put(&self, put: &PutRequest, writes: &mut WrittenSizes) {
-        if !put.ignore_value {
-            writes.insert(put.key.clone(), Some(put.value.len()));
-        }
-    }
-
-    fn add_txn(&self, txn: &TxnRequest, writes: &mut WrittenSizes) {
-        for op in self.taken(txn, self.revision).1.iter().flat_map(|op| &op.request) {
-            match op {
-                OpRequest::Put(put) => self.add_put(put, writes),
-                OpRequest::DeleteRange(delete) => {
-                    let stored = self.versions.span(&delete.key, &delete.range_end, self.revision);
-                    writes.extend(stored.map(|kv| (kv.key.clone(), None)));
-                    let span = delete.span();
-                    for (_, size) in writes.iter_mut().filter(|(key, _)| span.contains(key)) {
-                        *size = None;
-                    }
-                }
-                OpRequest::Txn(nested) => self.add_txn(nested, writes),
-                OpRequest::Range(_) => {}
-            }
-        }
+        self.check_limits(&WrittenSizes::from([(put.key.clone(), Some(put.value.len()))]))
     }
 
     pub(super) fn check_limits(&self, writes: &WrittenSizes) -> Result<(), KvError> {
+        match self.exceeded_limits(writes).into_iter().next() {
+            Some((_, refusal)) => Err(refusal),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the prefixes that `writes` grow beyond a limit, each with its refusal.
+    pub(super) fn exceeded_limits(&self, writes: &WrittenSizes) -> Vec<(Bytes, KvError)> {
+        let mut exceeded = Vec::new();
         for (prefix, limits) in self.native.limits.last() {
             let before = self.usage(prefix, self.revision, &WrittenSizes::new());
             let after = self.usage(prefix, self.revision, writes);
@@ -253,11 +236,13 @@ impl Model {
             for (position, (kind, max)) in kinds.into_iter().enumerate() {
                 if let Some(limit) = max.filter(|max| after[position] > before[position].max(*max))
                 {
-                    return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
+                    let refusal = KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit };
+                    exceeded.push((prefix.clone(), refusal));
+                    break;
                 }
             }
         }
-        Ok(())
+        exceeded
     }
 
     /// Returns the keys and the bytes of a prefix at a revision, after `writes`.

@@ -104,6 +104,12 @@ impl Model {
         users.respond(query)
     }
 
+    /// Returns whether a permitted caller has less than all rights.
+    pub(super) fn is_restricted(&self, caller: &Caller) -> bool {
+        let users = self.users.last();
+        caller.constraints().any(|constraint| matches!(grants(users, constraint), Ok(Some(_))))
+    }
+
     fn judge(
         &self,
         caller: &Caller,
@@ -198,7 +204,7 @@ impl AccessCheck<'_> {
             Command::Job(it) => self.prefix(Write, &it.folder).and(self.prefix(Read, &it.folder)),
             Command::LeaseRevoke(request) => self.lease(Write, request.id),
             Command::LeaseKeepAlive(request) => self.lease(Write, request.id),
-            Command::LeaseGrant(_) => Ok(()),
+            Command::LeaseGrant(_) | Command::SessionGrant(_) => Ok(()),
             Command::Alarm(request) if request.action == 0 => Ok(()),
             Command::Restore(it)
             | Command::GuardedRestore(GuardedRestoreRequest { restore: it, .. }) => [Write, Read]
