@@ -3,7 +3,7 @@
 pub(crate) mod budget;
 pub(crate) mod client_limits;
 pub(crate) mod cluster;
-mod container;
+pub(crate) mod container;
 #[cfg(feature = "tls-no-provider")]
 mod credentials;
 mod data;

@@ -5,6 +5,7 @@ pub(crate) mod admission;
 pub(crate) mod audit_log;
 pub(crate) mod client_server;
 pub(crate) mod damage;
+pub(crate) mod fullness;
 pub(crate) mod gate;
 pub(crate) mod gateway_calls;
 mod join;
@@ -93,8 +94,12 @@ pub(crate) struct Member {
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
     pub(crate) memory: memory::MemberMemory,
-    /// When the size of the state was last measured for the quota, and the result.
-    pub(crate) recent_size: Mutex<Option<(Instant, u64)>>,
+    /// When the size of the state was last measured, that size, and its part that lasts.
+    pub(crate) recent_size: Mutex<Option<(Instant, u64, u64)>>,
+    /// Whether the member clears its alarm `NoSpace` when it has room again.
+    pub(crate) ends_space_alarm: bool,
+    /// What it has given up for room lately.
+    pub(crate) losses: Mutex<maintenance::losses::HistoryLosses>,
     pub(crate) room: Arc<room::DiskSpace>,
     pub(crate) timers: Arc<Timers>,
     /// What the background maintenance waits on between its steps.
@@ -157,31 +162,6 @@ impl Member {
         self.driver.propose(command.name(), command.to_payload(), timeout)
     }
 
-    /// Returns whether the store has used so much of its quota or disk that space is needed soon.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        let size = self.size();
-        self.room.limit(size, self.memory.quota).is_some_and(|limit| size >= limit / 2)
-    }
-
-    /// Returns the size of the state, or a recent one while that is far below the quota. RocksDB
-    /// takes longer to report its size than to store a put.
-    pub(crate) fn size_for_quota(&self) -> u64 {
-        let now = self.driver.now();
-        if let Some((at, size)) = *self.recent_size.lock()
-            && now.saturating_since(at) < SIZE_AGE_MAX
-            && size.saturating_add(SIZE_MARGIN) < self.memory.quota.size()
-        {
-            return size;
-        }
-        let size = self.lasting_size(self.size());
-        *self.recent_size.lock() = Some((now, size));
-        size
-    }
-
-    pub(crate) fn size(&self) -> u64 {
-        self.reader().map_or(0, |reader| reader.size_bytes())
-    }
-
     /// Returns the state, unless the member was closed. The state stays open until the guard is
     /// dropped.
     pub(crate) fn reader(&self) -> Result<MappedRwLockReadGuard<'_, Reader>, Error> {
@@ -242,12 +222,6 @@ impl Member {
         catching_up.into_iter().chain(snapshots).chain(gc).chain(hashing).collect()
     }
 }
-
-/// How long a measured size of the state is used.
-const SIZE_AGE_MAX: Duration = Duration::from_millis(10);
-
-/// More than the state grows in that time, together with the largest request.
-const SIZE_MARGIN: u64 = 128 << 20;
 
 /// A member under full load may be several hundred log entries behind for a moment.
 const BEHIND_MIN: u64 = 5_000;

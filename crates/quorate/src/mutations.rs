@@ -25,8 +25,8 @@ seed! { in publish:
         known.data_id != 0)).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
 }
 
-// member/maintenance/space.rs
-seed! { in compact: mutant!(M366, self.history >= size / 16, false) }
+// member/maintenance/space/giving_way.rs
+seed! { in step: mutant!(M366, compaction_up_to(reader, Some(target))?, None) }
 
 // member/room.rs
 seed! { in admits: mutant!(M365, size <= bytes, size <= bytes.max(512)) }

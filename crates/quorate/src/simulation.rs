@@ -14,7 +14,7 @@ pub use crate::member::maintenance::MaintenanceOutput;
 pub use crate::member::maintenance::history::{HistoryMaintenance, HistoryWork};
 pub use crate::member::maintenance::membership::MemberFacts;
 #[doc(hidden)]
-pub use crate::member::maintenance::space::{SpaceFacts, SpaceMaintenance, SpaceWork};
+pub use crate::member::maintenance::space::{QuotaSource, SpaceFacts, SpaceMaintenance, SpaceWork};
 pub use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 pub use crate::member::memory::pool::UnsentResponses;
 pub use crate::member::memory::requests::RequestAccount;
@@ -38,6 +38,7 @@ pub mod machine {
     pub use quorate_client::remote::switch::{Route, Switch};
 
     pub use crate::member::client_server::{Phase, ServerControl};
+    pub use crate::member::memory::capacity::ContainerUse;
     pub use crate::member::simulated::MemberDevices;
     pub use crate::replica::simulated::{ReplicaControl, ReplicaMachine, open_member, set_machine};
     pub use quorate_supervisor::internal::ReplicaNote;

@@ -6,7 +6,8 @@ use quorate_mvcc::Store;
 use quorate_raft_node::core::Tuning;
 use quorate_types::ByteSize;
 
-use super::{Config, Data, container};
+use super::container::Container;
+use super::{Config, Data};
 
 impl Config {
     /// Sets the memory of the member. Its caches, buffers and queues, and what is in flight,
@@ -16,7 +17,8 @@ impl Config {
     /// The members of a process share that half.
     ///
     /// With the [checkpoint engine](crate::settings::Engine::Checkpoint), half of it is the default
-    /// of [`Self::space_quota`]. The page on sizing in the guide has all parts.
+    /// of [`Self::space_quota`]. Whatever the budget, that engine also refuses growth before the
+    /// container is full. The page on sizing in the guide has all parts.
     ///
     /// ```
     /// use quorate::{ByteSize, Config};
@@ -37,16 +39,19 @@ impl Config {
         self
     }
 
+    /// Returns whether the member heeds its container. Tests and simulations with data in memory
+    /// run alike on all machines.
+    pub(crate) fn heeds_container(&self) -> bool {
+        !matches!(self.data, Data::Memory(_))
+    }
+
     pub(crate) fn budget(&self) -> MemoryBudget {
-        match (self.memory, &self.data) {
-            (Some(size), _) => MemoryBudget::Stated(size),
-            // Tests and simulations run alike on all machines.
-            (None, Data::Memory(_)) => MemoryBudget::Unlimited,
-            (None, _) => {
-                container::memory_limit(Path::new("/")).map_or(MemoryBudget::Unlimited, |limit| {
-                    MemoryBudget::Container { limit, members: 1 }
-                })
-            }
+        if let Some(size) = self.memory {
+            return MemoryBudget::Stated(size);
+        }
+        match self.heeds_container().then(|| Container::find(Path::new("/"))).flatten() {
+            Some(Container { limit, .. }) => MemoryBudget::Container { limit, members: 1 },
+            None => MemoryBudget::Unlimited,
         }
     }
 
@@ -139,8 +144,8 @@ impl MemoryBudget {
         self.part(8, MEMORY_MAX)
     }
 
-    /// Returns the size of a state in memory at which writes are refused. Unless the budget is
-    /// stated, that is only where the process would be killed.
+    /// Returns the room for a state in memory. In a container that is an estimate, which leaves
+    /// out the application. Writes are refused by the measured room instead.
     pub(crate) fn for_state(self) -> Option<ByteSize> {
         match self {
             Self::Stated(_) => Some(self.part(2, MEMORY_MAX)),
@@ -174,7 +179,7 @@ impl MemoryBudget {
     }
 }
 
-pub(super) const MEMORY_MIN: ByteSize = ByteSize::mib(32);
+pub(crate) const MEMORY_MIN: ByteSize = ByteSize::mib(32);
 pub(super) const MEMORY_MAX: ByteSize = ByteSize::gib(1024);
 
 /// Smaller budgets give their caches and buffers less than their shares.

@@ -37,7 +37,8 @@ impl Config {
     /// [`Client::restore`](crate::Client::restore) can go back. The leader compacts changes that
     /// are older than `duration` (1 s to 10 years), and those that are followed by more than `size`
     /// of newer keys and values (at least 1 KiB). It keeps up to a tenth more, and what a
-    /// [`Delivery`](crate::recipes::Delivery) still needs.
+    /// [`Delivery`](crate::recipes::Delivery) still needs. A replica keeps less when it runs out of
+    /// room; see [`Self::compact_when_full`].
     ///
     /// By default nothing is compacted. The setting should be equal on all members, and excludes
     /// [`Self::auto_compaction`]. Unlike that, it goes by the times stored in the cluster and the
@@ -57,10 +58,13 @@ impl Config {
         self
     }
 
-    /// Makes the leader compact the older half of the history, repeatedly, while the store has used
-    /// three quarters of its quota or of a disk. A member also clears its alarm `NoSpace` when it
-    /// is below that. Off by default, except at a replica with its default history. The setting
-    /// should be equal on all members.
+    /// Makes the member give up old history before it refuses writes, whatever
+    /// [`Self::keep_history`] says. It compacts the older half, repeatedly, while the store has
+    /// used three quarters of its quota, its memory or a disk. It also clears its alarm `NoSpace`
+    /// when it has room again, as a replica always does.
+    ///
+    /// Default: on at a replica, and off at a [`Node`](crate::Node). The setting should be equal on
+    /// all members.
     ///
     /// ```
     /// assert!(quorate::Config::new("data").compact_when_full(true).validate().is_ok());
@@ -69,6 +73,12 @@ impl Config {
     pub fn compact_when_full(mut self, compact_when_full: bool) -> Self {
         self.compact_when_full = Some(compact_when_full);
         self
+    }
+
+    /// Returns whether a setting says how much history is kept.
+    pub(crate) fn states_history(&self) -> bool {
+        let is_kept = self.kept_history.is_some() && !self.is_history_default;
+        is_kept || self.auto_compaction != AutoCompaction::Off
     }
 
     /// Returns the tuning of consensus, with a log that is short enough for a small disk.

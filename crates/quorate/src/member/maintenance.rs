@@ -11,6 +11,7 @@ pub(crate) mod growth;
 pub(crate) mod hash_check;
 pub(crate) mod history;
 mod idle_clients;
+pub(crate) mod losses;
 pub(crate) mod membership;
 mod replacement;
 pub(crate) mod scrubber;
@@ -42,6 +43,7 @@ use crate::member::maintenance::membership::{MemberFacts, MembershipMaintenance}
 use crate::member::maintenance::replacement::VoterReplacer;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
+use crate::member::memory::gauge::MemoryGauge;
 use crate::member::memory::sharing::{BudgetShare, SHARING_MEMBERS};
 use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
 use crate::member::monitoring::resources::ResourceMeter;
@@ -69,6 +71,7 @@ pub struct Maintenance {
     history: Option<HistoryMaintenance>,
     /// It needs the disk, so the thread of a member calls it on its own.
     space: space::SpaceMaintenance,
+    gauge: MemoryGauge,
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
     /// Whether there is no operator to clear the alarms of removed members.
@@ -147,6 +150,7 @@ impl Maintenance {
             replacement: None,
             history: None,
             space: space::SpaceMaintenance::default(),
+            gauge: MemoryGauge::default(),
             paused_until: None,
             is_of_replica: false,
         }
@@ -172,13 +176,24 @@ impl Maintenance {
             hash_check_interval: config.hash_check_interval,
         };
         let mut maintenance = Self::new(store, settings);
-        let history = HistoryMaintenance::new(store.reader(), memory.history).within(memory.quota);
+        let history =
+            HistoryMaintenance::new(store.reader(), memory.history).within(memory.steady_quota);
         maintenance.history = Some(history.counting(memory.history_cost));
         maintenance.is_of_replica = config.replica.is_some();
         let kept_size = memory.history.map(|kept| kept.size.bytes());
         maintenance.space =
             space::SpaceMaintenance::new(config.compact_when_full == Some(true), kept_size);
+        if maintenance.is_of_replica {
+            maintenance.space = maintenance.space.without_operator();
+        }
+        maintenance.gauge = MemoryGauge::new(config);
+        maintenance.gauge.look(memory, &maintenance.reader, Instant::ZERO);
         maintenance.replacing_dead_members(config.replace_dead_members)
+    }
+
+    /// Returns whether the member clears its alarm `NoSpace` when it has room again.
+    pub(crate) fn ends_space_alarm(&self) -> bool {
+        self.space.ends_alarm()
     }
 
     /// Adds the maintenance of the membership.
@@ -297,6 +312,9 @@ fn keep_history(
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
     let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
     for command in work.other_commands() {
+        if let Command::ReleaseHistory(release) = &command {
+            member.note_release(release.revision, now);
+        }
         let _abandoned = member.propose(&command, CHORE_TIMEOUT);
     }
     if let Some(compaction) = work.compaction {
@@ -322,7 +340,7 @@ pub(crate) fn run(
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
     let mut backup = NotedBackup::open(&member.repairs, folder);
-    let share = BudgetShare::take(&member.memory, &SHARING_MEMBERS);
+    let mut share = BudgetShare::take(&member.memory, &SHARING_MEMBERS);
     while driver.stop_cause().is_none() {
         let now = driver.now();
         // From here on, a nudge ends the next wait.
@@ -337,7 +355,9 @@ pub(crate) fn run(
         #[cfg(feature = "tls-no-provider")]
         certificate.look(member, now);
         resources.look(member, now);
-        share.iter().for_each(|share| share.adjust(&maintenance.reader));
+        let Maintenance { gauge, reader, .. } = &mut maintenance;
+        gauge.look(&member.memory, reader, now);
+        share.adjust(reader, gauge.limit(), gauge.is_tight());
         member.given.remember(folder);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);
         backup.look(&member.repairs, folder);

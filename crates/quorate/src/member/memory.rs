@@ -1,6 +1,8 @@
 //! How a running member keeps to its memory budget.
 
+pub(crate) mod capacity;
 pub(crate) mod excess;
+pub(crate) mod gauge;
 pub(crate) mod pool;
 pub(crate) mod requests;
 pub(crate) mod sharing;
@@ -12,12 +14,12 @@ use parking_lot::Mutex;
 use quorate_mvcc::Reader;
 use quorate_types::ByteSize;
 
+use self::gauge::MeasuredRoom;
 use self::pool::ResponsePool;
 use self::requests::RequestPool;
 use crate::config::Config;
 use crate::config::budget::MemoryBudget;
 use crate::config::maintenance::KeptHistory;
-use crate::member::monitoring::problems::Problem;
 
 use crate::member::space_quota::SpaceQuota;
 
@@ -29,11 +31,15 @@ pub(crate) struct MemberMemory {
     /// The settings that keep their size whatever the budget.
     cache_size: Option<ByteSize>,
     write_buffer_size: Option<ByteSize>,
+    /// The quota as it is set, or that of the engine within a stated budget.
     pub(crate) quota: SpaceQuota,
-    /// The size that a state in memory should not exceed.
-    state_max: Option<ByteSize>,
-    /// Whether that is the quota.
-    pub(crate) limits_state: bool,
+    /// Whether that is the room of a stated budget.
+    pub(crate) is_quota_of_budget: bool,
+    /// The room in the container, for a state in memory.
+    measured: Mutex<Option<MeasuredRoom>>,
+    /// The quota, or the room that the state would have without an application. It bounds what
+    /// holds and tenants keep, which must not depend on the peaks of the application.
+    pub(crate) steady_quota: SpaceQuota,
     pub(crate) history: Option<KeptHistory>,
     pub(crate) history_cost: KeyHistoryCost,
 }
@@ -54,16 +60,15 @@ pub(crate) enum KeyHistoryCost {
 
 impl MemberMemory {
     /// Derives the limits. Only an engine that keeps its state in memory has an `engine_quota`.
-    pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>, reader: &Reader) -> Self {
+    pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>) -> Self {
         let budget = config.budget();
-        let state_max = engine_quota.and(budget.for_state());
-        // A state that is well beyond the estimate has shown that the container can hold it.
-        let is_refuted = |room: &ByteSize| {
-            config.memory.is_none() && reader.size_bytes() > room.bytes() + room.bytes() / 16
+        let room = engine_quota.and(budget.for_state());
+        let stated_room = room.filter(|_| config.memory.is_some());
+        let quota_within = |room: Option<ByteSize>| match config.space_quota {
+            Some(quota) if !config.is_quota_default => Some(quota),
+            default => default.or(engine_quota).into_iter().chain(room).min(),
         };
-        let room = state_max.filter(|room| !is_refuted(room));
-        let default = config.space_quota.or(engine_quota).into_iter().chain(room).min();
-        let quota = config.space_quota.filter(|_| !config.is_quota_default).or(default);
+        let quota = quota_within(stated_room);
         let gives_way = config.is_history_default && engine_quota.is_some();
         let mut history = config.kept_history;
         if let Some(history) = history.as_mut().filter(|_| gives_way) {
@@ -75,8 +80,9 @@ impl MemberMemory {
             cache_size: config.cache_size,
             write_buffer_size: config.write_buffer_size,
             quota: SpaceQuota::new(quota),
-            state_max,
-            limits_state: state_max.is_some() && quota == state_max,
+            is_quota_of_budget: stated_room.is_some() && quota == stated_room,
+            measured: Mutex::default(),
+            steady_quota: SpaceQuota::new(quota_within(room)),
             history,
             history_cost: if gives_way { KeyHistoryCost::Memory } else { KeyHistoryCost::Encoded },
         }
@@ -86,12 +92,27 @@ impl MemberMemory {
         *self.budget.lock()
     }
 
-    /// Returns the problem of a state that fills the memory.
-    pub(crate) fn shortage(&self, size: impl FnOnce() -> u64) -> Option<Problem> {
-        let limit = self.state_max?;
-        let size = ByteSize::new(size());
-        let is_short = size.bytes() >= limit.bytes() / 4 * 3 || size >= self.budget().size();
-        is_short.then_some(Problem::MemoryShort { size, limit })
+    pub(crate) fn measured(&self) -> Option<MeasuredRoom> {
+        *self.measured.lock()
+    }
+
+    fn set_measured(&self, room: Option<MeasuredRoom>) {
+        *self.measured.lock() = room;
+    }
+
+    /// Returns the quota, or the room in the container if that is less.
+    pub(crate) fn limit(&self) -> SpaceQuota {
+        self.measured().map_or(self.quota, |measured| self.quota.at_most(measured.limit))
+    }
+
+    /// Returns the memory for a state of which the container can hold `limit` bytes.
+    fn room_with(&self, limit: u64) -> u64 {
+        match self.budget() {
+            stated @ MemoryBudget::Stated(_) => {
+                stated.for_state().map_or(limit, |it| it.bytes().min(limit))
+            }
+            _ => limit,
+        }
     }
 }
 

@@ -31,6 +31,7 @@ use crate::member::leadership::hand_over;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::closing::LastCommands;
+use crate::member::maintenance::losses::HistoryLosses;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
@@ -135,8 +136,9 @@ impl Node {
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let boot_id = draw_number();
         let room = Arc::new(DiskSpace::on(disk));
-        let memory = MemberMemory::new(&config, quota_default, &reader);
+        let memory = MemberMemory::new(&config, quota_default);
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
+        let losses = HistoryLosses::new(config.states_history()).into();
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
@@ -174,6 +176,8 @@ impl Node {
             audit,
             tokens,
             recent_size: Mutex::default(),
+            ends_space_alarm: maintenance.ends_space_alarm(),
+            losses,
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),

@@ -24,7 +24,7 @@ pub struct DiskSpace {
     /// `None` for data in memory.
     pub(crate) disk: Option<Arc<dyn Disk>>,
     pub(crate) measured: Mutex<SpaceSample>,
-    pub(crate) key_history_share: Mutex<super::maintenance::space::KeyHistoryShare>,
+    pub(crate) key_history_share: Mutex<super::fullness::KeyHistoryShare>,
     /// Whether a flush waits for room.
     is_flush_waiting: AtomicBool,
     /// Whether the next flush also frees the space of removed data.
@@ -232,6 +232,18 @@ impl DiskSpace {
 }
 
 impl Member {
+    /// Returns whether writes are refused because a disk is full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.room.measured.lock().bytes().is_some_and(|bytes| bytes < FULL_BELOW)
+    }
+
+    /// Returns whether this member's disk is too full for writes, or for the state of the others.
+    pub(crate) fn is_own_disk_full(&self) -> bool {
+        let measured = self.room.measured.lock();
+        let is_measured_full = measured.common.is_some() && measured.own.bytes < FULL_BELOW;
+        is_measured_full || self.room.lacks_for_snapshot.load(Ordering::Relaxed)
+    }
+
     /// Returns whether the disks have room for a command of `cost` bytes, besides those in flight.
     pub(crate) fn has_room_for(&self, cost: u64) -> bool {
         if cost == 0 || self.room.disk.is_none() {
@@ -306,6 +318,9 @@ impl Member {
 fn log_size_max(capacity: u64) -> u64 {
     log_size(capacity) / 2 * 3
 }
+
+/// A disk with less room is reported as full, since large writes are refused.
+const FULL_BELOW: u64 = 1 << 20;
 
 /// A value is current and in the history.
 pub(crate) const COPIES: u64 = 2;

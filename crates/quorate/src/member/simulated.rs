@@ -10,6 +10,7 @@ use quorate_types::{ClusterId, MemberId};
 
 use crate::member::client_server::ServerControl;
 use crate::member::machine::StoreMachine;
+use crate::member::memory::capacity::ContainerUse;
 use crate::member::remote::ClientHost;
 
 /// The devices of the simulated process that runs at present.
@@ -23,6 +24,11 @@ pub trait MemberDevices {
 
     /// Returns the state machine as the version of the process has it.
     fn of_version(&self, machine: StoreMachine) -> StoreMachine;
+
+    /// Returns the memory of the process, if that has a limit.
+    fn container_use(&self) -> Option<ContainerUse> {
+        None
+    }
 
     /// Serves remote clients, and drops `running` at the end.
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl>;

@@ -10,9 +10,8 @@ use quorate_kv_api::{
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};
 
-/// The space that the state of a member may use. Writes that would exceed it are rejected before
-/// they are proposed. Commands that free space are always accepted: deletions, compactions and
-/// revocations of leases.
+/// The space that the state of a member may use. Writes that would exceed it are rejected, unless
+/// they make room. Deletions, compactions and revocations of leases are always accepted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SpaceQuota(Option<ByteSize>);
 
@@ -27,8 +26,17 @@ impl SpaceQuota {
         self.0.map_or(0, ByteSize::bytes)
     }
 
-    /// Returns whether to reject a command because it would grow a state that has used up its
-    /// quota.
+    /// Returns the quota of `size` bytes if that is the smaller one.
+    pub(crate) fn at_most(self, size: u64) -> Self {
+        Self(self.0.into_iter().chain([ByteSize::new(size)]).min())
+    }
+
+    /// Returns whether a state of this size has next to no room. With more, its alarm may end.
+    pub(crate) fn is_used_up_by(self, size: u64) -> bool {
+        self.0.is_some_and(|quota| size >= quota.bytes() - quota.bytes() / 64)
+    }
+
+    /// Returns whether the quota has no room for all that a command may add.
     #[doc(hidden)]
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M116))]
     pub fn lacks_room(self, command: &Command, size: impl FnOnce() -> u64) -> bool {

@@ -331,9 +331,9 @@ impl Replicas {
             let quota = config.space_quota.map_or(u64::MAX, ByteSize::bytes);
             let size = ByteSize::new(HISTORY_SIZE.bytes().min(quota / 4));
             *config = config.clone().keep_history(HISTORY_TIME, size);
-            config.compact_when_full.get_or_insert(true);
             config.is_history_default = true;
         }
+        config.compact_when_full.get_or_insert(true);
         if let Network::Tcp(security) = &config.network {
             config.remote_clients = config.remote_clients.take().or_else(|| match security {
                 Security::Insecure => Some(RemoteClients::insecure()),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate::simulation::{DiskSpace, RoomReports, SpaceFacts, SpaceMaintenance};
+use quorate::simulation::{DiskSpace, QuotaSource, RoomReports, SpaceFacts, SpaceMaintenance};
 use quorate_kv_api::Limits;
 use quorate_kv_api::protocol::Command;
 use quorate_storage::Engine;
@@ -104,7 +104,14 @@ impl World<'_> {
         if let Some((own, for_log)) = room.report() {
             running.core.set_room(own, for_log);
         }
-        let facts = SpaceFacts { member: member.id, leads: running.core.leads(), quota, room };
+        let facts = SpaceFacts {
+            member: member.id,
+            leads: running.core.leads(),
+            quota,
+            source: QuotaSource::Setting,
+            room,
+            silent: &[],
+        };
         let work = match maintenance.step(&facts, &reader, now) {
             Ok(work) => work,
             Err(error) => return self.storage_failed(slot, &error.to_string()),

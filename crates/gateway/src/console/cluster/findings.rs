@@ -277,6 +277,9 @@ fn single(problem: &Problem) -> Option<Finding> {
         Problem::HistoryForked { .. } | Problem::StartedEmpty { .. } => (true, ""),
         Problem::ArchiveBehind { .. } => (true, "Keep replicas running until that is corrected."),
         Problem::MemoryShort { .. }
+        | Problem::SpaceShort { .. }
+        | Problem::HistoryShortened { .. }
+        | Problem::HoldsReleased { .. }
         | Problem::MemberCopied { .. }
         | Problem::MemberLostData { .. } => (false, ""),
         _ => (true, "Read the log of the member."),

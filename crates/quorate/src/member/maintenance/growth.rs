@@ -7,31 +7,52 @@ use quorate_mvcc::Store;
 use quorate_raft_node::driver::Timers;
 
 use super::{GC_RECORDS_MAX, Maintenance};
+use crate::member::memory::gauge::STEP_SIZE;
 use crate::member::memory::{KeyHistoryCost, VERSION_SIZE};
 
 /// Connects the thread that applies commands with the one of the background maintenance.
 #[derive(Default)]
 pub(crate) struct GrowthSignal {
-    /// The timers of that thread, and the size of changes after which it has work.
-    target: OnceLock<(Arc<Timers>, u64, KeyHistoryCost)>,
+    target: OnceLock<SignalTarget>,
     /// The size of the changes at the last signal.
     signalled: AtomicU64,
     /// The size of the changes for which garbage was collected.
     collected: AtomicU64,
 }
 
+struct SignalTarget {
+    timers: Arc<Timers>,
+    /// The size of changes after which the maintenance has work.
+    step_size: u64,
+    /// Whether the state is in memory that can run out.
+    is_in_memory: bool,
+}
+
 impl GrowthSignal {
     pub(crate) fn connect(&self, maintenance: &Maintenance, timers: &Arc<Timers>) {
-        if let Some(history) = maintenance.history.as_ref().filter(|it| it.step_size() < u64::MAX) {
-            self.target.get_or_init(|| (timers.clone(), history.step_size(), history.cost));
+        let Some(history) = &maintenance.history else { return };
+        let is_in_memory = maintenance.reader.deletion_size().is_some();
+        let mut step_size = history.step_size();
+        if is_in_memory && maintenance.gauge.limit().is_some() {
+            step_size = step_size.min(STEP_SIZE);
+        }
+        if step_size < u64::MAX {
+            self.target.get_or_init(|| SignalTarget {
+                timers: timers.clone(),
+                step_size,
+                is_in_memory,
+            });
         }
     }
 
     /// Wakes the maintenance if the store has grown by a step.
     pub(crate) fn look(&self, store: &Store) {
-        let Some((timers, step_size, cost)) = self.target.get() else { return };
+        let Some(SignalTarget { timers, step_size, is_in_memory }) = self.target.get() else {
+            return;
+        };
+        let cost = if *is_in_memory { KeyHistoryCost::Memory } else { KeyHistoryCost::Encoded };
         let size = cost.of_changes(&store.reader());
-        if *cost == KeyHistoryCost::Memory {
+        if *is_in_memory {
             self.collect_garbage(store, size);
         }
         if size - self.signalled.load(Ordering::Relaxed) >= *step_size {

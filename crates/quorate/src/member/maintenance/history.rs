@@ -44,7 +44,7 @@ pub struct HistoryMaintenance {
     reader: Reader,
     kept: Option<KeptHistory>,
     quota: SpaceQuota,
-    pub(super) cost: KeyHistoryCost,
+    cost: KeyHistoryCost,
     /// The size of the member's changes at the last look.
     size_seen: u64,
     /// The earliest time of the next look at the store.

@@ -132,7 +132,7 @@ impl Member {
             connections,
             store: self.reader().ok().map(|reader| reader.metrics()),
             watches: self.watches.load(Ordering::Relaxed),
-            space_quota: self.memory.quota.size(),
+            space_quota: self.memory.limit().size(),
             // Those of the real process would differ between two runs of a seed.
             descriptors_used: descriptors::used().filter(|_| !is_simulated()),
             descriptors_limit: descriptors::limit(),

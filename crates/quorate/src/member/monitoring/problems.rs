@@ -129,6 +129,34 @@ pub enum Problem {
         size: ByteSize,
         /// What it may take.
         limit: ByteSize,
+        /// What the container uses besides the state, if that sets the limit.
+        others: Option<ByteSize>,
+        /// The time until writes are refused, if the data go on growing as in the last hour.
+        time_left: Option<Duration>,
+    },
+    /// The state has three quarters of its [quota](crate::Config::space_quota) or of a disk.
+    #[non_exhaustive]
+    SpaceShort {
+        /// The size of the state.
+        size: ByteSize,
+        /// What it may take.
+        limit: ByteSize,
+        /// The time until writes are refused, if the data go on growing as in the last hour.
+        time_left: Option<Duration>,
+    },
+    /// Within the last ten minutes, the member has given up history for room that
+    /// [`Config::keep_history`](crate::Config::keep_history) would have kept.
+    #[non_exhaustive]
+    HistoryShortened {
+        /// The oldest revision that it has kept.
+        revision: i64,
+    },
+    /// Within the last ten minutes, the member has let compactions pass
+    /// [deliveries](crate::recipes::Delivery) that were too far behind.
+    #[non_exhaustive]
+    HoldsReleased {
+        /// The revision up to which they may miss changes.
+        revision: i64,
     },
     /// A queue, schedule, delivery or assignment of this process needs a person. The member itself
     /// is sound, so this should not fail a probe.
@@ -156,7 +184,10 @@ impl fmt::Display for Problem {
             }
             Self::Work(problem) => problem.fmt(f),
             Self::Repaired(repair) => repair.fmt(f),
-            Self::MemoryShort { size, limit } => describe_shortage(*size, *limit, f),
+            Self::MemoryShort { .. }
+            | Self::SpaceShort { .. }
+            | Self::HistoryShortened { .. }
+            | Self::HoldsReleased { .. } => describe_lack_of_room(self, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
             Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
             Self::StartedEmpty { detail } => {
@@ -215,14 +246,62 @@ impl fmt::Display for Problem {
     }
 }
 
-fn describe_shortage(size: ByteSize, limit: ByteSize, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    write!(
-        f,
-        "the state takes {} MiB of memory, and has room for {}; give the member more memory, \
-         delete keys and compact, or convert it to RocksDB",
-        size.bytes() >> 20,
-        limit.bytes() >> 20
-    )
+fn describe_lack_of_room(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match problem {
+        Problem::MemoryShort { size, limit, others, time_left } => {
+            write!(
+                f,
+                "the state takes {} of memory, and has room for {}",
+                rounded(*size),
+                rounded(*limit)
+            )?;
+            if let Some(others) = others {
+                write!(f, " beside the {} that the rest of the container uses", rounded(*others))?;
+            }
+            describe_time_left(*time_left, f)?;
+            f.write_str(
+                "; delete keys, give it more memory, or build with the feature rocksdb and set \
+                 engine to rocksdb, which converts each replica at its next start",
+            )
+        }
+        Problem::SpaceShort { size, limit, time_left } => {
+            write!(f, "the state takes {}, and has room for {}", rounded(*size), rounded(*limit))?;
+            describe_time_left(*time_left, f)?;
+            f.write_str(
+                "; delete keys, or raise space_quota or enlarge the disk, whichever is less",
+            )
+        }
+        Problem::HistoryShortened { revision } => write!(
+            f,
+            "the history before revision {revision} was given up for room; keep less history, or \
+             give the store more room; with compact_when_full off, writes are refused instead"
+        ),
+        Problem::HoldsReleased { revision } => write!(
+            f,
+            "deliveries that are behind revision {revision} held too much history, and may miss \
+             changes; start their consumers, or remove them"
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn describe_time_left(time: Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let Some(seconds) = time.map(|time| time.as_secs()) else { return Ok(()) };
+    f.write_str("; at the present growth it is full in ")?;
+    match seconds {
+        0..120 => write!(f, "{seconds} s"),
+        120..7_200 => write!(f, "{} minutes", seconds / 60),
+        7_200..172_800 => write!(f, "{} hours", seconds / 3_600),
+        _ => write!(f, "{} days", seconds / 86_400),
+    }
+}
+
+/// Returns a size in whole MiB, or in KiB if it is small.
+fn rounded(size: ByteSize) -> String {
+    match size.bytes() >> 20 {
+        0..10 => format!("{} KiB", size.bytes() >> 10),
+        mib => format!("{mib} MiB"),
+    }
 }
 
 fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -257,7 +336,8 @@ impl Member {
         problems.extend(alarms.into_iter().map(Problem::Alarm));
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
-        problems.extend(self.memory.shortage(|| self.size()));
+        problems.extend(self.shortage());
+        problems.extend(self.losses.lock().problems(self.driver.now()));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
         problems.extend(self.inquiries.health.lock().problems.iter().cloned());

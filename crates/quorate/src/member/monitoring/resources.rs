@@ -48,7 +48,7 @@ impl ResourceMeter {
 }
 
 /// Returns the resident memory of the process, on Linux.
-fn resident_memory() -> Option<ByteSize> {
+pub(crate) fn resident_memory() -> Option<ByteSize> {
     if quorate_runtime::threads::is_simulated() {
         return None;
     }

@@ -6,15 +6,15 @@ use std::time::Duration;
 use quorate_client::protocol::shared_payload;
 use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::room::FullStore;
 use quorate_kv_api::{AUTH_VERSION, KvError};
-use quorate_mvcc::{LimitedPrefixes, Operation};
+use quorate_mvcc::{LimitedPrefixes, Operation, Reader};
 
 use super::MemberBackend;
 use crate::client::base::backend::{Backend as _, Runtime as _};
 use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::admission::Rates;
-use crate::member::space_quota::SpaceQuota;
 use crate::member::{CommandResult, Member};
 
 impl MemberBackend {
@@ -27,12 +27,19 @@ impl MemberBackend {
     ) -> Result<Pending<Response>, Error> {
         // A client takes the refusal of a withdrawal for the result of its write.
         let mut rated = None;
+        let mut full = None;
         if !matches!(command, Command::Withdraw(_)) {
             let counted = self.counted_write(&mut command)?;
-            self.check_write(counted.as_ref().unwrap_or(&command), timeout)?;
-            rated = self.check_prefixes(counted.as_ref().unwrap_or(&command))?;
+            let counted = counted.as_ref().unwrap_or(&command);
+            // The state machine does not judge what a command only counts as.
+            let is_judged = std::ptr::eq(counted, &command);
+            full = self.check_room(counted, is_judged, timeout)?;
+            rated = self.check_prefixes(counted, is_judged, &mut full)?;
         }
-        let payload = shared_payload(&command, self.caller(), tag.as_ref());
+        let mut payload = shared_payload(&command, self.caller(), tag.as_ref());
+        if let Some(full) = full {
+            payload = full.mark(&payload);
+        }
         let proposed = self.member.driver.propose(command.name(), payload, timeout);
         let may_be_repeated = matches!(command, Command::Extended(_) | Command::Group(_));
         let Some(prefixes) = rated.filter(|_| may_be_repeated) else {
@@ -47,7 +54,7 @@ impl MemberBackend {
     /// Returns the write that a command counts as for the quota and for rates, if that is another.
     fn counted_write(&self, command: &mut Command) -> Result<Option<Command>, Error> {
         let member = &self.member;
-        let counted = member.memory.quota.counted_write(&*member.reader()?, command);
+        let counted = member.memory.limit().counted_write(&*member.reader()?, command);
         if let Command::GuardedRestore(request) = command {
             member.measure_room();
             // Counting a restore takes time, and one cannot be much larger than the state.
@@ -58,42 +65,72 @@ impl MemberBackend {
         counted.map_err(|error| member.read_error(error))
     }
 
-    fn check_write(&self, command: &Command, timeout: Duration) -> Result<(), Error> {
+    /// Refuses a command for which a disk, the memory or the quota has no room, unless it may make
+    /// room. Such a one gets a mark, by which the state machine judges it.
+    fn check_room(
+        &self,
+        command: &Command,
+        is_judged: bool,
+        timeout: Duration,
+    ) -> Result<Option<FullStore>, Error> {
         let member = &self.member;
-        if !member.has_room_for(command.space_cost()) || !member.has_room_for_copies(command)? {
+        if !member.has_room_for_copies(command)? {
             return Err(KvError::NoSpace.into());
         }
-        let is_full = member.memory.quota.lacks_room(command, || member.size_for_quota());
+        let exceeds_quota = member.memory.quota.lacks_room(command, || member.size_for_quota());
+        let lacks_room = exceeds_quota
+            || !member.has_room_for(command.space_cost())
+            || !member.has_memory_for(command);
         // Its transactions are then sent one by one, and the first ones may fit.
-        if is_full && matches!(command, Command::Group(_)) {
+        if lacks_room && matches!(command, Command::Group(_)) {
             return Err(KvError::NoSpace.into());
         }
+        let reader = member.reader()?;
         if !self.caller().is_application() {
             self.caller().validate()?;
             // The state machine decides, once all members support that. A caller without the
             // permission raises no alarm.
-            let reader = member.reader()?;
-            if is_full || reader.members().version().max(command.since()) < AUTH_VERSION {
+            if exceeds_quota || reader.members().version().max(command.since()) < AUTH_VERSION {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
             let size = || member.size_for_quota();
-            member.memory.quota.check_leases(&reader, self.caller(), command, size)?;
+            member.memory.steady_quota.check_leases(&reader, self.caller(), command, size)?;
         }
-        if is_full {
-            // If it is lost, the next write raises it again.
-            let _abandoned = member.propose(&SpaceQuota::alarm_command(member.member_id), timeout);
-            return Err(KvError::NoSpace.into());
+        if !lacks_room {
+            let has_alarm = reader.has_space_alarm() && command.space_cost() > 0;
+            return Ok(has_alarm.then(|| FullStore { follows_alarm: true, ..member.full_mark() }));
         }
-        Ok(())
+        if is_judged && self.may_make_room(&reader, command)? {
+            return Ok(Some(member.full_mark()));
+        }
+        drop(reader);
+        if exceeds_quota {
+            member.raise_space_alarm(timeout);
+        }
+        Err(KvError::NoSpace.into())
+    }
+
+    fn may_make_room(&self, reader: &Reader, command: &Command) -> Result<bool, Error> {
+        reader.may_make_room(command).map_err(|error| self.member.read_error(error.into()))
     }
 
     /// Checks the old versions of the prefixes of a command, and counts it against their writes per
     /// second. Returns the limited prefixes if it was counted.
-    fn check_prefixes(&self, command: &Command) -> Result<Option<Arc<LimitedPrefixes>>, Error> {
+    fn check_prefixes(
+        &self,
+        command: &Command,
+        is_judged: bool,
+        full: &mut Option<FullStore>,
+    ) -> Result<Option<Arc<LimitedPrefixes>>, Error> {
         let Ok(reader) = self.member.reader() else { return Ok(None) };
         let Some(prefixes) = reader.limited_prefixes() else { return Ok(None) };
         let size = || self.member.size_for_quota();
-        let share = self.member.memory.quota.check_old_versions(&reader, command, size);
+        let mut share = self.member.memory.steady_quota.check_old_versions(&reader, command, size);
+        // For a prefix with too many old versions, the store is full.
+        if share.is_err() && is_judged && self.may_make_room(&reader, command)? {
+            *full = Some(self.member.full_mark());
+            share = Ok(());
+        }
         let rates = Rates::of(&prefixes, command);
         if rates.is_empty() && share.is_ok() {
             return Ok(None);

@@ -248,7 +248,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M355, S, "", "mvcc/src/keys/net_changes.rs"),
     row(Mutant::M356, M, "", "mvcc/src/keys/old_range.rs"),
     row(Mutant::M365, M, "", "quorate/src/member/room.rs"),
-    row(Mutant::M366, M, "", "quorate/src/member/maintenance/space.rs"),
+    row(Mutant::M366, M, "", "quorate/src/member/maintenance/space/giving_way.rs"),
     row(Mutant::M375, M, "", "raft-node/src/core/log/flushes.rs"),
     row(Mutant::M391, M, "", "raft-node/src/core/repair.rs"),
     row(Mutant::M392, M, "", "raft-node/src/core/repair.rs"),

@@ -1,0 +1,133 @@
+//! Measures the container of a member, and sets the room of its state and its caches by that.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_mvcc::Reader;
+use quorate_transport::events::defer;
+use quorate_types::{ByteSize, Instant};
+use tracing::{Level, info};
+
+use super::MemberMemory;
+use super::capacity::{ContainerUse, RowHeap};
+use crate::config::Config;
+use crate::config::container::Container;
+use crate::member::monitoring::resources::resident_memory;
+use crate::member::simulated::DEVICES;
+
+/// What was measured last.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MeasuredRoom {
+    /// The size at which the state must stop growing.
+    pub(crate) limit: u64,
+    /// What the container uses besides the state.
+    pub(crate) others: ByteSize,
+}
+
+#[derive(Default)]
+pub(crate) struct MemoryGauge {
+    heeds_container: bool,
+    container: Option<Container>,
+    heap: RowHeap,
+    is_tight: bool,
+    /// When the limit is read again, because it can change.
+    next_search: Instant,
+    /// The time of the last measurement, and the size of the state then.
+    measured: Option<(Instant, u64)>,
+}
+
+impl MemoryGauge {
+    /// Creates the gauge, and logs the budget.
+    pub(crate) fn new(config: &Config) -> Self {
+        let heeds_container = config.heeds_container();
+        let container = heeds_container.then(|| Container::find(Path::new("/"))).flatten();
+        if heeds_container {
+            let budget = config.budget().size();
+            let source = match (config.memory, &container) {
+                (Some(_), _) => "the setting `memory`".to_owned(),
+                (None, Some(it)) => format!("half of {} in {}", it.limit, it.source.display()),
+                (None, None) => "the default, because no control group has a limit".to_owned(),
+            };
+            defer(Level::INFO, move || info!(%budget, %source, "memory budget"));
+        }
+        Self {
+            heeds_container,
+            container,
+            next_search: Instant::ZERO + SEARCH_INTERVAL,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the limit of the container.
+    pub(crate) fn limit(&self) -> Option<ByteSize> {
+        self.container.as_ref().map(|container| container.limit)
+    }
+
+    /// Returns whether caches should give way.
+    pub(crate) fn is_tight(&self) -> bool {
+        self.is_tight
+    }
+
+    /// Measures if that is due.
+    pub(crate) fn look(&mut self, memory: &MemberMemory, reader: &Reader, now: Instant) {
+        if self.heeds_container && now >= self.next_search {
+            self.search(now);
+        }
+        // An engine on disk has no limit by memory.
+        let deletion_size = reader.deletion_size();
+        let size = deletion_size.map_or(0, |_| reader.size_bytes());
+        if let Some((at, before)) = self.measured
+            && now < at + INTERVAL
+            && size.abs_diff(before) < STEP_SIZE
+        {
+            return;
+        }
+        self.measured = Some((now, size));
+        let Some(container) = self.container_use() else {
+            if self.container.is_none() {
+                self.is_tight = false;
+                memory.set_measured(None);
+            }
+            return;
+        };
+        self.is_tight = container.is_tight(self.is_tight);
+        let Some(deletion_size) = deletion_size else { return };
+        // The state must fit together with what its deletion takes, and both grow alike.
+        let capacity = u128::from(self.heap.capacity(size, container));
+        let limit = (capacity * u128::from(size + 1) / u128::from(size + 1 + deletion_size)) as u64;
+        reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
+        let others = ByteSize::new(self.heap.others(container));
+        memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others }));
+    }
+
+    fn search(&mut self, now: Instant) {
+        self.next_search = now + SEARCH_INTERVAL;
+        let before = self.limit();
+        // A process without free descriptors finds nothing, and must keep its limit.
+        if self.container.as_ref().is_none_or(|container| container.used().is_some()) {
+            self.container = Container::find(Path::new("/"));
+        }
+        if let Some(limit) = self.limit().filter(|limit| Some(*limit) != before) {
+            defer(
+                Level::INFO,
+                move || info!(%limit, "the memory limit of the container has changed"),
+            );
+        }
+    }
+
+    fn container_use(&self) -> Option<ContainerUse> {
+        if let Some(devices) = DEVICES.get() {
+            return devices.container_use();
+        }
+        let container = self.container.as_ref()?;
+        // Some sandboxes show a limit and no statistics.
+        let used = container.used().or_else(resident_memory)?;
+        Some(ContainerUse { limit: container.limit.bytes(), used: used.bytes() })
+    }
+}
+
+/// The longest time between two measurements, if the member's thread calls that often.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// A state that has changed by so much is measured at once.
+pub(crate) const STEP_SIZE: u64 = 1 << 20;
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
