@@ -157,7 +157,7 @@ seed! { in rows_block: builder.add(&key, &mutant!(M16, value, self.as_promised(&
 seed! { in apply_run: mutant!(M02, batch.put(META, HEAD_KEY, head.encode()), ()) }
 seed! { in apply_run:
     mutant!(M01, { self.engine().write(&mutations::head_alone(&head))? });
-    self.write_run(batch)?;
+    self.write_run(batch, exclusion)?;
 }
 seed! { in apply_run:
     mutant!(M02, { self.engine().write(&mutations::head_alone(&head))? });

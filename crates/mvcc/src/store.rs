@@ -1,5 +1,6 @@
 //! The writer, which applies log entries.
 
+mod exclusion;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod garbage;
@@ -16,6 +17,7 @@ use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::lineage::{ERAS_VERSION, Lineage};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
 
+use self::exclusion::ReaderExclusion;
 use crate::apply::audit::Journal;
 use crate::apply::changeset::{ChangeBuffers, Changeset};
 use crate::apply::cluster_state::ClusterState;
@@ -294,7 +296,7 @@ impl Store {
         self.check_running()?;
         self.headers.exchange(&self.shared.headers);
         let outcomes_before = outcomes.len();
-        self.apply_run(entries, outcomes).map_err(|failure| {
+        self.apply_run(&shared, entries, outcomes).map_err(|failure| {
             outcomes.truncate(outcomes_before);
             self.stop(failure)
         })
@@ -303,12 +305,16 @@ impl Store {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M01, M02))]
     fn apply_run(
         &mut self,
+        shared: &SharedState,
         entries: &[CommittedEntry],
         outcomes: &mut Vec<CommandOutcome>,
     ) -> Result<(), StoreError> {
+        if entries.last().is_none_or(|last| last.position.index <= self.head.applied.index) {
+            return Ok(());
+        }
+        let exclusion = ReaderExclusion::if_needed(shared);
         let mut head = self.head;
         let mut membership = None;
-        let shared = &*self.shared;
         let size = self.part_size.bytes();
         let mut changeset =
             Changeset::new(shared, &mut self.headers, &mut self.leases, &mut self.buffers, size);
@@ -336,9 +342,7 @@ impl Store {
             self.sessions.prune(self.cluster.members(), entry.position.index);
             membership = entry.membership.as_ref().or(membership);
         }
-        if head.applied == self.head.applied {
-            return Ok(());
-        }
+
         self.cluster.comparison.check_outvoted(self.responds_to)?;
         head.check_after(&self.head);
         let mut batch = std::mem::take(&mut self.batch);
@@ -358,7 +362,7 @@ impl Store {
             self.membership = membership.clone();
         }
         batch.put(META, HEAD_KEY, head.encode());
-        self.write_run(batch)?;
+        self.write_run(batch, exclusion)?;
         self.shared.lessor().notify(&leases, self.leases.count());
         self.cluster.publish_run(&self.shared, has_cluster_changed);
         if parted.is_some() || v2.as_ref().is_some_and(|v2| v2.is_parted) {
@@ -392,7 +396,11 @@ impl Store {
     }
 
     /// Writes the batch of a run. Its changes of users become visible together with its keys.
-    fn write_run(&mut self, mut batch: WriteBatch) -> Result<(), StoreError> {
+    fn write_run(
+        &mut self,
+        mut batch: WriteBatch,
+        exclusion: Option<ReaderExclusion<'_>>,
+    ) -> Result<(), StoreError> {
         let has_auth_changed = self.cluster.auth.write_changed(&mut batch);
         if has_auth_changed {
             self.shared.tables.conceal()?;
@@ -400,7 +408,9 @@ impl Store {
         self.engine().write(&batch)?;
         batch.clear();
         self.batch = batch;
-        if has_auth_changed {
+        if let Some(exclusion) = exclusion {
+            exclusion.end(&self.cluster.auth.state);
+        } else if has_auth_changed {
             self.shared.reveal_with(&self.cluster.auth.state);
         }
         Ok(())

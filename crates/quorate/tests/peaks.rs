@@ -11,7 +11,9 @@ use std::time::Duration;
 use quorate::error::KvError;
 use quorate::{ByteSize, Config, Error, Node, Range, put};
 use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{PutRequest, SortOrder, SortTarget};
+use quorate_kv_api::{
+    DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
+};
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 use quorate_types::{
@@ -24,7 +26,7 @@ use tempfile::TempDir;
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 #[test]
-fn a_snapshot_a_sorted_range_and_an_undo_take_little_memory() {
+fn a_snapshot_a_sorted_range_an_undo_and_a_deletion_take_little_memory() {
     let folders = [(); 3].map(|()| TempDir::new().unwrap());
     let [source, mut target] = [1, 2].map(|byte| filled(&folders[byte as usize], byte));
     within_mib(16, || {
@@ -56,6 +58,36 @@ fn a_snapshot_a_sorted_range_and_an_undo_take_little_memory() {
     assert!(matches!(refused, Err(Error::Refused(KvError::UndoConflict { count: 2, .. }))));
     let undone = within_mib(32, || undo.skip_conflicts().commit().wait().unwrap());
     assert_eq!((undone.put, undone.skipped), (39_998, 2));
+
+    check_deletion(false);
+    check_deletion(true);
+}
+
+/// Checks that a deletion takes what the store says, and half of that while memory is short.
+fn check_deletion(is_memory_short: bool) {
+    let folder = TempDir::new().expect("there is a disk");
+    let engine = CheckpointEngine::open(folder.path(), TABLES, CheckpointOptions::default());
+    let store = Store::open(Arc::new(engine.expect("it opens"))).expect("it is empty");
+    let mut store = store.with_part_size(ByteSize::kib(512));
+    for sequence in 1..=100 {
+        let put = |key| PutRequest::new(format!("{sequence:050}/{key:04}"), "sixteen bytes ..");
+        let success = (0..1_000).map(|key| put(key).into()).collect();
+        apply(&mut store, sequence, &TxnRequest { success, ..TxnRequest::default() }.into());
+    }
+    let reader = store.reader();
+    reader.set_memory_short(is_memory_short);
+    let stated_mib = (reader.deletion_size().expect("it is in memory") >> 20) as usize;
+    let limit = if is_memory_short { stated_mib * 2 / 3 } else { stated_mib * 9 / 8 };
+    within_mib(limit, || apply(&mut store, 101, &DeleteRangeRequest::prefix("0").into()));
+    assert_eq!(reader.range(&RangeRequest { range_end: "1".into(), ..RangeRequest::key("0") }).expect("it reads").count, 0);
+}
+
+fn apply(store: &mut Store, sequence: u64, command: &Command) {
+    let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence };
+    let commands = vec![LoggedCommand { id, floor: sequence, payload: command.to_payload() }];
+    let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
+    let entry = CommittedEntry { position, commands, membership: None };
+    store.apply_entries(&[entry], &mut Vec::new()).expect("it is applied");
 }
 
 /// Returns a store on the checkpoint engine with 30 MB of this byte.
@@ -68,12 +100,8 @@ fn filled(folder: &TempDir, byte: u8) -> Store {
         CheckpointEngine::open_within(folder.path(), TABLES, CheckpointOptions::default(), room);
     let mut store = Store::open(Arc::new(engine.expect("it opens"))).expect("it is empty");
     for sequence in 1..=300 {
-        let id = CommandId { origin: MemberId::new(1), incarnation: 1, sequence };
-        let put = Command::from(PutRequest::new(sequence.to_string(), vec![byte; 100_000]));
-        let commands = vec![LoggedCommand { id, floor: sequence, payload: put.to_payload() }];
-        let position = LogPosition::new(Term::new(1), LogIndex::new(sequence));
-        let entry = CommittedEntry { position, commands, membership: None };
-        store.apply_entries(&[entry], &mut Vec::new()).expect("it is applied");
+        let put = PutRequest::new(sequence.to_string(), vec![byte; 100_000]);
+        apply(&mut store, sequence, &put.into());
     }
     store
 }

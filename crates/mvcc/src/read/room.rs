@@ -67,6 +67,13 @@ impl Reader {
         self.shared.reserve_history_size.load(Ordering::Relaxed)
     }
 
+    /// Says whether less memory is left than a deletion takes. Readers then wait for each run of
+    /// commands, which so needs about half of it. Not for applications.
+    #[doc(hidden)]
+    pub fn set_memory_short(&self, is_short: bool) {
+        self.shared.is_memory_short.store(is_short, Ordering::Relaxed);
+    }
+
     /// Returns the memory that the deletion of all keys adds until it is compacted; `None` unless
     /// the engine keeps its rows in memory. Not for applications.
     #[doc(hidden)]

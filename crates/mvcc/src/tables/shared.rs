@@ -13,11 +13,18 @@ pub(crate) struct SharedTables {
     pub(crate) concealed: RwLock<Option<Arc<dyn View>>>,
     /// Whether the engine was emptied, to make room for a snapshot.
     is_discarded: AtomicBool,
+    /// Whether the writer holds the lock of `concealed`, so that there is no reader to hide from.
+    pub(crate) is_exclusive: AtomicBool,
 }
 
 impl SharedTables {
     pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, concealed: RwLock::new(None), is_discarded: AtomicBool::new(false) }
+        Self {
+            engine,
+            concealed: RwLock::new(None),
+            is_discarded: AtomicBool::new(false),
+            is_exclusive: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn engine(&self) -> &Arc<dyn Engine> {
@@ -38,6 +45,11 @@ impl SharedTables {
     pub(crate) fn mark_as_discarded(&self) {
         let mut concealed = self.concealed.write();
         *concealed = None;
+        self.refuse_views();
+    }
+
+    /// Does the same for a caller that holds the lock of the concealed view.
+    pub(crate) fn refuse_views(&self) {
         self.is_discarded.store(true, Ordering::SeqCst);
     }
 
@@ -53,6 +65,9 @@ impl SharedTables {
     /// Keeps the current content of the engine as the readers' view until [`Self::reveal`],
     /// regardless of later writes.
     pub(crate) fn conceal(&self) -> Result<(), StorageError> {
+        if self.is_exclusive.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let mut concealed = self.concealed.write();
         if concealed.is_none() {
             *concealed = Some(self.engine.view()?);

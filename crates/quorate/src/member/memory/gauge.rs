@@ -86,6 +86,7 @@ impl MemoryGauge {
         let Some(container) = self.container_use() else {
             if self.container.is_none() {
                 self.is_tight = false;
+                reader.set_memory_short(false);
                 memory.set_measured(None);
             }
             return;
@@ -95,6 +96,7 @@ impl MemoryGauge {
         // The state must fit together with what its deletion takes, and both grow alike.
         let capacity = u128::from(self.heap.capacity(size, container));
         let limit = (capacity * u128::from(size + 1) / u128::from(size + 1 + deletion_size)) as u64;
+        reader.set_memory_short(size > limit + limit / 16);
         reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
         let others = ByteSize::new(self.heap.others(container));
         memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others }));
