@@ -5,7 +5,6 @@
 //! parts of the names of the rows to run. Without control groups, the replica is given half of
 //! the limit as its budget.
 
-mod container;
 mod gateway;
 mod loads;
 
@@ -17,9 +16,9 @@ use std::time::{Duration, Instant};
 use quorate::settings::Engine;
 use quorate::{ByteSize, Config, Replica, Replicas, Security};
 use quorate_benches::arguments::number;
+use quorate_benches::container::Container;
 use quorate_benches::process::resident_peak;
 
-use crate::container::Container;
 use crate::loads::{LOADS, Load, connect};
 
 type BenchResult<T> = Result<T, Box<dyn Error>>;

@@ -2,6 +2,7 @@
 
 pub mod arguments;
 pub mod cluster;
+pub mod container;
 pub mod disk;
 pub mod error;
 pub mod folder;

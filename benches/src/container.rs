@@ -3,17 +3,22 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorate::ByteSize;
 
-pub(crate) struct Container(PathBuf);
+/// A control group, which is removed when this is dropped.
+#[derive(Debug)]
+pub struct Container(PathBuf);
 
 impl Container {
     /// Creates the group, if the machine has version 1 and lets this process do that.
-    pub(crate) fn new(limit: ByteSize) -> Option<Self> {
+    pub fn new(limit: ByteSize) -> Option<Self> {
         let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
         let (_, own) = groups.lines().find_map(|line| line.split_once(":memory:"))?;
-        let path = format!("/sys/fs/cgroup/memory{own}/quorate-{}", std::process::id());
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let path = format!("/sys/fs/cgroup/memory{own}/quorate-{}-{number}", std::process::id());
         fs::create_dir(&path).ok()?;
         let group = Self(path.into());
         fs::write(group.0.join("memory.limit_in_bytes"), limit.bytes().to_string()).ok()?;
@@ -22,7 +27,7 @@ impl Container {
     }
 
     /// Returns the command that runs a program in the group.
-    pub(crate) fn command(&self, program: &Path) -> Command {
+    pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""]);
         command.arg(&self.0).arg(program);
