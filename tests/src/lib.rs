@@ -63,6 +63,7 @@ mod guide {
         permissions: "permissions.md",
         limits: "limits.md",
         sizing: "sizing.md",
+        full_store: "full_store.md",
         monitoring: "monitoring.md",
         operations: "../../operations.md",
         security: "../../security.md",

@@ -37,7 +37,7 @@ fn is_short(problems: &[Problem]) -> bool {
 }
 
 #[test]
-fn the_default_history_counts_the_memory_of_its_versions_and_a_stated_one_stays() {
+fn the_default_history_counts_the_memory_of_its_versions_and_a_stated_one_stays_if_it_fits() {
     for is_stated in [false, true] {
         let folder = TempDir::new().unwrap();
         let mut config = config(&folder).memory(BUDGET);
@@ -133,4 +133,94 @@ fn a_restart_applies_its_log_in_short_runs() {
     let node = Node::open(config(&folder).memory(BUDGET)).unwrap();
     assert_eq!(node.get("k").wait().unwrap().unwrap().version, 12);
     assert!(node.metrics().work.applies.count() >= 12);
+}
+
+#[test]
+fn a_stated_history_gives_way_and_says_so_unless_that_is_switched_off() {
+    for gives_way in [true, false] {
+        let folder = TempDir::new().unwrap();
+        let day = Duration::from_secs(86_400);
+        let mut config = config(&folder).memory(BUDGET).keep_history(day, ByteSize::mib(256));
+        if !gives_way {
+            config = config.compact_when_full(false);
+        }
+        let replica = start(config);
+        let db = replica.operator().unwrap();
+        let write = || db.put("k", vec![0; 500_000]).wait();
+        if gives_way {
+            (0..100).for_each(|_| drop(wait_for("room", || write().ok())));
+            assert!(db.problems().iter().any(|it| matches!(it, Problem::HistoryShortened { .. })));
+        } else {
+            assert!((0..100).any(|_| write().is_err()));
+            let store = db.metrics().store.unwrap();
+            assert!(store.compact_revision < 0);
+            db.compact(store.revision).wait().unwrap();
+            wait_for("room", || write().ok());
+        }
+    }
+}
+
+#[test]
+fn the_alarm_of_a_replica_ends_with_a_little_room_and_that_of_a_node_stays() {
+    let fill_and_free_a_tenth = |db: &Client| {
+        let write = |key: usize| db.put(format!("k/{}/{key}", key % 10), vec![0; 50_000]).wait();
+        assert!((0..1_000).any(|key| write(key).is_err()));
+        wait_for("the alarm", || db.alarms().wait().unwrap().alarms.pop());
+        db.delete_prefix("k/0/").wait().unwrap().header.revision
+    };
+    let folder = TempDir::new().unwrap();
+    let replica = start(config(&folder).memory(BUDGET));
+    fill_and_free_a_tenth(&replica.client());
+    wait_for("room", || replica.client().put("k", vec![0; 50_000]).wait().ok());
+
+    let folder = TempDir::new().unwrap();
+    let node = Node::open(config(&folder).memory(BUDGET)).unwrap();
+    node.compact(fill_and_free_a_tenth(&node)).wait().unwrap();
+    wait_for("room", || (node.metrics().store?.size < ByteSize::mib(15)).then_some(()));
+    node.after(Duration::from_secs(1)).wait().unwrap();
+    assert!(matches!(node.put("k", "v").wait(), Err(Error::Refused(KvError::NoSpace))));
+}
+
+#[test]
+fn a_replica_whose_deletions_alone_exceed_its_room_takes_writes_again() {
+    let folder = TempDir::new().unwrap();
+    let address = format!("127.0.0.1:{}", crate::ports::free_port());
+    let start = |config: Config| {
+        let replicas = Replicas::list([address.clone()]).voters(1);
+        let replica = Replica::start(config.over_tcp(Security::Insecure), replicas).unwrap();
+        replica.on_ready().wait().unwrap();
+        replica
+    };
+    let replica = start(config(&folder));
+    (0..3_000).for_each(|key| drop(replica.client().put(format!("{key:0500}"), "")));
+    replica.client().put("last", "").wait().unwrap();
+    replica.shutdown().wait().unwrap();
+    let replica = start(config(&folder).space_quota(ByteSize::mib(1)));
+    let db = replica.client();
+    assert!(db.put("k", "v").wait().is_err());
+    assert_eq!(db.delete_prefix("0").wait().unwrap().deleted, 3_000);
+    wait_for("room", || db.put("k", "v").wait().ok());
+    let size = || replica.operator().unwrap().metrics().store.unwrap().size;
+    wait_for("the deletions to go", || (size() < ByteSize::mib(1)).then_some(()));
+}
+
+#[test]
+fn a_current_value_is_in_memory_once_also_after_a_restart() {
+    let folder = TempDir::new().unwrap();
+    let node = Node::open(config(&folder)).unwrap();
+    let size_kb = |node: &Node| node.metrics().store.unwrap().size.bytes() / 100_000 * 100;
+    let value = |number: u8| vec![number; 100_000];
+    (0..10).for_each(|key| drop(node.put(format!("k/{key}"), value(key)).wait().unwrap()));
+    assert_eq!(size_kb(&node), 1_000);
+    let revision = node.put("k/0", value(99)).wait().unwrap().header.revision;
+    assert_eq!(size_kb(&node), 1_100);
+    node.close().wait().unwrap();
+    let node = Node::open(config(&folder)).unwrap();
+    assert_eq!(size_kb(&node), 1_100);
+    for (at, number) in [(revision - 1, 0), (revision, 99)] {
+        assert_eq!(
+            node.list(Range::key("k/0").revision(at)).wait().unwrap()[0].value,
+            value(number)
+        );
+    }
 }

@@ -55,6 +55,7 @@ mod snapshots;
 mod transactions;
 mod typed_fields;
 mod undo;
+mod way_out;
 mod without_quorum;
 mod work_of_threads;
 mod yielding;

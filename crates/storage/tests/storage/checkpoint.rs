@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 use quorate_storage::conformance::{TABLES, engine_suite};
-use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch};
+use quorate_storage::{
+    Direction, Engine, KeyRange, RepeatedValues, Repetition, StorageError, Table, WriteBatch,
+};
 use quorate_types::{ByteSize, DataId};
 
 use crate::disk::{FolderHarness, list};
@@ -247,4 +249,52 @@ fn the_size_includes_the_replaced_rows_that_a_view_keeps() {
     assert!((1_000_000..1_100_000).contains(&(overwrite(1_000) - plain)));
     drop(views);
     assert_eq!(engine.size_bytes(), plain);
+}
+
+/// The first byte of a copy is the key of its original, and the rest is repeated.
+const REPEATS: RepeatedValues = RepeatedValues {
+    originals: TABLES[0],
+    copies: TABLES[1],
+    find: |value| Some(Repetition { key: &value[..1], size: value.len() - 1 }),
+};
+
+fn open_sharing(path: &Path, room: Option<ByteSize>) -> CheckpointEngine {
+    let memory = CheckpointMemory { room, repeats: Some(&REPEATS) };
+    CheckpointEngine::open_within(path, &TABLES, Default::default(), memory).expect("it opens")
+}
+
+#[test]
+fn it_conforms_while_it_shares_values() {
+    engine_suite(&|| Box::new(FolderHarness::new(|path| Arc::new(open_sharing(path, None)))));
+}
+
+#[test]
+fn a_repeated_value_counts_once_and_outlasts_its_original() {
+    let original = [b"head", &[7; 10_000][..]].concat();
+    let copy = [b"k", &[7; 10_000][..]].concat();
+    let other = [b"k", &[8; 10_000][..]].concat();
+    // With little room, a restore takes the way through its file.
+    for room in [None, Some(ByteSize::new(0))] {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = open_sharing(folder.path(), room);
+        let check = |values: u64| {
+            assert_eq!(engine.size_bytes() / 10_000, values);
+            assert_eq!(engine.get(TABLES[1], b"1").unwrap().unwrap(), copy);
+            assert_eq!(engine.get(TABLES[1], b"2").unwrap().unwrap(), other);
+        };
+        let mut restore = engine.restore().unwrap();
+        restore.put(TABLES[0], b"k", &original).unwrap();
+        restore.put(TABLES[1], b"1", &copy).unwrap();
+        restore.put(TABLES[1], b"2", &other).unwrap();
+        restore.commit().unwrap();
+        check(2);
+        put(&engine, "k", &[b"head", &[9; 10_000][..]].concat());
+        check(3);
+        let mut batch = WriteBatch::new();
+        batch.put(TABLES[1], "1", &copy);
+        batch.put(TABLES[0], "k", &original);
+        engine.write(&batch).unwrap();
+        check(2);
+        assert_eq!(engine.get(TABLES[0], b"k").unwrap().unwrap(), original);
+    }
 }
