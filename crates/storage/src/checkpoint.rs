@@ -20,4 +20,6 @@ pub(crate) mod pointer;
 mod restore;
 
 pub use engine::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
+#[doc(hidden)]
+pub use file::stream::CheckpointFile;
 pub use pointer::has_checkpoints;

@@ -231,7 +231,11 @@ impl Disk for FolderDisk {
 
 /// Returns the free bytes and the capacity of the file system of `folder`. One that reports no
 /// capacity has no limit.
-pub(crate) fn free_space(folder: &Path) -> Result<(u64, u64), StorageError> {
+///
+/// # Errors
+///
+/// [`StorageError::Io`].
+pub fn free_space(folder: &Path) -> Result<(u64, u64), StorageError> {
     let found = statvfs(folder).map_err(|error| StorageError::io("open", folder, error.into()))?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize).min(CAPACITY_MAX);
     Ok(match found.f_blocks {

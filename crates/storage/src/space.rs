@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use quorate_types::ByteSize;
 
 use crate::StorageError;
+#[cfg(feature = "durable")]
+pub use crate::reserve::free_space;
 
 /// The file system that contains a data folder. By default it has no reserve, and allows no waits.
 pub trait Disk: Debug + Send + Sync {

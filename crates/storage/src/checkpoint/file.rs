@@ -2,6 +2,8 @@
 //!
 //! `docs/disk_format.md` describes the format.
 
+pub(super) mod stream;
+
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
