@@ -136,6 +136,8 @@ pub use snapshot::{SnapshotReader, StagedSnapshot};
 pub use store::CommandOutcome;
 pub use store::Store;
 pub use store::garbage::GarbageCollector;
+#[doc(hidden)]
+pub use tables::meta::check_format_in_row;
 pub use transfer::{Exporter, Loader};
 pub use usage::LimitedPrefixes;
 pub use v2::{V2Counts, V2History};

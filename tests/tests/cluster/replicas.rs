@@ -1,6 +1,8 @@
 //! Identical replicas on real disks and sockets.
 
 mod archive;
+#[cfg(feature = "rocksdb")]
+mod engines;
 pub(super) mod fleet;
 mod old_copies;
 mod peers;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{AUTH_VERSION, GUARDED_VERSION, NATIVE_VERSION, V2_VERSION};
-use quorate_storage::{Engine, StorageError, WriteBatch};
+use quorate_storage::{Engine, StorageError, Table, WriteBatch};
 use quorate_types::lineage::ERAS_VERSION;
 use quorate_types::{LogIndex, LogPosition, Term};
 
@@ -211,6 +211,18 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
+}
+
+/// Checks the format number, if this row of a state has it. Not for applications.
+///
+/// # Errors
+///
+/// [`StoreError::NewerFormat`]; [`StoreError::Corrupt`].
+pub fn check_format_in_row(table: Table, key: &[u8], value: &Bytes) -> Result<(), StoreError> {
+    if table == META && key == FORMAT_KEY {
+        check_format(Some(value.clone()))?;
+    }
+    Ok(())
 }
 
 /// Checks and returns the format number, which may be missing.

@@ -242,10 +242,19 @@ impl Config {
         self
     }
 
-    /// Sets the engine that stores the state in the data folder. Opening a folder of another engine
-    /// fails; [`convert_engine`](crate::repair::convert_engine) converts it. Default: that of the
-    /// folder; for a new one [`Engine::RocksDb`] if the feature `rocksdb` is enabled, otherwise
+    /// Sets the engine that stores the state in the data folder. Default: that of the folder; for a
+    /// new one [`Engine::RocksDb`] if the feature `rocksdb` is enabled, otherwise
     /// [`Engine::Checkpoint`].
+    ///
+    /// A [`Replica`](crate::Replica) converts a folder of the other engine before it gets ready, so
+    /// one rolling update changes the engine of a cluster. Both directions need the feature
+    /// `rocksdb`, and room on the disk for both copies. After a crash, the next start completes or
+    /// discards the conversion. If the data do not fit on the disk or into memory, the replica
+    /// keeps its engine and reports
+    /// [`Problem::EngineNotChanged`](crate::monitoring::Problem::EngineNotChanged).
+    ///
+    /// A [`Node`](crate::Node) does not open such a folder until
+    /// [`convert_engine`](crate::repair::convert_engine) has converted it.
     ///
     /// ```
     /// use quorate::settings::Engine;

@@ -78,7 +78,12 @@ impl Engine {
                 Err(OpenError::Config(ConfigError {
                     field: "engine",
                     found: format!("rocksdb in {}", state.display()),
-                    expected: "checkpoint, because the feature `rocksdb` is disabled".to_owned(),
+                    expected:
+                        "checkpoint, because the feature `rocksdb` is disabled; to convert a \
+                               folder, start its replica once in a build with that feature and \
+                               the engine checkpoint, or run `quorate convert-engine` of such a \
+                               build"
+                            .to_owned(),
                 }))
             }
         }

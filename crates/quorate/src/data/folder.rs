@@ -322,7 +322,7 @@ const DATA: [&str; 4] = ["IDENTITY", "WATERMARK", "log", "state"];
 const DAMAGED_STATE: &str = "state-damaged";
 
 /// The file that names an unfinished operation.
-const UNFINISHED: &str = "UNFINISHED";
+pub(crate) const UNFINISHED: &str = "UNFINISHED";
 
 /// Space that is reserved for a full disk: for the entries in flight, deletions and openings.
 const RESERVE_SIZE: ByteSize = ByteSize::mib(16);

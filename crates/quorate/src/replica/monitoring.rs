@@ -191,6 +191,9 @@ impl Shared {
             }
             (None, _) => {}
         }
+        if operator.is_none() {
+            problems.extend_from_slice(&state.folder_problems);
+        }
         drop(state);
         match operator {
             Some(operator) => problems.extend(operator.problems()),

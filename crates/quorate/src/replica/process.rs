@@ -75,6 +75,8 @@ pub(crate) struct SharedState {
     pub(super) is_disputed: bool,
     pub(super) was_ready: bool,
     pub(super) waiting_since: Option<quorate_types::Instant>,
+    /// A member of the replica reports them among its own.
+    pub(super) folder_problems: Vec<Problem>,
     /// The transport that takes the connections which the application has accepted.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
     #[cfg(feature = "axum")]
@@ -171,6 +173,7 @@ impl SharedState {
             is_disputed: false,
             was_ready: false,
             waiting_since: Some(quorate_types::Instant::ZERO),
+            folder_problems: Vec::new(),
             tcp: None,
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(
@@ -321,6 +324,7 @@ impl Runner {
         let clock = &shared.client;
         let routes = Routes::new(shared.switch.clone(), self.connector());
         let mut host = ProcessHost::new(self.config.clone(), folder, shared.clone(), routes);
+        host.change_engine();
         let mut supervisor = self.supervise_at(&location, note, &mut host);
         host.archive = self.archive.take();
         let mut log = ReadinessLog::default();
@@ -371,6 +375,7 @@ impl Runner {
             }
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
+            host.look_at_folder();
             if let Some(node) = &host.node {
                 self.inform_member(node, &supervisor, &readiness);
             }
@@ -389,7 +394,9 @@ impl Runner {
     fn inform_member(&mut self, node: &Node, supervisor: &Supervisor, readiness: &Readiness) {
         let inquiries = &node.member().inquiries;
         *inquiries.outlook.lock() = Some(supervisor.outlook(readiness, self.shared.client.now()));
-        *inquiries.health.lock() = self.look_at_backups(supervisor, node);
+        let mut health = self.look_at_backups(supervisor, node);
+        health.problems.extend_from_slice(&self.shared.state.lock().folder_problems);
+        *inquiries.health.lock() = health;
     }
 
     /// Writes the backups that are due, and returns how they and the archive are.

@@ -11,7 +11,7 @@
 
 mod comparing;
 #[cfg(feature = "durable")]
-mod converting;
+pub(crate) mod converting;
 mod forcing;
 mod inspecting;
 mod running;

@@ -61,7 +61,10 @@ pub enum StorageError {
         expected: DataId,
     },
     /// The folder holds the state of another engine.
-    #[error("{path} was written by the engine {found}, not {expected}")]
+    #[error(
+        "{path} was written by the engine {found}, not {expected}: set that engine, or convert the \
+         data folder with `quorate convert-engine` or `repair::convert_engine`"
+    )]
     OtherEngine {
         /// The folder of the state.
         path: PathBuf,

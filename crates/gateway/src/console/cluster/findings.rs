@@ -280,6 +280,7 @@ fn single(problem: &Problem) -> Option<Finding> {
         | Problem::SpaceShort { .. }
         | Problem::HistoryShortened { .. }
         | Problem::HoldsReleased { .. }
+        | Problem::EngineNotChanged { .. }
         | Problem::MemberCopied { .. }
         | Problem::MemberLostData { .. } => (false, ""),
         _ => (true, "Read the log of the member."),

@@ -264,7 +264,7 @@ fn seconds_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-const NOTE: &str = "SCRUB";
+pub(crate) const NOTE: &str = "SCRUB";
 const THREAD: &str = "quorate-scrub";
 
 /// The bytes of one step. Closing the member waits for one step.

@@ -15,6 +15,7 @@ use tracing::{Level, info, warn};
 
 use crate::client::base::status::{Progress, Status};
 use crate::client::base::work_report::{WorkProblem, WorkReport};
+use crate::config::engine::Engine;
 use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
 use crate::member::Member;
@@ -115,6 +116,15 @@ pub enum Problem {
         /// What was found, for people.
         detail: String,
     },
+    /// The replica could not convert its state to the [engine](crate::Config::engine) of its
+    /// settings, and goes on with the one that it has. It tries again at its next start.
+    #[non_exhaustive]
+    EngineNotChanged {
+        /// The engine of the settings.
+        wanted: Engine,
+        /// The cause and its remedy, for people.
+        cause: String,
+    },
     /// The replica is not [ready](crate::Replica::readiness). Only the replica reports this, not
     /// its member.
     #[non_exhaustive]
@@ -190,6 +200,7 @@ impl fmt::Display for Problem {
             | Self::HoldsReleased { .. } => describe_lack_of_room(self, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
             Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
+            Self::EngineNotChanged { wanted, cause } => describe_kept_engine(*wanted, cause, f),
             Self::StartedEmpty { detail } => {
                 write!(f, "the cluster has started empty, although {detail}")
             }
@@ -302,6 +313,13 @@ fn rounded(size: ByteSize) -> String {
         0..10 => format!("{} KiB", size.bytes() >> 10),
         mib => format!("{mib} MiB"),
     }
+}
+
+fn describe_kept_engine(wanted: Engine, cause: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    write!(
+        f,
+        "the state was not converted to the engine {wanted}: {cause}, and restart the replica"
+    )
 }
 
 fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {

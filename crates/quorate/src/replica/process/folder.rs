@@ -1,5 +1,7 @@
 //! The entries that a replica adds to a data folder; see `docs/disk_format.md`.
 
+mod engine_change;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf, absolute};
 
@@ -113,6 +115,22 @@ impl ReplicaFolder {
 
 fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     fs::rename(from, to).map_err(|error| StorageError::io("rename", from, error))
+}
+
+/// Returns the bytes of the files below a folder. It follows no links, and skips what it cannot read.
+fn size_of_files(folder: &Path) -> u64 {
+    let mut size = 0;
+    let mut folders = vec![folder.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(found) if found.is_dir() => folders.push(entry.path()),
+                Ok(found) => size += found.len(),
+                Err(_) => {}
+            }
+        }
+    }
+    size
 }
 
 fn checksum(body: &[u8]) -> [u8; 4] {

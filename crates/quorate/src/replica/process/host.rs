@@ -13,6 +13,7 @@ use quorate_supervisor::internal::{
     MovedMembers, NewMember, Publication, RemotePath, ReplicaHost, ReplicaNote, RouteChoice,
     StoredMember,
 };
+use quorate_supervisor::{Readiness, WaitCause};
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
 use quorate_types::MemberId;
 use quorate_types::lineage::{Era, Lineage};
@@ -35,6 +36,7 @@ use crate::config::{Config, Data};
 use crate::data::OpenData;
 use crate::error::{Error, OpenError, RemoteError};
 use crate::ids::draw_number;
+use crate::member::monitoring::problems::Problem;
 use crate::member::node::{Node, open_transport};
 use crate::replica::simulated::MACHINE;
 use crate::tools::repair;
@@ -53,6 +55,8 @@ pub(super) struct ProcessHost {
     listener: Option<Arc<dyn Transport>>,
     /// The invalid number of voters that was last logged.
     invalid_voters: Option<Bytes>,
+    /// Why the state lacks the engine of the settings, until it is put aside.
+    engine_problem: Option<Problem>,
 }
 
 impl ProcessHost {
@@ -73,7 +77,32 @@ impl ProcessHost {
             archive: None,
             listener: None,
             invalid_voters: None,
+            engine_problem: None,
         }
+    }
+
+    /// Gives the state the engine of the settings, before the first opening. That takes as long as
+    /// a copy of the data, and an order to stop cancels it.
+    pub(super) fn change_engine(&mut self) {
+        let Some(folder) = &self.folder else { return };
+        let begin = |engine| {
+            let cause = format!("its state is being converted to the engine {engine}");
+            self.shared.set_readiness(Readiness::Waiting(WaitCause::Folder { cause }));
+        };
+        let is_cancelled = || self.shared.state.lock().stop.is_some();
+        self.engine_problem = folder.change_engine(&self.config, &begin, &is_cancelled);
+    }
+
+    /// Publishes the problems of the folder.
+    pub(super) fn look_at_folder(&mut self) {
+        let problems = self.engine_problem.iter().cloned().collect();
+        self.shared.state.lock().folder_problems = problems;
+    }
+
+    /// Returns the settings with the engine that the state has. A new state gets the wanted one.
+    fn config_for_state(&self) -> Config {
+        let found = self.folder.as_ref().and_then(ReplicaFolder::engine);
+        self.config.clone().engine(found.or(self.config.engine))
     }
 
     /// Responds to other replicas, unless a member does.
@@ -168,7 +197,7 @@ impl ReplicaHost for ProcessHost {
         }
         self.stop_listening();
         let mailbox = self.shared.mailbox.clone();
-        let mut config = self.config.clone().named(&identity.name).members_at(others);
+        let mut config = self.config_for_state().named(&identity.name).members_at(others);
         let respond = Arc::new(move |request: &[u8]| mailbox.lock().respond(request));
         config.replica = Some(ReplicaLink { identity, respond });
         let node = Node::open(config).map_err(fault_of_opening)?;
@@ -267,6 +296,7 @@ impl ReplicaHost for ProcessHost {
                 self.config.data = Data::Memory(data);
             }
         }
+        self.engine_problem = None;
         Ok(())
     }
 
@@ -284,7 +314,7 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn force_new_cluster(&mut self, how: Continuation) -> Result<(), String> {
-        let plan = repair::force_new_cluster_here(&self.config);
+        let plan = repair::force_new_cluster_here(&self.config_for_state());
         plan.and_then(|plan| plan.carry_out_as(how)).map(drop).map_err(|error| error.to_string())
     }
 

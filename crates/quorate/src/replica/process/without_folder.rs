@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 
 use quorate_supervisor::internal::ReplicaNote;
 
+use crate::config::Config;
+use crate::config::engine::Engine;
 use crate::error::OpenError;
+use crate::member::monitoring::problems::Problem;
 
 /// It has no values.
 pub(super) enum ReplicaFolder {}
@@ -15,6 +18,19 @@ impl ReplicaFolder {
     }
 
     pub(super) fn path(&self) -> &Path {
+        match *self {}
+    }
+
+    pub(super) fn engine(&self) -> Option<Engine> {
+        match *self {}
+    }
+
+    pub(super) fn change_engine(
+        &self,
+        _config: &Config,
+        _begin: &dyn Fn(Engine),
+        _is_cancelled: &dyn Fn() -> bool,
+    ) -> Option<Problem> {
         match *self {}
     }
 
