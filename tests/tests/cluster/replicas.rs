@@ -15,6 +15,7 @@ use std::time::Duration;
 use quorate::auth::Access;
 use quorate::error::RemoteError;
 use quorate::hub::Hub;
+use quorate::monitoring::Problem;
 use quorate::recipes::{Mutex, Session};
 use quorate::replicas::{Listing, Readiness, ReplicaRole, WaitCause};
 use quorate::{
@@ -98,6 +99,30 @@ fn wiped_damaged_and_outdated_folders_rejoin() {
         assert!(operator.get("k").wait().unwrap().is_some());
     }
     assert!(fleet.path(1).join("kept-1/log").exists() && fleet.path(1).join("aside-1").exists());
+}
+
+#[test]
+fn data_that_were_put_aside_are_a_problem_while_they_fill_the_disk() {
+    let mut fleet = Fleet::with(|replicas| replicas.voters(1).standbys(0));
+    let kept = [0, 1].map(|pod| fleet.path(pod).join("kept-1"));
+    for (pod, kept) in kept.iter().enumerate() {
+        fs::create_dir_all(kept.join("log")).unwrap();
+        // The file has no blocks.
+        let (free, _) = quorate_storage::space::free_space(kept).unwrap();
+        fs::File::create(kept.join("log/file")).unwrap().set_len(2 * free).unwrap();
+        fleet.start(pod);
+        fleet.await_roles([1, 0, pod]);
+    }
+    let problem = |pod| {
+        let is_it = |it: &Problem| matches!(it, Problem::DataAsideFillsDisk { .. });
+        fleet.replica(pod).problems().into_iter().find(is_it).map(|it| it.to_string())
+    };
+    for (pod, kept) in kept.iter().enumerate() {
+        let text = eventually(|| problem(pod), Option::is_some).unwrap();
+        assert!(text.contains(kept.to_str().unwrap()), "{text}");
+        fs::remove_dir_all(kept).unwrap();
+    }
+    eventually(|| [0, 1].map(problem), |problems| *problems == [None, None]);
 }
 
 #[test]

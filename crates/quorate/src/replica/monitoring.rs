@@ -35,7 +35,7 @@ impl Replica {
 
     /// Returns what needs attention, as [`Node::problems`](crate::Node::problems) does. While it
     /// is not ready, [`Problem::Waiting`] comes first. A replica without data has no problems of a
-    /// member, except [`Problem::NoLeader`].
+    /// member, except [`Problem::NoLeader`], but those of its own folder.
     ///
     /// ```
     /// # fn log(replica: &quorate::Replica) {

@@ -281,6 +281,7 @@ fn single(problem: &Problem) -> Option<Finding> {
         | Problem::HistoryShortened { .. }
         | Problem::HoldsReleased { .. }
         | Problem::EngineNotChanged { .. }
+        | Problem::DataAsideFillsDisk { .. }
         | Problem::MemberCopied { .. }
         | Problem::MemberLostData { .. } => (false, ""),
         _ => (true, "Read the log of the member."),

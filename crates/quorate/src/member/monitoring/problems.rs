@@ -1,6 +1,7 @@
 //! Problems that keep a member from serving normally.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -125,6 +126,15 @@ pub enum Problem {
         /// The cause and its remedy, for people.
         cause: String,
     },
+    /// Data that the replica has put aside take more than a quarter of its disk, or more than is
+    /// left of it. No member uses them.
+    #[non_exhaustive]
+    DataAsideFillsDisk {
+        /// Their folders, such as `kept-1` in the data folder.
+        folders: Vec<PathBuf>,
+        /// The size of all of them.
+        size: ByteSize,
+    },
     /// The replica is not [ready](crate::Replica::readiness). Only the replica reports this, not
     /// its member.
     #[non_exhaustive]
@@ -201,6 +211,7 @@ impl fmt::Display for Problem {
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
             Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
             Self::EngineNotChanged { wanted, cause } => describe_kept_engine(*wanted, cause, f),
+            Self::DataAsideFillsDisk { folders, size } => describe_data_aside(folders, *size, f),
             Self::StartedEmpty { detail } => {
                 write!(f, "the cluster has started empty, although {detail}")
             }
@@ -319,6 +330,21 @@ fn describe_kept_engine(wanted: Engine, cause: &str, f: &mut fmt::Formatter<'_>)
     write!(
         f,
         "the state was not converted to the engine {wanted}: {cause}, and restart the replica"
+    )
+}
+
+fn describe_data_aside(
+    folders: &[PathBuf],
+    size: ByteSize,
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    let folders: Vec<String> = folders.iter().map(|it| it.display().to_string()).collect();
+    write!(
+        f,
+        "data that were put aside take {} MiB of the disk, in {}; move them elsewhere or delete \
+         them, but mind that a folder kept-N may have writes that the cluster lacks",
+        size.bytes().div_ceil(1 << 20),
+        folders.join(", ")
     )
 }
 

@@ -1,5 +1,6 @@
 //! The entries that a replica adds to a data folder; see `docs/disk_format.md`.
 
+mod data_aside;
 mod engine_change;
 
 use std::fs::{self, File};
@@ -13,9 +14,12 @@ use quorate_storage::files::{
 use quorate_supervisor::internal::ReplicaNote;
 use tracing::{info, warn};
 
+use self::data_aside::DataAside;
+
 /// A data folder, locked against other replicas.
 pub(super) struct ReplicaFolder {
     path: PathBuf,
+    aside: DataAside,
     _lock: File,
 }
 
@@ -24,7 +28,8 @@ impl ReplicaFolder {
     pub(super) fn hold(path: &Path) -> Result<Self, StorageError> {
         let path = absolute(path).map_err(|error| StorageError::io("find", path, error))?;
         create_folder(&path)?;
-        let folder = Self { _lock: lock_file(&path.join("replica.lock"))?, path };
+        let _lock = lock_file(&path.join("replica.lock"))?;
+        let folder = Self { path, aside: DataAside::default(), _lock };
         sync_ancestors(&folder.path)?;
         for kind in [ASIDE, KEPT] {
             if folder.path.join(format!("{kind}-new")).exists() {

@@ -95,8 +95,10 @@ impl ProcessHost {
 
     /// Publishes the problems of the folder.
     pub(super) fn look_at_folder(&mut self) {
-        let problems = self.engine_problem.iter().cloned().collect();
-        self.shared.state.lock().folder_problems = problems;
+        let Some(folder) = &mut self.folder else { return };
+        let problems =
+            folder.problem_of_data_aside().into_iter().chain(self.engine_problem.clone());
+        self.shared.state.lock().folder_problems = problems.collect();
     }
 
     /// Returns the settings with the engine that the state has. A new state gets the wanted one.

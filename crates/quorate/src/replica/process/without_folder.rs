@@ -34,6 +34,10 @@ impl ReplicaFolder {
         match *self {}
     }
 
+    pub(super) fn problem_of_data_aside(&mut self) -> Option<Problem> {
+        match *self {}
+    }
+
     pub(super) fn order(&self) -> PathBuf {
         match *self {}
     }
