@@ -62,17 +62,32 @@ pub struct ParseByteSizeError {
 
 impl fmt::Display for ParseByteSizeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid size {:?}: expected a number and B, KiB, MiB or GiB", self.text)
+        write!(
+            f,
+            "invalid size {:?}: expected a number and a unit such as B, KiB, MiB, GiB or Mi",
+            self.text
+        )
     }
 }
 
 impl std::error::Error for ParseByteSizeError {}
 
-/// Parses the format in which [`ByteSize`] is displayed, with or without the space.
+/// Parses the format in which [`ByteSize`] is displayed, with or without the space, and that of
+/// Kubernetes.
+///
+/// | unit | bytes |
+/// |---|---|
+/// | none, `B` | 1 |
+/// | `KiB`, `MiB`, `GiB`, `TiB`, or `Ki`, `Mi`, `Gi`, `Ti` | powers of 1,024 |
+/// | `k`, `M`, `G`, `T` | powers of 1,000 |
+///
+/// A number with a unit may have a fraction, which is rounded up to a whole byte. `MB` and `m` are
+/// refused, because programs differ in what they mean by them.
 ///
 /// ```
 /// use quorate_types::ByteSize;
 /// assert_eq!("64 MiB".parse(), Ok(ByteSize::mib(64)));
+/// assert_eq!("1.5Gi".parse(), Ok(ByteSize::mib(1_536)));
 /// assert_eq!("512".parse(), Ok(ByteSize::new(512)));
 /// assert!("64 MB".parse::<ByteSize>().is_err());
 /// ```
@@ -80,16 +95,63 @@ impl std::str::FromStr for ByteSize {
     type Err = ParseByteSizeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let refused = || ParseByteSizeError { text: text.to_owned() };
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        let count: u64 = text[..digits].parse().map_err(|_| refused())?;
-        let unit = match text[digits..].trim() {
-            "" | "B" => 1,
-            "KiB" => 1 << 10,
-            "MiB" => 1 << 20,
-            "GiB" => 1 << 30,
-            _ => return Err(refused()),
-        };
-        count.checked_mul(unit).map(Self).ok_or_else(refused)
+        parse_bytes(text).map(Self).ok_or_else(|| ParseByteSizeError { text: text.to_owned() })
+    }
+}
+
+fn parse_bytes(text: &str) -> Option<u64> {
+    let number_size = text.bytes().take_while(|it| it.is_ascii_digit() || *it == b'.').count();
+    let (number, unit) = text.split_at(number_size);
+    let unit: u128 = match unit.trim() {
+        "" | "B" => 1,
+        "KiB" | "Ki" => 1 << 10,
+        "MiB" | "Mi" => 1 << 20,
+        "GiB" | "Gi" => 1 << 30,
+        "TiB" | "Ti" => 1 << 40,
+        "k" => 1_000,
+        "M" => 1_000_000,
+        "G" => 1_000_000_000,
+        "T" => 1_000_000_000_000,
+        _ => return None,
+    };
+    let (whole, fraction) = match number.split_once('.') {
+        Some(_) if unit == 1 => return None,
+        Some(parts) => parts,
+        None => (number, "0"),
+    };
+    let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    let whole = u128::from(whole.parse::<u64>().ok()?);
+    let fraction = u128::from(fraction.parse::<u64>().ok()?);
+    (whole * unit + (fraction * unit).div_ceil(scale)).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_as_kubernetes_writes_them() {
+        for (text, bytes) in [
+            ("64Ki", 64 << 10),
+            ("256Mi", 256 << 20),
+            ("1Gi", 1 << 30),
+            ("2 Ti", 2 << 40),
+            ("500k", 500_000),
+            ("256M", 256_000_000),
+            ("1.05G", 1_050_000_000),
+            ("0.1Ki", 103),
+            ("18446744073709551615", u64::MAX),
+        ] {
+            assert_eq!(text.parse(), Ok(ByteSize::new(bytes)), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_and_malformed_sizes_are_refused() {
+        let units = ["256m", "256MB", "256mi", "64K", "1e3", "Mi", ""];
+        let numbers = ["1.5", "1.Gi", ".5Gi", "1.2.3Gi", "-1Mi", "+1Mi", "16777216Ti"];
+        for text in units.into_iter().chain(numbers) {
+            assert!(text.parse::<ByteSize>().is_err(), "{text}");
+        }
     }
 }
