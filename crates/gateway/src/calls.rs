@@ -2,6 +2,7 @@
 
 pub(crate) mod arrival;
 pub(crate) mod large_body;
+pub(crate) mod large_read;
 pub(crate) mod large_request;
 mod message_frames;
 pub(crate) mod outlet;

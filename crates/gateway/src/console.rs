@@ -37,6 +37,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http::request::Parts;
+use quorate::Client;
 use quorate::gateway::GatewayHost;
 use serde_json::Value;
 
@@ -50,6 +51,7 @@ use self::visitor::{GuardVerdict, Visitor};
 use self::wire::parse;
 use crate::browsers::BrowserPolicy;
 use crate::calls::ShutdownSignal;
+use crate::calls::large_read::ReadTurn;
 use crate::login::Authenticator;
 
 /// What the console takes over from its gateway.
@@ -138,6 +140,7 @@ impl Console {
     async fn call(&self, call: &str, visitor: &Visitor, body: &[u8]) -> Result<Value, Failure> {
         let client = &visitor.client;
         let ConsoleContext { host, operations, .. } = &self.gateway;
+        let _turn = read_turn(host, client, call).await?;
         match call {
             "cluster" | "revisions" | "totals" | "diff" | "plan" => {
                 operations.run(call, visitor, body).await
@@ -169,6 +172,14 @@ impl Console {
             _ => Err(Failure::invalid("there is no such call")),
         }
     }
+}
+
+/// Waits for the turn of a call that reads many values or leases. The call may search for long, in
+/// parts of a limited size. So it does not [keep](ReadTurn::during) others from passing it.
+async fn read_turn(host: &GatewayHost, client: &Client, call: &str) -> Result<ReadTurn, Failure> {
+    let reads_history = matches!(call, "history" | "revisions" | "diff" | "plan");
+    let lists = matches!(call, "leases" | "queues" | "jobs" | "shards" | "limits");
+    Ok(ReadTurn::take(host, client.clone(), reads_history || lists).await?.1)
 }
 
 /// Refuses a call that would only wait for its timeout, because more than an election is missing.

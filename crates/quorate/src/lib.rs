@@ -170,6 +170,7 @@ pub mod auth {
 pub mod gateway {
     pub use crate::member::gateway_calls::{MemberFigures, UsedResources};
     pub use crate::replica::gateway_host::GatewayHost;
+    pub use crate::replica::gateway_host::remote_read::RemoteReadTurn;
     pub use crate::replica::monitoring::ProcessMetrics;
 }
 

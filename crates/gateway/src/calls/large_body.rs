@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::large_read::ReadTurn;
 use super::message_frames::MessageFrames;
 use super::outlet::{Outlet, UNREAD};
 use super::spawn_at_member;
@@ -57,6 +58,16 @@ pub(crate) fn measured<T: prost::Message>(mut response: tonic::Response<T>) -> t
     if size >= UnsentResponses::SIZE_MIN {
         response.extensions_mut().insert(MessageSize(size));
     }
+    response
+}
+
+/// Returns the marked response of a read, whose turn lasts until [`counted`] has counted it.
+pub(crate) fn measured_in_turn<T: prost::Message>(
+    message: T,
+    turn: ReadTurn,
+) -> tonic::Response<T> {
+    let mut response = measured(tonic::Response::new(message));
+    turn.pass_on(response.extensions_mut());
     response
 }
 
@@ -107,6 +118,7 @@ impl AsRef<[u8]> for UnsentChunk {
 
 /// Counts a marked response until it is sent.
 pub(super) fn counted(mut response: Response<Body>, host: &GatewayHost) -> Response<Body> {
+    let _until_counted = response.extensions_mut().remove::<ReadTurn>();
     let Some(&MessageSize(size)) = response.extensions().get() else { return response };
     if let Some(StreamedBody(body)) = response.extensions_mut().remove() {
         *response.body_mut() = std::mem::take(&mut body.lock());
@@ -125,6 +137,7 @@ pub(crate) async fn count_http(
     State(host): State<GatewayHost>,
     mut response: axum::response::Response,
 ) -> axum::response::Response {
+    let _until_counted = response.extensions_mut().remove::<ReadTurn>();
     let size = response.body().size_hint().exact().unwrap_or(0) as usize;
     if size < UnsentResponses::SIZE_MIN {
         return response;

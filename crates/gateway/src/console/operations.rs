@@ -20,7 +20,7 @@ use super::failure::Failure;
 use super::inquiries::Inquiries;
 use super::visitor::Visitor;
 use super::wire::parse;
-use super::{check_quorum, cluster, history, undo};
+use super::{check_quorum, cluster, history, read_turn, undo};
 use crate::services::access::MemberAccess;
 
 /// The gRPC service. Each message has JSON text in field 1. A gateway has it even without a
@@ -59,6 +59,7 @@ impl Operations {
     async fn serve(&self, call: &str, request: Request<Bytes>) -> Result<Response<String>, Status> {
         let (client, body) = self.access.admit(request).await?;
         check_quorum(&self.host, call)?;
+        let _turn = read_turn(&self.host, &client, call).await?;
         Ok(Response::new(self.run(call, &Visitor::of(client), &body).await?.to_string()))
     }
 }

@@ -9,6 +9,7 @@ use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
 use super::watch::SplitCounts;
+use crate::calls::large_read::ReadTurn;
 use crate::login::{Authenticator, ClientLogin, require};
 use crate::refusal;
 use crate::settings::{ClientLimits, WatchPermits, WatchSettings};
@@ -63,6 +64,15 @@ impl MemberAccess {
         let inspector = self.host.inspector(&client);
         require(&inspector, AuthQuery::MayAdminister).await.map_err(refusal::status)?;
         Ok((client, message))
+    }
+
+    /// Waits until a read may be sent, and returns its client with the time that is left.
+    pub(crate) async fn read_turn(
+        &self,
+        client: Client,
+        may_be_large: bool,
+    ) -> Result<(Client, ReadTurn), Status> {
+        ReadTurn::take(&self.host, client, may_be_large).await.map_err(refusal::status)
     }
 
     /// Identifies the caller without refusing it. Its handle refuses each request instead.

@@ -2,15 +2,17 @@
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use quorate::Pending;
 use quorate::api::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
+use quorate::gateway::GatewayHost;
+use quorate::{Client, Error, Pending};
 use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
-use crate::calls::large_body::{measured, streamed};
+use crate::calls::large_body::{measured, measured_in_turn, streamed};
+use crate::calls::large_read::{ReadTurn, reads_many, txn_reads_many};
 use crate::calls::large_request::WriteTurn;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::{PartialRange, RangePart};
@@ -25,7 +27,9 @@ impl Kv for MemberAccess {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        response(client.range(request)).await.map(measured)
+        let (client, turn) = self.read_turn(client, reads_many(&request)).await?;
+        let found = turn.during(client.range(request)).await.map_err(refusal::status)?;
+        Ok(measured_in_turn(found, turn))
     }
 
     type RangeStreamStream = BoxStream<'static, Result<RangePart, Status>>;
@@ -36,21 +40,24 @@ impl Kv for MemberAccess {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let (client, request) = self.admit(request).await?;
         if is_read_whole(&request) {
+            let (client, turn) = self.read_turn(client, reads_many(&request)).await?;
             let RangeResponse { header, kvs, more, count } =
-                client.range(request).await.map_err(refusal::status)?;
+                turn.during(client.range(request)).await.map_err(refusal::status)?;
             let range_response = PartialRange { header: Some(header), kvs, more, count };
-            return Ok(streamed(stream::iter([Ok(RangePart { range_response })]).boxed()));
+            // A stream is counted when its message is encoded.
+            let whole = stream::iter([(RangePart { range_response }, turn)]).map(|(it, _)| Ok(it));
+            return Ok(streamed(whole.boxed()));
         }
         let mut first_header = None;
-        let parts = client.range_parts(request).stream().map(move |part| {
-            let RangeResponse { header, kvs, more, count } = part.map_err(refusal::status)?;
+        let parts = parts_in_turn(self.host.clone(), client, request).map(move |part| {
+            let part = part.map_err(refusal::status)?;
+            let is_last = is_last(&part);
+            let RangeResponse { header, kvs, more, count } = part;
             // All parts are read at the revision of the first. A client that watched from a later
             // one would miss the changes in between.
             let header = *first_header.get_or_insert(header);
             // Only the last part has fields other than keys, so that the joined parts equal the
-            // response to the same request in one piece. It is the only one with a count, unless
-            // the count is 0.
-            let is_last = count != 0 || kvs.is_empty();
+            // response to the same request in one piece.
             let header = is_last.then_some(header);
             Ok(RangePart {
                 range_response: PartialRange { header, kvs, more: more && is_last, count },
@@ -81,7 +88,9 @@ impl Kv for MemberAccess {
             turn.leave();
         }
         let client = turn.take(client).await.map_err(refusal::status)?;
-        response(client.txn_with(request)).await.map(measured)
+        let (client, read_turn) = self.read_turn(client, txn_reads_many(&request)).await?;
+        let result = read_turn.during(client.txn_with(request)).await.map_err(refusal::status)?;
+        Ok(measured_in_turn(result, read_turn))
     }
 
     async fn compact(
@@ -98,6 +107,32 @@ impl Kv for MemberAccess {
         }
         Ok(compacted)
     }
+}
+
+/// Returns the parts of a range. Each takes a turn of its own, so a slow client keeps none.
+fn parts_in_turn(
+    host: GatewayHost,
+    client: Client,
+    request: RangeRequest,
+) -> BoxStream<'static, Result<RangeResponse, Error>> {
+    let may_be_large = reads_many(&request);
+    let parts = Some(client.range_parts(request).stream().boxed());
+    let next = move |parts: Option<BoxStream<'static, Result<RangeResponse, Error>>>| {
+        let (host, client) = (host.clone(), client.clone());
+        async move {
+            let Some(mut parts) = parts else { return Ok(None) };
+            let (_, turn) = ReadTurn::take(&host, client, may_be_large).await?;
+            let Some(part) = turn.during(parts.next()).await.transpose()? else { return Ok(None) };
+            let rest = (!is_last(&part)).then_some(parts);
+            Ok(Some((part, rest)))
+        }
+    };
+    stream::try_unfold(parts, next).boxed()
+}
+
+/// Returns whether a part ends its range. It is the only one with a count, unless the count is 0.
+fn is_last(part: &RangeResponse) -> bool {
+    part.count != 0 || part.kvs.is_empty()
 }
 
 /// Returns whether a stream gets the result of a plain range. etcd accepts a sort target without an

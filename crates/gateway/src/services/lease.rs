@@ -10,7 +10,7 @@ use quorate_kv_api::protocol::{Query, Response as QueryResponse};
 use quorate_kv_api::{LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::calls::large_body::measured;
+use crate::calls::large_body::measured_in_turn;
 use crate::proto::etcdserverpb::LeaseLeasesRequest;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::refusal;
@@ -55,14 +55,15 @@ impl Lease for MemberAccess {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (client, request) = self.admit(request).await?;
-        let found = client.lease_time_to_live(request.id, request.keys).await;
+        let (client, turn) = self.read_turn(client, request.keys).await?;
+        let found = turn.during(client.lease_time_to_live(request.id, request.keys)).await;
         let mut found = found.map_err(refusal::status)?;
         // A member counts from its next tick. etcd counts from the grant or renewal and rounds
         // down, so its clients expect less than the granted time.
         if found.ttl == found.granted_ttl && found.ttl > 0 {
             found.ttl -= 1;
         }
-        Ok(measured(Response::new(found)))
+        Ok(measured_in_turn(found, turn))
     }
 
     async fn lease_leases(
@@ -70,9 +71,10 @@ impl Lease for MemberAccess {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (client, _) = self.admit(request).await?;
+        let (client, turn) = self.read_turn(client, true).await?;
         let known = client.backend().query(Query::Known(Box::new(Query::Leases)), client.timeout());
-        match known.await.map_err(refusal::status)?.into_known().0 {
-            QueryResponse::Leases(leases) => Ok(measured(Response::new(leases))),
+        match turn.during(known).await.map_err(refusal::status)?.into_known().0 {
+            QueryResponse::Leases(leases) => Ok(measured_in_turn(leases, turn)),
             other => unreachable!("a request is answered in kind: {other:?}"),
         }
     }

@@ -15,6 +15,7 @@ use quorate::v2::{V2Action, V2Read, V2Request, V2Response, v2_path};
 use super::form::Form;
 use super::response::{self, ErrorJson};
 use super::{TOO_LARGE, V2Handler, wait, wrong_method};
+use crate::calls::large_read::ReadTurn;
 use crate::calls::large_request::{ReceiveFailure, ReceivedRequest};
 
 /// A parsed request.
@@ -63,10 +64,13 @@ impl V2Handler {
         let (asked, is_short) = asked(&head.method, path, &form)?;
         let client = self.client(head).await.map_err(ErrorJson::of)?;
         let client = turn.take(client).await.map_err(ErrorJson::of)?;
+        let reads_many = matches!(&asked, KeysRequest::Read(read) if read.recursive);
+        let (client, read_turn) =
+            ReadTurn::take(&self.host, client, reads_many).await.map_err(ErrorJson::of)?;
         let store = client.v2();
         let result = match asked {
             KeysRequest::Wait(asked) => return wait::respond(self, &store, asked).await,
-            KeysRequest::Read(read) => store.read(read).await,
+            KeysRequest::Read(read) => read_turn.during(store.read(read)).await,
             KeysRequest::Change(request) => self.write(&client, request).await,
         };
         let V2Response { event, index, .. } = result.map_err(ErrorJson::of)?;
@@ -75,7 +79,9 @@ impl V2Handler {
             false => StatusCode::OK,
         };
         let line = response::event(&event, is_short);
-        Ok((status, self.headers(index).await, line).into_response())
+        let mut response = (status, self.headers(index).await, line).into_response();
+        read_turn.pass_on(response.extensions_mut());
+        Ok(response)
     }
 
     /// Returns the headers with the v2 index and the state of consensus.

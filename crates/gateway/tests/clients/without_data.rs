@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full};
+use quorate::gateway::GatewayHost;
 use quorate::hub::Hub;
 use quorate::monitoring::Problem;
 use quorate::{
@@ -165,4 +166,78 @@ fn a_health_watch_reports_that_its_replica_is_no_longer_ready() {
         pair.voter.kill();
         assert_eq!(next().await, not_serving);
     });
+}
+
+/// Requests of the JSON API and of v2, with a part of each response.
+const LARGE_READS: [(&str, &str, &str, &str); 5] = [
+    ("POST", "/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#, "kvs"),
+    (
+        "POST",
+        "/v3/kv/txn",
+        r#"{"success":[{"request_txn":{"success":[
+            {"request_range":{"key":"YQ==","range_end":"Yg=="}}]}}]}"#,
+        "kvs",
+    ),
+    ("POST", "/v3/lease/leases", "{}", "header"),
+    ("POST", "/v3/lease/timetolive", r#"{"ID":"1","keys":true}"#, "header"),
+    ("GET", "/v2/keys/?recursive=true", "", "node"),
+];
+
+/// Lists the keys from `a` to `b` with this method of gRPC, and returns the messages.
+async fn list_over_grpc(replica: Replica, method: &str) -> bytes::Bytes {
+    let message = Full::new(bytes::Bytes::from_static(b"\0\0\0\0\x06\x0a\x01a\x12\x01b"));
+    let request = http::Request::post(format!("/etcdserverpb.KV/{method}"))
+        .header("content-type", "application/grpc")
+        .body(tonic::body::Body::new(message));
+    let channel = Gateway::for_replica(&replica).into_channel();
+    let response = channel.oneshot(request.expect("it is valid")).await.expect("it responds");
+    response.into_body().collect().await.expect("it is whole").to_bytes()
+}
+
+#[test]
+fn large_reads_wait_for_unsent_responses_and_other_calls_pass() {
+    let pair = ReplicaPair::start();
+    let gateway = Gateway::for_replica(&pair.other).listen("127.0.0.1:0").with_v2().serve();
+    let host = GatewayHost::from(&pair.other);
+    let served = TestServer { node: pair, gateway: gateway.unwrap() };
+    let url = served.url();
+    let unsent = [(); 2].map(|()| {
+        let (mut account, clock) = host.unsent_responses();
+        account.set_size(1 << 30, clock.now());
+        account
+    });
+    let (sender, responses) = std::sync::mpsc::channel();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let lists = ["Range", "RangeStream"]
+        .map(|method| runtime.spawn(list_over_grpc(served.node.other.clone(), method)));
+    std::thread::scope(|scope| {
+        for (method, path, body, expected) in LARGE_READS {
+            let sender = sender.clone();
+            scope.spawn(move || sender.send((path, ask_at(url, method, path, body), expected)));
+        }
+        let mut turn = host.remote_read_turn().unwrap();
+        let waited = runtime.block_on(turn.wait(Duration::from_millis(500)));
+        assert!(matches!(waited, Err(quorate::Error::TimedOut)), "{waited:?}");
+        drop(turn);
+        for (path, body) in [
+            ("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#),
+            ("/v3/kv/txn", r#"{"success":[{"request_range":{"key":"YQ=="}}]}"#),
+            ("/v3/kv/range", r#"{"key":"YQ=="}"#),
+            ("/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg==","count_only":true}"#),
+            ("/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg==","limit":1}"#),
+        ] {
+            assert_eq!(ask_at(url, "POST", path, body).0, 200, "{body}");
+        }
+        assert_eq!(responses.try_recv().ok(), None);
+        assert!(!lists.iter().any(|list| list.is_finished()));
+        drop(unsent);
+    });
+    // They were sent after the put.
+    for (path, (status, body), expected) in responses.iter().take(LARGE_READS.len()) {
+        assert!(status == 200 && body.contains(expected), "{path}: {status} {body}");
+    }
+    for list in lists {
+        assert!(runtime.block_on(list).unwrap().windows(3).any(|it| it == b"\x0a\x01a"));
+    }
+    assert!(GatewayHost::from(&served.node.voter).remote_read_turn().is_none());
 }

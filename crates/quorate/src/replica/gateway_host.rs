@@ -5,6 +5,8 @@
 //!
 //! For the crate `quorate-gateway`; applications must not use these items.
 
+pub(crate) mod remote_read;
+
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -19,6 +21,7 @@ use quorate_mvcc::AuthState;
 use quorate_supervisor::{Readiness, WaitCause};
 use quorate_types::{ClusterId, MemberId};
 
+use self::remote_read::RemoteReadTurn;
 use super::Replica;
 use super::monitoring::ProcessMetrics;
 use super::process::Shared;
@@ -207,6 +210,12 @@ impl GatewayHost {
     pub fn unsent_responses(&self) -> (UnsentResponses, Client) {
         let (pools, clock) = self.pools();
         (UnsentResponses::new(pools.responses), clock)
+    }
+
+    /// Returns the turn for a read that may be large; `None` if a member of this process serves it.
+    pub fn remote_read_turn(&self) -> Option<RemoteReadTurn> {
+        let shared = self.replica().filter(|it| it.serving_member().is_none())?;
+        Some(RemoteReadTurn::new(shared.gateway.pools.responses.clone(), shared.client.clone()))
     }
 
     fn pools(&self) -> (MemoryPools, Client) {

@@ -155,6 +155,11 @@ impl ReadTurn {
         self.pool.publish(state, has_waited);
         is_granted
     }
+
+    /// Keeps the position of a read whose step takes longer than [`ASKING_INTERVAL`].
+    pub(crate) fn keep(&self, now: Instant) {
+        self.pool.state.lock().reads.insert(self.ticket, now);
+    }
 }
 
 impl Drop for ReadTurn {

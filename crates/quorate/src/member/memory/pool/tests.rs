@@ -65,6 +65,15 @@ fn reads_that_are_not_polled_lose_their_turn() {
 }
 
 #[test]
+fn a_read_keeps_its_turn_through_a_long_step() {
+    let pool = pool();
+    let [mut working, mut waiting] = [(); 2].map(|()| ReadTurn::new(pool.clone()));
+    assert!(working.reserve_step(50 * MIB, START));
+    working.keep(START + ASKING_INTERVAL);
+    assert!(!waiting.reserve_step(0, START + ABANDONED_AFTER));
+}
+
+#[test]
 fn a_moderate_read_passes_a_slow_caller_and_a_stalled_one_gives_way() {
     let pool = pool();
     let mut slow = unsent(&pool, 50 * MIB);
