@@ -78,12 +78,7 @@ impl Engine {
                 Err(OpenError::Config(ConfigError {
                     field: "engine",
                     found: format!("rocksdb in {}", state.display()),
-                    expected:
-                        "checkpoint, because the feature `rocksdb` is disabled; to convert a \
-                               folder, start its replica once in a build with that feature and \
-                               the engine checkpoint, or run `quorate convert-engine` of such a \
-                               build"
-                            .to_owned(),
+                    expected: WITHOUT_ROCKSDB.to_owned(),
                 }))
             }
         }
@@ -122,3 +117,8 @@ fn open_rocksdb(
     let buffered = BufferedEngine::new(rocksdb, TABLES, options)?.on_disk(disk);
     Ok(Arc::new(buffered.with_filter(quorate_mvcc::FILTERED_TABLES, cache)))
 }
+
+#[cfg(not(feature = "rocksdb"))]
+const WITHOUT_ROCKSDB: &str = "checkpoint, because the feature `rocksdb` is disabled: use a build \
+    with that feature; there a replica with the engine checkpoint converts its folder, and so does \
+    `quorate convert-engine`";
