@@ -14,7 +14,6 @@ use crate::config::budget::MemoryBudget;
 use crate::config::engine::Engine;
 use crate::error::OpenError;
 use crate::member::monitoring::problems::Problem;
-use crate::member::monitoring::resources::resident_memory;
 use crate::tools::repair::RepairError;
 use crate::tools::repair::converting::{ConvertedFolder, SourceState};
 
@@ -116,10 +115,17 @@ fn memory_for_state(config: &Config, engine: Engine) -> Option<u64> {
     let Some(room) = budget.for_state() else { return Some(quota) };
     // A stated budget is the member's alone. A container also holds the application.
     let taken = match budget {
-        MemoryBudget::Container { .. } => resident_memory().map_or(0, ByteSize::bytes),
+        MemoryBudget::Container { .. } => allocated_memory().map_or(0, ByteSize::bytes),
         _ => 0,
     };
     Some(quota.min(room.bytes().saturating_sub(taken)))
+}
+
+/// Returns the resident memory of the process without its files, which Linux can take back.
+fn allocated_memory() -> Option<ByteSize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    line.split_whitespace().next()?.parse().ok().map(ByteSize::kib)
 }
 
 /// Reads the state, but only until it exceeds `room`. Returns `None` if it is cancelled.
