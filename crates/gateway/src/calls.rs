@@ -29,6 +29,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use self::arrival::ArrivalQueue;
+use crate::calls::large_read::{ConvertedCall, ReadTurn};
 use crate::metrics::{CountedCall, GatewayMetrics};
 use crate::{publication, refusal};
 
@@ -125,6 +126,7 @@ impl CallLimits {
             (StatusCode::NOT_FOUND, "404 page not found\n").into_response().map(Body::new)
         } else {
             let uri = request.uri().clone();
+            let is_converted = request.extensions().get::<ConvertedCall>().is_some();
             let timeout = request.headers().get("grpc-timeout").and_then(|it| it.to_str().ok());
             let timeout = timeout.and_then(parse_timeout);
             let reply = async {
@@ -140,7 +142,11 @@ impl CallLimits {
                 },
                 None => reply.await,
             };
-            large_body::counted(explained(response, uri.path()), &self.host)
+            let mut response = large_body::counted(explained(response, uri.path()), &self.host);
+            if !is_converted {
+                response.extensions_mut().remove::<ReadTurn>();
+            }
+            response
         };
         call.observe(response.headers());
         response.map(|body| CallBody {

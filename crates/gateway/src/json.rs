@@ -23,6 +23,7 @@ use tonic::Status;
 use tower::ServiceExt as _;
 
 use crate::calls::arrival::ArrivalQueue;
+use crate::calls::large_read::{ConvertedCall, ReadTurn};
 use crate::calls::large_request::{ReceivedRequest, is_write};
 use crate::login::attempts::CommonName;
 use crate::refusal;
@@ -134,9 +135,13 @@ impl JsonHandler {
         request.extensions_mut().remove::<CommonName>();
         // It has arrived already.
         request.extensions_mut().remove::<ArrivalQueue>();
-        let Ok(response) = self.services.oneshot(request).await;
+        request.extensions_mut().insert(ConvertedCall);
+        let Ok(mut response) = self.services.oneshot(request).await;
         drop(permit);
-        reply.write(response).await
+        let turn: ReadTurn = response.extensions_mut().remove().unwrap_or_default();
+        let mut response = turn.during(reply.write(response)).await;
+        turn.pass_on(response.extensions_mut());
+        response
     }
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn measured<T: prost::Message>(mut response: tonic::Response<T>) -> t
     response
 }
 
-/// Returns the marked response of a read, whose turn lasts until [`counted`] has counted it.
+/// Returns the marked response of a read, whose turn lasts until it is counted.
 pub(crate) fn measured_in_turn<T: prost::Message>(
     message: T,
     turn: ReadTurn,
@@ -118,7 +118,6 @@ impl AsRef<[u8]> for UnsentChunk {
 
 /// Counts a marked response until it is sent.
 pub(super) fn counted(mut response: Response<Body>, host: &GatewayHost) -> Response<Body> {
-    let _until_counted = response.extensions_mut().remove::<ReadTurn>();
     let Some(&MessageSize(size)) = response.extensions().get() else { return response };
     if let Some(StreamedBody(body)) = response.extensions_mut().remove() {
         *response.body_mut() = std::mem::take(&mut body.lock());

@@ -13,6 +13,10 @@ use quorate_kv_api::{OpRequest, RangeRequest, TxnRequest};
 #[derive(Clone, Default)]
 pub(crate) struct ReadTurn(Option<Arc<RemoteReadTurn>>);
 
+/// Marks a call whose response is converted to JSON. It needs its turn until that is counted, too.
+#[derive(Clone, Copy)]
+pub(crate) struct ConvertedCall;
+
 impl ReadTurn {
     /// Waits until a read may be sent, and returns its client with the time that is left.
     pub(crate) async fn take(
