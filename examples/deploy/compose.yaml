@@ -5,6 +5,9 @@
 #
 # Each replica is a service with a named volume. The replicas of one scaled service could only have anonymous volumes,
 # and would all start empty after `docker compose down`.
+#
+# Orders accumulate, so build the shop with RocksDB, which holds as much as its disk. The checkpoint engine is for
+# settings, locks and short queues: in 256 MiB it holds about 100,000 values of 1 kB. See docs/guide/src/sizing.md#engines.
 x-replica: &replica
   image: registry.example/shop:1
   restart: unless-stopped
@@ -14,6 +17,7 @@ x-replica: &replica
   environment:
     SHOP_REPLICAS: dns=shop-peers:2380
     SHOP_DATA: /data/shop
+    SHOP_ENGINE: rocksdb
     SHOP_HTTP: 0.0.0.0:8080
     SHOP_SECRET: ${SHOP_SECRET:?the secret of the replicas}
   networks:

@@ -1,5 +1,8 @@
 # The example `shop` without volumes, on Kubernetes 1.30 or later. Name your image and your bucket below.
 # docs/guide/src/without_volumes.md creates the secret.
+#
+# Orders accumulate, so build the shop with RocksDB, which holds as much as its disk. The checkpoint engine is for
+# settings, locks and short queues: in 256 MiB it holds about 100,000 values of 1 kB. See docs/guide/src/sizing.md#engines.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,6 +78,8 @@ spec:
               value: dns=shop-peers:2380
             - name: SHOP_DATA
               value: /data/shop
+            - name: SHOP_ENGINE
+              value: rocksdb
             - name: SHOP_HTTP
               value: 0.0.0.0:8080
             - name: SHOP_WITHOUT_VOLUMES

@@ -2,6 +2,9 @@
 #
 #   kubectl create secret generic shop --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f kubernetes.yaml
+#
+# Orders accumulate, so build the shop with RocksDB, which holds as much as its disk. The checkpoint engine is for
+# settings, locks and short queues: in 256 MiB it holds about 100,000 values of 1 kB. See docs/guide/src/sizing.md#engines.
 apiVersion: v1
 kind: Service
 metadata:
@@ -76,6 +79,8 @@ spec:
               value: stateful-set=shop-peers:2380
             - name: SHOP_DATA
               value: /data/shop
+            - name: SHOP_ENGINE
+              value: rocksdb
             - name: SHOP_HTTP
               value: 0.0.0.0:8080
             - name: SHOP_SECRET

@@ -8,6 +8,9 @@
 //!     cargo run --example shop
 //! ```
 //!
+//! Orders accumulate, so it is deployed with RocksDB. The checkpoint engine is for settings, locks
+//! and short queues; it does for a trial, and builds faster with `--no-default-features`.
+//!
 //! It serves once all three replicas run. Start the others with their own `SHOP_ADDRESS`,
 //! `SHOP_HTTP` and `SHOP_DATA`.
 //!
@@ -17,6 +20,7 @@
 //! | `SHOP_SECRET` | the secret of the replicas |
 //! | `SHOP_ACCEPTED_SECRET` | a second one, while the secret is being changed |
 //! | `SHOP_DATA` | the data folder; default `/data` |
+//! | `SHOP_ENGINE` | `rocksdb` or `checkpoint`, to which a folder is converted; optional |
 //! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
 //! | `SHOP_CARRIER` | the URL of a service that gets each order as `POST /parcels`; optional |
 //! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
@@ -128,6 +132,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
 fn config() -> Result<Config, Box<dyn Error>> {
     let secret = env::var("SHOP_SECRET").map_err(|_| "SHOP_SECRET is not set")?;
     let config = Config::new(variable_or("SHOP_DATA", "/data"));
+    let config = config.engine(env::var("SHOP_ENGINE").ok().map(|it| it.parse()).transpose()?);
     let accepted =
         env::var("SHOP_ACCEPTED_SECRET").ok().filter(|it| !it.is_empty()).unwrap_or(secret.clone());
     let config = config.over_tcp(Security::shared_secrets(secret, accepted));
