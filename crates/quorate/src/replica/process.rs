@@ -376,9 +376,7 @@ impl Runner {
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
             host.look_at_folder();
-            if let Some(node) = &host.node {
-                self.inform_member(node, &supervisor, &readiness);
-            }
+            self.inform_member(&host, &supervisor, &readiness);
             shared.set_readiness(readiness);
             self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
             shared.pause();
@@ -391,7 +389,13 @@ impl Runner {
     }
 
     /// Gives the member what it shows of its replica to the console and in its metrics.
-    fn inform_member(&mut self, node: &Node, supervisor: &Supervisor, readiness: &Readiness) {
+    fn inform_member(
+        &mut self,
+        host: &ProcessHost,
+        supervisor: &Supervisor,
+        readiness: &Readiness,
+    ) {
+        let Some(node) = &host.node else { return };
         let inquiries = &node.member().inquiries;
         *inquiries.outlook.lock() = Some(supervisor.outlook(readiness, self.shared.client.now()));
         let mut health = self.look_at_backups(supervisor, node);

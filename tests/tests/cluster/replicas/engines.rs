@@ -98,8 +98,8 @@ fn a_rolling_update_changes_the_engine_and_another_one_changes_it_back() {
     }
 }
 
-/// What a folder has as `state`, `state-new` and `state-old` after a crash in each step, and whether
-/// it is sealed.
+/// What a folder has as `state`, `state-new` and `state-old` after a crash in each step, and
+/// whether it is sealed.
 const STEPS: [([&str; 3], bool); 7] = [
     (["former", "partial", ""], false),
     (["former", "new", ""], false),

@@ -258,12 +258,9 @@ impl fmt::Display for Problem {
                 "cluster {cluster} uses an address of this cluster's members; if both should be \
                  one, empty the folders of one, and let its members join the other"
             ),
-            Self::ClockDiffers { member, by, is_ahead } => write!(
-                f,
-                "the clock of member {member} is {} s {} the others",
-                by.as_secs(),
-                if *is_ahead { "ahead of" } else { "behind" }
-            ),
+            Self::ClockDiffers { member, by, is_ahead } => {
+                describe_skew(*member, *by, *is_ahead, f)
+            }
         }
     }
 }
@@ -346,6 +343,16 @@ fn describe_data_aside(
         size.bytes().div_ceil(1 << 20),
         folders.join(", ")
     )
+}
+
+fn describe_skew(
+    member: MemberId,
+    by: Duration,
+    is_ahead: bool,
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    let side = if is_ahead { "ahead of" } else { "behind" };
+    write!(f, "the clock of member {member} is {} s {side} the others", by.as_secs())
 }
 
 fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -122,7 +122,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     fs::rename(from, to).map_err(|error| StorageError::io("rename", from, error))
 }
 
-/// Returns the bytes of the files below a folder. It follows no links, and skips what it cannot read.
+/// Returns the bytes of the files below a folder. It follows no links, and skips errors.
 fn size_of_files(folder: &Path) -> u64 {
     let mut size = 0;
     let mut folders = vec![folder.to_owned()];

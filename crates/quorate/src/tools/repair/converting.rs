@@ -5,7 +5,7 @@
 //! 3. `state` becomes `state-old`, and `state-new` becomes `state`.
 //! 4. The seal is removed, and then `state-old`.
 //!
-//! So after a crash only `state` counts in a folder without the seal. With it, either state will do.
+//! So after a crash only `state` counts, unless the folder is sealed. Then either state will do.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -161,8 +161,8 @@ impl<'a> ConvertedFolder<'a> {
 
     /// Returns the engine of the state from before the conversion, in a sealed folder.
     fn former_engine(&self) -> Result<Option<Engine>, OpenError> {
-        let is_in_place = self.has(STATE) && self.has(NEW_STATE);
-        Engine::of(&self.path.join(if is_in_place { STATE } else { OLD_STATE }))
+        let is_unmoved = self.has(STATE) && self.has(NEW_STATE);
+        Engine::of(&self.path.join(if is_unmoved { STATE } else { OLD_STATE }))
     }
 
     /// Takes the remaining steps in a sealed folder, up to the removal of the seal.
@@ -241,3 +241,24 @@ fn copy(
 const STATE: &str = "state";
 const NEW_STATE: &str = "state-new";
 const OLD_STATE: &str = "state-old";
+
+#[cfg(all(test, feature = "rocksdb"))]
+mod tests {
+    use super::*;
+    use crate::Node;
+
+    #[test]
+    fn a_cancelled_conversion_leaves_the_former_state_alone() {
+        let root = tempfile::tempdir().unwrap();
+        let config = Config::new(root.path()).engine(Engine::Checkpoint);
+        let node = Node::open(config.clone()).unwrap();
+        node.put("k", "v").wait().unwrap();
+        node.close().wait().unwrap();
+        let folder = ConvertedFolder::hold(&config, None).unwrap();
+        let state = folder.open_other_than(Engine::RocksDb).unwrap().unwrap();
+        folder.convert(state, Engine::RocksDb, &|| true).unwrap();
+        drop(folder);
+        assert!(!ConvertedFolder::has_remains(root.path()));
+        assert!(Node::open(config).unwrap().get("k").wait().unwrap().is_some());
+    }
+}
