@@ -36,7 +36,7 @@ pub struct SessionGrantRequest {
 pub enum KeyPurpose {
     /// It is short, and ends with its holder: a lock, a shard, or the claim of a tick.
     Claim,
-    /// It is other bookkeeping: the record of a schedule, or the result of an idempotency key.
+    /// It is other bookkeeping: the record of a schedule, the flag of an index, or a kept result.
     Record,
     /// It is the application's.
     Data,
@@ -112,7 +112,7 @@ impl KeyPurpose {
             Self::Claim
         } else if !bookkeeping::is_marked(value) {
             Self::Data
-        } else if is_short && bookkeeping::unmarked(value).is_empty() {
+        } else if is_short && key.ends_with(b"/claim") && bookkeeping::unmarked(value).is_empty() {
             Self::Claim
         } else {
             Self::Record
@@ -159,7 +159,7 @@ mod tests {
     fn only_the_keys_of_recipes_are_claims_and_records() {
         use KeyPurpose::{Claim, Data, Record};
         let long = vec![0; CLAIM_SIZE_MAX];
-        let cases: [(&str, &[u8], i64, KeyPurpose); 10] = [
+        let cases: [(&str, &[u8], i64, KeyPurpose); 11] = [
             ("locks/a/2f", b"", 0x2f, Claim),
             ("locks/a/2f-1", b"address", 0x2f, Claim),
             ("locks/a/2f", &long, 0x2f, Data),
@@ -169,6 +169,7 @@ mod tests {
             ("mail/owners/12", b"address", 0, Data),
             ("homeowners/12", b"address", 7, Data),
             ("nightly/claim", &bookkeeping::marked(""), 0, Claim),
+            ("index/flag", &bookkeeping::marked(""), 0, Record),
             ("nightly/last", &bookkeeping::marked("1"), 0, Record),
         ];
         for (key, value, lease, expected) in cases {

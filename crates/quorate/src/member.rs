@@ -94,12 +94,7 @@ pub(crate) struct Member {
     pub(crate) tokens: Arc<TokenStore>,
     pub(crate) limits: Limits,
     pub(crate) memory: memory::MemberMemory,
-    /// When the size of the state was last measured, that size, and its part that lasts.
-    pub(crate) recent_size: Mutex<Option<(Instant, u64, u64)>>,
-    /// Whether the member clears its alarm `NoSpace` when it has room again.
-    pub(crate) ends_space_alarm: bool,
-    /// What it has given up for room lately.
-    pub(crate) losses: Mutex<maintenance::losses::HistoryLosses>,
+    pub(crate) fullness: fullness::FullnessNotes,
     pub(crate) room: Arc<room::DiskSpace>,
     pub(crate) timers: Arc<Timers>,
     /// What the background maintenance waits on between its steps.

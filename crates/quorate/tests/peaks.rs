@@ -79,7 +79,13 @@ fn check_deletion(is_memory_short: bool) {
     let stated_mib = (reader.deletion_size().expect("it is in memory") >> 20) as usize;
     let limit = if is_memory_short { stated_mib * 2 / 3 } else { stated_mib * 9 / 8 };
     within_mib(limit, || apply(&mut store, 101, &DeleteRangeRequest::prefix("0").into()));
-    assert_eq!(reader.range(&RangeRequest { range_end: "1".into(), ..RangeRequest::key("0") }).expect("it reads").count, 0);
+    assert_eq!(
+        reader
+            .range(&RangeRequest { range_end: "1".into(), ..RangeRequest::key("0") })
+            .expect("it reads")
+            .count,
+        0
+    );
 }
 
 fn apply(store: &mut Store, sequence: u64, command: &Command) {

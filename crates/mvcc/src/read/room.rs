@@ -74,12 +74,14 @@ impl Reader {
         self.shared.is_memory_short.store(is_short, Ordering::Relaxed);
     }
 
-    /// Returns the memory that the deletion of all keys adds until it is compacted; `None` unless
+    /// Returns the memory that the end of all keys and leases takes for a while; `None` unless
     /// the engine keeps its rows in memory. Not for applications.
     #[doc(hidden)]
     pub fn deletion_size(&self) -> Option<u64> {
         let keys = self.engine().keys_in_memory(LIVE)?;
-        Some(2 * keys.bytes + keys.records * DELETION_SIZE)
+        Some(
+            2 * keys.bytes + keys.records * DELETION_SIZE + self.lease_count() as u64 * EXPIRY_SIZE,
+        )
     }
 }
 
@@ -108,3 +110,6 @@ const SHORT_SIZE_MAX: u64 = 16 << 10;
 /// A deleted key gets a row in `history` and one in `versions`, each with its name. Readers keep
 /// its row in `live` until the command is complete.
 const DELETION_SIZE: u64 = 176;
+
+/// A lease that expires is a command, and moves in the lists of the timing.
+const EXPIRY_SIZE: u64 = 256;

@@ -75,11 +75,12 @@ impl Config {
             },
             message_size_max: budget.part(512, most.message_size_max),
             log_cache_size: budget.buffer(32, most.log_cache_size),
+            // A dozen threads copy these entries, and the allocator keeps each one's peak.
             unapplied_size_max: match budget {
                 MemoryBudget::Unlimited => most.unapplied_size_max,
-                _ => budget.buffer(32, most.unapplied_size_max),
+                _ => budget.buffer(128, most.unapplied_size_max).max(ByteSize::mib(1)),
             },
-            log_read_size: budget.buffer(64, most.log_read_size),
+            log_read_size: budget.buffer(128, most.log_read_size),
             ..most
         }
     }
@@ -162,7 +163,10 @@ impl MemoryBudget {
         store
             .with_headers_size(self.for_headers())
             .with_recent_events_size(self.for_events())
-            .with_part_size(self.buffer(32, ByteSize::mib(32)))
+            .with_part_size(match self {
+                Self::Unlimited => ByteSize::mib(32),
+                _ => self.buffer(128, ByteSize::mib(32)).max(ByteSize::mib(1)),
+            })
     }
 
     /// Returns a part for a cache or a buffer. Threads, the merging of files and one large response

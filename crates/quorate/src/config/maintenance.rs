@@ -75,6 +75,11 @@ impl Config {
         self
     }
 
+    /// Returns whether the member clears its alarm `NoSpace`, because no operator does.
+    pub(crate) fn ends_space_alarm(&self) -> bool {
+        self.replica.is_some() || self.compact_when_full == Some(true)
+    }
+
     /// Returns whether a setting says how much history is kept.
     pub(crate) fn states_history(&self) -> bool {
         let is_kept = self.kept_history.is_some() && !self.is_history_default;

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::FullStore;
-use quorate_types::ByteSize;
+use quorate_types::{ByteSize, Instant};
 
+use crate::config::Config;
 use crate::member::Member;
+use crate::member::maintenance::losses::HistoryLosses;
 use crate::member::monitoring::problems::Problem;
 use crate::member::room::COPIES;
 use crate::member::space_quota::SpaceQuota;
@@ -24,6 +27,25 @@ pub(crate) struct KeyHistoryShare {
     pub(crate) last_deletions: Option<(i64, u64)>,
     /// The bytes by which the other data grow in a second, if they do.
     pub(crate) growth_rate: Option<f64>,
+}
+
+/// What a member keeps about the room of its store.
+pub(crate) struct FullnessNotes {
+    /// When the size of the state was last measured, that size, and its part that lasts.
+    recent_size: Mutex<Option<(Instant, u64, u64)>>,
+    /// Whether the member clears its alarm `NoSpace` when it has room again.
+    pub(crate) ends_alarm: bool,
+    pub(crate) losses: Mutex<HistoryLosses>,
+}
+
+impl FullnessNotes {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            recent_size: Mutex::default(),
+            ends_alarm: config.ends_space_alarm(),
+            losses: HistoryLosses::new(config.states_history()).into(),
+        }
+    }
 }
 
 impl KeyHistoryShare {
@@ -67,10 +89,10 @@ impl Member {
     }
 
     /// Returns the size of the state, and the part of it that lasts. They may be some milliseconds
-    /// old while they are far below `limit`: RocksDB takes longer to report them than to store a put.
+    /// old while they are far below `limit`, because RocksDB is slow to report them.
     fn recent_size(&self, limit: u64) -> (u64, u64) {
         let now = self.driver.now();
-        if let Some((at, size, lasting)) = *self.recent_size.lock()
+        if let Some((at, size, lasting)) = *self.fullness.recent_size.lock()
             && now.saturating_since(at) < SIZE_AGE_MAX
             && size.saturating_add(SIZE_MARGIN) < limit
         {
@@ -90,7 +112,7 @@ impl Member {
             let written = COPIES * (reader.changes_size() - changes_then);
             lasting = size.min(counted.saturating_add(written));
         }
-        *self.recent_size.lock() = Some((now, size, lasting));
+        *self.fullness.recent_size.lock() = Some((now, size, lasting));
         (size, lasting)
     }
 
@@ -102,7 +124,7 @@ impl Member {
     /// Makes all members refuse growth, after this one has refused a command for its quota.
     pub(crate) fn raise_space_alarm(&self, timeout: Duration) {
         // An alarm for one large command would end at once.
-        if self.ends_space_alarm && !self.memory.quota.is_used_up_by(self.size()) {
+        if self.fullness.ends_alarm && !self.memory.quota.is_used_up_by(self.size()) {
             return;
         }
         // If it is lost, the next write raises it again.

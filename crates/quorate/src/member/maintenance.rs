@@ -183,17 +183,12 @@ impl Maintenance {
         let kept_size = memory.history.map(|kept| kept.size.bytes());
         maintenance.space =
             space::SpaceMaintenance::new(config.compact_when_full == Some(true), kept_size);
-        if maintenance.is_of_replica {
+        if config.ends_space_alarm() {
             maintenance.space = maintenance.space.without_operator();
         }
         maintenance.gauge = MemoryGauge::new(config);
         maintenance.gauge.look(memory, &maintenance.reader, Instant::ZERO);
         maintenance.replacing_dead_members(config.replace_dead_members)
-    }
-
-    /// Returns whether the member clears its alarm `NoSpace` when it has room again.
-    pub(crate) fn ends_space_alarm(&self) -> bool {
-        self.space.ends_alarm()
     }
 
     /// Adds the maintenance of the membership.

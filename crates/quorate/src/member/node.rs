@@ -27,11 +27,11 @@ use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
 use crate::member::client_server::{Acceptor, ClientServer};
+use crate::member::fullness::FullnessNotes;
 use crate::member::leadership::hand_over;
 use crate::member::machine::StoreMachine;
 use crate::member::maintenance::Maintenance;
 use crate::member::maintenance::closing::LastCommands;
-use crate::member::maintenance::losses::HistoryLosses;
 use crate::member::maintenance::membership::MemberFacts;
 use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
@@ -138,7 +138,6 @@ impl Node {
         let room = Arc::new(DiskSpace::on(disk));
         let memory = MemberMemory::new(&config, quota_default);
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
-        let losses = HistoryLosses::new(config.states_history()).into();
         let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
         let machine = machine.with_given_addresses(given.clone()).within(room.clone());
         let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
@@ -160,6 +159,7 @@ impl Node {
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,
             limits: config.effective_limits(),
+            fullness: FullnessNotes::new(&config),
             client_urls: config.client_urls,
             is_published: AtomicBool::new(false),
             is_of_replica: config.replica.is_some(),
@@ -175,9 +175,6 @@ impl Node {
             inquiries,
             audit,
             tokens,
-            recent_size: Mutex::default(),
-            ends_space_alarm: maintenance.ends_space_alarm(),
-            losses,
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),

@@ -87,7 +87,7 @@ mod tests {
             prop_assert_eq!(before.size().rows, old.len() as u64);
             prop_assert_eq!(after.size().rows, new.len() as u64);
             for (key, value) in &new {
-                let address = |it: &BTree| it.find(&key.to_be_bytes()).map(|it| it.parts()[0].as_ptr());
+                let address = |it: &BTree| Some(it.find(&key.to_be_bytes())?.parts()[0].as_ptr());
                 prop_assert!(after.get(&key.to_be_bytes()).is_some_and(|it| *it == [*value; 40]));
                 prop_assert_eq!(address(&before) == address(&after), old.get(key) == Some(value));
             }

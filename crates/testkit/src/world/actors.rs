@@ -3,8 +3,11 @@
 use quorate::Error;
 use quorate::api::ResponseHeader;
 use quorate::monitoring::{Consensus, Status};
+use quorate_kv_api::Caller;
 use quorate_kv_api::WatchUpdate;
 use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::room::FullStore;
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completer, StopCause};
@@ -246,15 +249,7 @@ impl World<'_> {
                 let ticket = self.history.len();
                 self.callers.insert(ticket, completer);
                 self.holders.begin_call(ticket);
-                let call = match &request {
-                    CallKind::Command(command) => {
-                        let payload = command.to_tagged_payload(&caller, tag.as_ref());
-                        Call::Write(
-                            full.map_or_else(|| payload.clone(), |full| full.mark(&payload)),
-                        )
-                    }
-                    CallKind::Query(query) => call_of(query.clone()),
-                };
+                let call = call_with(&request, &caller, tag.as_ref(), full);
                 if !caller.is_application() && !request.needs_users() {
                     self.restricted.insert(ticket, RestrictedCall { caller, request });
                 }
@@ -484,3 +479,19 @@ const TURN_DELAY_MAX: Duration = Duration::from_micros(50);
 
 /// Time limit for actors after everything is healed: many request timeouts.
 const FINISH_MAX: Duration = Duration::from_secs(120);
+
+/// Returns the call for a request, with what its member adds to a command.
+fn call_with(
+    request: &CallKind,
+    caller: &Caller,
+    tag: Option<&WriteTag>,
+    full: Option<FullStore>,
+) -> Call {
+    match (request, full) {
+        (CallKind::Command(command), None) => Call::Write(command.to_tagged_payload(caller, tag)),
+        (CallKind::Command(command), Some(full)) => {
+            Call::Write(full.mark(&command.to_tagged_payload(caller, tag)))
+        }
+        (CallKind::Query(query), _) => call_of(query.clone()),
+    }
+}

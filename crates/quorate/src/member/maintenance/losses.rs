@@ -61,7 +61,7 @@ impl RecentLoss {
 impl Member {
     /// Reports a compaction that this member proposes for room.
     pub(super) fn note_early_compaction(&self, revision: i64, now: Instant) {
-        let mut losses = self.losses.lock();
+        let mut losses = self.fullness.losses.lock();
         if !losses.shortened.note(revision, now) {
             return;
         }
@@ -76,7 +76,7 @@ impl Member {
 
     /// Reports that this member lets compactions pass the holds of deliveries.
     pub(super) fn note_release(&self, revision: i64, now: Instant) {
-        if self.losses.lock().released.note(revision, now) {
+        if self.fullness.losses.lock().released.note(revision, now) {
             let member = self.member_id;
             let problem = Problem::HoldsReleased { revision };
             defer(Level::WARN, move || warn!(%member, %problem, "history gives way"));

@@ -119,10 +119,6 @@ impl SpaceMaintenance {
         Self { alarm: SpaceAlarm::new(true), ..self }
     }
 
-    pub(super) fn ends_alarm(&self) -> bool {
-        self.alarm.has_no_operator
-    }
-
     /// Carries out a step on a running member. Returns the latest time of the next call.
     pub(super) fn run(
         &mut self,

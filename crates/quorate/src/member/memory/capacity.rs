@@ -1,14 +1,15 @@
 //! How large a state in memory may grow, by what its container really uses.
 //!
-//! ```text
-//! 0                                   ceiling         brink    limit
-//! |-- application, member, state --|-----|-- for peaks --|--------|
-//!                                 used
-//! ```
+//! The state may take what is free below a *ceiling*, some way under the container's limit. It may
+//! also take what it has freed itself: an allocator keeps such memory, so the container still
+//! counts it.
 //!
-//! The state may take what is free below the ceiling. It may also take what it has freed itself:
-//! an allocator keeps such memory, so the container still counts it. But that memory may be in
-//! pieces that are too small. So it counts less the nearer the use comes to the brink.
+//! But freed memory may be in pieces that are too small. That shows when the use rises above the
+//! ceiling as the state grows. The freed memory then counts less, and not at all once that rise has
+//! taken half of what was left. It counts again as the state shrinks, because the pieces join.
+
+use crate::config::container::Container;
+use crate::member::monitoring::resources::resident_memory;
 
 /// The memory of a container, in bytes. Not for applications.
 #[doc(hidden)]
@@ -27,52 +28,107 @@ pub(crate) struct RowHeap {
     size: u64,
     /// The least use of the container since the state had that size.
     used_min: u64,
+    /// The largest size of the state since it has had no garbage.
+    unswept: u64,
+    /// The rise of the use above the ceiling that the growth of the state has caused.
+    spilled: u64,
+    /// The size of the state and the use at the last sample.
+    last: (u64, u64),
 }
 
 impl ContainerUse {
+    pub(crate) fn of(container: &Container) -> Option<Self> {
+        // Some sandboxes show a limit and no statistics.
+        let used = container.used().or_else(resident_memory)?;
+        Some(Self { limit: container.limit.bytes(), used: used.bytes() })
+    }
+
+    /// Returns what is left below the ceiling.
+    pub(crate) fn free(self) -> u64 {
+        self.ceiling().saturating_sub(self.used)
+    }
+
     /// Returns the memory above the ceiling. It is for requests in flight, for the reserve, for
     /// peaks of the application, and for the pages of the program.
     fn headroom(self) -> u64 {
-        (self.limit / 16 * 3).min(HEADROOM_MAX)
+        (self.limit / 32 * 7).min(HEADROOM_MAX)
     }
 
     fn ceiling(self) -> u64 {
         self.limit - self.headroom()
     }
 
-    fn brink(self) -> u64 {
-        self.limit - self.headroom() / 3
+    /// Returns how far the use is in the upper half of the headroom. The lower half is for the
+    /// buffers of large requests, which the allocator keeps, too.
+    fn excess(self) -> u64 {
+        self.used.saturating_sub(self.limit - self.headroom() / 2)
+    }
+
+    /// Returns by how much the growth of the state may still raise the use. Near the limit that is
+    /// only enough to find out that it does, and at the limit it is nothing.
+    fn left(self) -> u64 {
+        let probe_size = self.headroom() / 28;
+        match self.limit.saturating_sub(self.used) {
+            rest if rest < 2 * probe_size => 0,
+            rest => rest.saturating_sub(self.headroom() / 3).max(probe_size),
+        }
     }
 
     /// Returns whether caches should be small. They grow again only when that leaves a margin.
     pub(crate) fn is_tight(self, was_tight: bool) -> bool {
-        let margin = if was_tight { 2 * self.headroom() } else { self.headroom() };
-        self.used + margin > self.ceiling()
+        let margin = if was_tight { self.limit / 4 } else { self.limit / 8 };
+        self.free() < margin
     }
 }
 
 impl RowHeap {
-    /// Returns the bytes that a state may take in all, which has `size` bytes now.
-    pub(crate) fn capacity(&mut self, size: u64, container: ContainerUse) -> u64 {
-        let used = container.used;
-        if used < self.used_min {
-            self.size = self.size.saturating_sub(self.used_min - used);
+    /// Returns the bytes that a state may take in all, which has `size` bytes now. What a
+    /// garbage collection frees lies between the rest of the garbage, so it counts only at the end.
+    pub(crate) fn capacity(
+        &mut self,
+        size: u64,
+        has_garbage: bool,
+        container: ContainerUse,
+    ) -> u64 {
+        self.unswept = if has_garbage { self.unswept.max(size) } else { size };
+        self.note_size(size, container.used);
+        self.note_spill(size, container);
+        let left = container.left();
+        let freed = self.size.saturating_sub(self.unswept);
+        let reusable = scaled(freed, left.saturating_sub(self.spilled), left);
+        (size + reusable + container.free()).saturating_sub(container.excess())
+    }
+
+    fn note_size(&mut self, size: u64, used: u64) {
+        self.size = self.size.saturating_sub(self.used_min.saturating_sub(used));
+        self.used_min = self.used_min.min(used);
+        if size >= self.size {
+            self.size = size;
             self.used_min = used;
         }
-        if size >= self.size {
-            *self = Self { size, used_min: used };
+    }
+
+    fn note_spill(&mut self, size: u64, container: ContainerUse) {
+        let used = container.used;
+        let (size_before, used_before) = std::mem::replace(&mut self.last, (size, used));
+        if size >= size_before {
+            let rise = used.saturating_sub(used_before.max(container.ceiling()));
+            self.spilled += rise.min(size - size_before);
+        } else {
+            self.spilled = scaled(self.spilled, size, size_before);
         }
-        let freed = u128::from(self.size - size);
-        let span = (container.brink() - container.ceiling()).max(1);
-        let left = container.brink().saturating_sub(used).min(span);
-        let reusable = (freed * u128::from(left) / u128::from(span)) as u64;
-        (size + reusable + container.ceiling()).saturating_sub(used)
+        self.spilled = self.spilled.saturating_sub(used_before.saturating_sub(used));
     }
 
     /// Returns what the container uses besides the rows.
     pub(crate) fn others(&self, container: ContainerUse) -> u64 {
         container.used.saturating_sub(self.size)
     }
+}
+
+/// Returns `size * part / whole`, or 0 without a whole.
+pub(crate) fn scaled(size: u64, part: u64, whole: u64) -> u64 {
+    (u128::from(size) * u128::from(part)).checked_div(whole.into()).unwrap_or(0) as u64
 }
 
 /// The buffers of a member do not grow beyond this with its container.
@@ -87,35 +143,57 @@ mod tests {
         let mut heap = RowHeap::default();
         let mut capacity = 0;
         for (size, used) in samples {
-            capacity =
-                heap.capacity(size << 20, ContainerUse { limit: 256 << 20, used: used << 20 });
+            capacity = heap.capacity(
+                size << 20,
+                false,
+                ContainerUse { limit: 256 << 20, used: used << 20 },
+            );
         }
         capacity >> 20
     }
 
     #[test]
     fn the_state_gets_what_the_others_leave_below_the_ceiling() {
-        assert_eq!(capacity_after(&[(0, 20)]), 188);
-        assert_eq!(capacity_after(&[(0, 20), (50, 170)]), 88);
-        assert_eq!(capacity_after(&[(50, 230)]), 28);
+        assert_eq!(capacity_after(&[(0, 20)]), 180);
+        assert_eq!(capacity_after(&[(0, 20), (50, 170)]), 80);
+        assert_eq!(capacity_after(&[(50, 220)]), 50);
+        assert_eq!(capacity_after(&[(50, 240)]), 38);
     }
 
     #[test]
     fn freed_rows_count_once_whether_the_allocator_keeps_them_or_not() {
-        assert_eq!(capacity_after(&[(88, 208), (0, 208)]), 88);
-        assert_eq!(capacity_after(&[(88, 208), (0, 120)]), 88);
-        assert_eq!(capacity_after(&[(88, 208), (0, 120), (0, 200)]), 8);
+        assert_eq!(capacity_after(&[(80, 200), (0, 200)]), 80);
+        assert_eq!(capacity_after(&[(80, 200), (0, 120)]), 80);
+        assert_eq!(capacity_after(&[(80, 200), (0, 120), (0, 190)]), 10);
+    }
+
+    #[test]
+    fn rows_count_as_freed_when_all_garbage_is_collected() {
+        let mut heap = RowHeap::default();
+        let container = ContainerUse { limit: 256, used: 200 };
+        let steps = [(80, false), (40, true), (10, true), (10, false)];
+        assert_eq!(steps.map(|(size, it)| heap.capacity(size, it, container)), [80, 40, 10, 80]);
     }
 
     #[test]
     fn a_peak_of_the_application_leaves_no_trace() {
-        assert_eq!(capacity_after(&[(88, 208), (10, 208), (10, 240)]), 0);
-        assert_eq!(capacity_after(&[(88, 208), (10, 208), (10, 240), (10, 208)]), 88);
+        assert_eq!(capacity_after(&[(80, 200), (10, 200), (10, 240)]), 68);
+        assert_eq!(capacity_after(&[(80, 200), (10, 200), (10, 253)]), 0);
+        assert_eq!(capacity_after(&[(80, 200), (10, 200), (11, 250), (11, 200)]), 80);
     }
 
     #[test]
-    fn growth_ends_before_the_brink_if_freed_rows_are_of_no_use() {
-        let size = (0..).find(|size| capacity_after(&[(150, 208), (*size, 208 + size)]) <= *size);
-        assert!(size < Some(32), "{size:?}");
+    fn growth_ends_early_if_freed_rows_are_of_no_use_and_resumes_after_a_deletion() {
+        let mut samples = vec![(180, 200), (5, 200)];
+        let mut size = 5;
+        let mut used = 200;
+        while capacity_after(&samples) > size {
+            size += 1;
+            used += 1;
+            samples.push((size, used));
+        }
+        assert_eq!(used, 219);
+        samples.push((0, used));
+        assert_eq!(capacity_after(&samples), 180);
     }
 }

@@ -9,10 +9,9 @@ use quorate_types::{ByteSize, Instant};
 use tracing::{Level, info};
 
 use super::MemberMemory;
-use super::capacity::{ContainerUse, RowHeap};
+use super::capacity::{ContainerUse, RowHeap, scaled};
 use crate::config::Config;
 use crate::config::container::Container;
-use crate::member::monitoring::resources::resident_memory;
 use crate::member::simulated::DEVICES;
 
 /// What was measured last.
@@ -94,8 +93,9 @@ impl MemoryGauge {
         self.is_tight = container.is_tight(self.is_tight);
         let Some(deletion_size) = deletion_size else { return };
         // The state must fit together with what its deletion takes, and both grow alike.
-        let capacity = u128::from(self.heap.capacity(size, container));
-        let limit = (capacity * u128::from(size + 1) / u128::from(size + 1 + deletion_size)) as u64;
+        let has_garbage = reader.collected() < reader.compact_revision();
+        let capacity = self.heap.capacity(size, has_garbage, container);
+        let limit = scaled(capacity, size + 1, size + 1 + deletion_size);
         reader.set_memory_short(size > limit + limit / 16);
         reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
         let others = ByteSize::new(self.heap.others(container));
@@ -121,10 +121,7 @@ impl MemoryGauge {
         if let Some(devices) = DEVICES.get() {
             return devices.container_use();
         }
-        let container = self.container.as_ref()?;
-        // Some sandboxes show a limit and no statistics.
-        let used = container.used().or_else(resident_memory)?;
-        Some(ContainerUse { limit: container.limit.bytes(), used: used.bytes() })
+        ContainerUse::of(self.container.as_ref()?)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Problems that keep a member from serving normally.
 
+mod room;
+
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -206,8 +208,11 @@ impl fmt::Display for Problem {
             Self::Repaired(repair) => repair.fmt(f),
             Self::MemoryShort { .. }
             | Self::SpaceShort { .. }
+            | Self::DiskFull
+            | Self::NoRoomForSnapshot
+            | Self::HistoryGrows { .. }
             | Self::HistoryShortened { .. }
-            | Self::HoldsReleased { .. } => describe_lack_of_room(self, f),
+            | Self::HoldsReleased { .. } => room::describe(self, f),
             Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
             Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
             Self::EngineNotChanged { wanted, cause } => describe_kept_engine(*wanted, cause, f),
@@ -215,19 +220,6 @@ impl fmt::Display for Problem {
             Self::StartedEmpty { detail } => {
                 write!(f, "the cluster has started empty, although {detail}")
             }
-            Self::NoRoomForSnapshot => f.write_str(
-                "the state of the other members does not fit on this member's disk; free space, \
-                 or enlarge the disk",
-            ),
-            Self::DiskFull => f.write_str(
-                "a member's disk is full, apart from the room to rewrite its data; free space to \
-                 resume writes",
-            ),
-            Self::HistoryGrows { percent } => write!(
-                f,
-                "space is running out, and {percent} % of the store is history; compact it, or set \
-                 compact_when_full or keep_history"
-            ),
             Self::Behind { entries } => write!(f, "the member is {entries} log entries behind"),
             Self::MemberDown { member, successor: Some(learner), replaced_in } => write!(
                 f,
@@ -262,64 +254,6 @@ impl fmt::Display for Problem {
                 describe_skew(*member, *by, *is_ahead, f)
             }
         }
-    }
-}
-
-fn describe_lack_of_room(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match problem {
-        Problem::MemoryShort { size, limit, others, time_left } => {
-            write!(
-                f,
-                "the state takes {} of memory, and has room for {}",
-                rounded(*size),
-                rounded(*limit)
-            )?;
-            if let Some(others) = others {
-                write!(f, " beside the {} that the rest of the container uses", rounded(*others))?;
-            }
-            describe_time_left(*time_left, f)?;
-            f.write_str(
-                "; delete keys, give it more memory, or build with the feature rocksdb and set \
-                 engine to rocksdb, which converts each replica at its next start",
-            )
-        }
-        Problem::SpaceShort { size, limit, time_left } => {
-            write!(f, "the state takes {}, and has room for {}", rounded(*size), rounded(*limit))?;
-            describe_time_left(*time_left, f)?;
-            f.write_str(
-                "; delete keys, or raise space_quota or enlarge the disk, whichever is less",
-            )
-        }
-        Problem::HistoryShortened { revision } => write!(
-            f,
-            "the history before revision {revision} was given up for room; keep less history, or \
-             give the store more room; with compact_when_full off, writes are refused instead"
-        ),
-        Problem::HoldsReleased { revision } => write!(
-            f,
-            "deliveries that are behind revision {revision} held too much history, and may miss \
-             changes; start their consumers, or remove them"
-        ),
-        _ => Ok(()),
-    }
-}
-
-fn describe_time_left(time: Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let Some(seconds) = time.map(|time| time.as_secs()) else { return Ok(()) };
-    f.write_str("; at the present growth it is full in ")?;
-    match seconds {
-        0..120 => write!(f, "{seconds} s"),
-        120..7_200 => write!(f, "{} minutes", seconds / 60),
-        7_200..172_800 => write!(f, "{} hours", seconds / 3_600),
-        _ => write!(f, "{} days", seconds / 86_400),
-    }
-}
-
-/// Returns a size in whole MiB, or in KiB if it is small.
-fn rounded(size: ByteSize) -> String {
-    match size.bytes() >> 20 {
-        0..10 => format!("{} KiB", size.bytes() >> 10),
-        mib => format!("{mib} MiB"),
     }
 }
 
@@ -388,7 +322,7 @@ impl Member {
         problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
         problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
         problems.extend(self.shortage());
-        problems.extend(self.losses.lock().problems(self.driver.now()));
+        problems.extend(self.fullness.losses.lock().problems(self.driver.now()));
         problems.extend(self.members_down.lock().iter().cloned());
         problems.extend(self.disagreements());
         problems.extend(self.inquiries.health.lock().problems.iter().cloned());

@@ -86,22 +86,26 @@ impl MemberBackend {
             return Err(KvError::NoSpace.into());
         }
         let reader = member.reader()?;
+        let has_alarm = reader.has_space_alarm() && command.space_cost() > 0;
         if !self.caller().is_application() {
             self.caller().validate()?;
             // The state machine decides, once all members support that. A caller without the
             // permission raises no alarm.
-            if exceeds_quota || reader.members().version().max(command.since()) < AUTH_VERSION {
+            let is_full = exceeds_quota || has_alarm;
+            if is_full || reader.members().version().max(command.since()) < AUTH_VERSION {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
             let size = || member.size_for_quota();
             member.memory.steady_quota.check_leases(&reader, self.caller(), command, size)?;
         }
-        if !lacks_room {
-            let has_alarm = reader.has_space_alarm() && command.space_cost() > 0;
-            return Ok(has_alarm.then(|| FullStore { follows_alarm: true, ..member.full_mark() }));
+        if !lacks_room && !has_alarm {
+            return Ok(None);
         }
-        if is_judged && self.may_make_room(&reader, command)? {
-            return Ok(Some(member.full_mark()));
+        // An operator may have just cleared the alarm at another member, so the log decides.
+        let awaits_log =
+            !lacks_room && (!member.fullness.ends_alarm || !command.has_plain_writes());
+        if awaits_log || (is_judged && self.may_make_room(&reader, command)?) {
+            return Ok(Some(FullStore { follows_alarm: !lacks_room, ..member.full_mark() }));
         }
         drop(reader);
         if exceeds_quota {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate::api::AlarmType;
 use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
+use quorate::recipes::Session;
 use quorate::typed::{Indexed, PageQuery};
 use quorate::{Client, Range};
 
@@ -92,8 +93,15 @@ fn a_removal_in_a_full_store_never_costs_the_unique_form() {
             node.delete_prefix("app/by/%index/state/mail/index-/").wait().unwrap();
         }
         node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
-        for _ in 0..2 {
+        // Sessions use up the reserve, of which the flags of a removal need a part.
+        let open_session = || Session::open(&node, 300).wait().ok();
+        let sessions: Vec<Session> = std::iter::from_fn(open_session).collect();
+        if !has_record {
             assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);
+        }
+        sessions.into_iter().for_each(|session| session.close().wait().unwrap());
+        for _ in 0..2 {
+            live.drop_index("mail").wait().unwrap();
         }
         node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
         for _ in 0..2 {

@@ -20,7 +20,7 @@ fn config() -> Config {
 
 /// Runs a test in a store at its quota, and in a namespace that is far beyond its limits. Each has
 /// 20 values of 10 kB below `old/`, and 20 jobs.
-fn in_full_places(test: impl Fn(&Client)) {
+fn in_full_store_and_prefix(test: impl Fn(&Client)) {
     for is_of_tenant in [false, true] {
         let node = Node::open(config().space_quota(QUOTA)).expect("it opens");
         let db = node.namespaced("t/");
@@ -62,7 +62,7 @@ fn tick_and_delete(db: &Client, name: &str, prefix: &str) -> Result<(), Error> {
 
 #[test]
 fn a_queue_drains_although_each_acknowledgement_counts() {
-    in_full_places(|db| {
+    in_full_store_and_prefix(|db| {
         for _ in 0..20 {
             let job = mails(db).claim().wait().unwrap();
             job.acknowledging().then(add("sent", 1)).commit().wait().unwrap();
@@ -73,7 +73,7 @@ fn a_queue_drains_although_each_acknowledgement_counts() {
 
 #[test]
 fn a_new_schedule_gets_its_tick() {
-    in_full_places(|db| {
+    in_full_store_and_prefix(|db| {
         tick_and_delete(db, "nightly", "old/").unwrap();
         assert_eq!(db.get("old/0").wait().unwrap(), None);
     });
@@ -81,7 +81,7 @@ fn a_new_schedule_gets_its_tick() {
 
 #[test]
 fn sessions_get_locks_and_shards() {
-    in_full_places(|db| {
+    in_full_store_and_prefix(|db| {
         let session = Session::open(db, 60).wait().unwrap();
         Mutex::new(&session, "cleanup").lock().wait().unwrap().unlock().wait().unwrap();
         let shards = Assignment::new(db, "sweepers", 2).join("here").wait().unwrap();
@@ -91,7 +91,7 @@ fn sessions_get_locks_and_shards() {
 
 #[test]
 fn a_command_passes_if_it_frees_more_than_it_adds() {
-    in_full_places(|db| {
+    in_full_store_and_prefix(|db| {
         db.put("old/0", vec![0; 9_000]).wait().unwrap();
         let moved = db.txn().then(delete("old/1")).then(put("moved", vec![0; 9_000]));
         moved.commit().wait().unwrap();
@@ -106,11 +106,12 @@ fn a_command_passes_if_it_frees_more_than_it_adds() {
 #[test]
 fn a_restore_passes_if_it_mostly_deletes() {
     let node = Node::open(config().space_quota(QUOTA)).unwrap();
-    let good = node.put("k", "good").wait().unwrap().header.revision;
-    node.put("k", "bad").wait().unwrap();
+    let good = node.put("ballast/k", "good").wait().unwrap().header.revision;
+    node.put("ballast/k", "bad").wait().unwrap();
     fill(&node);
-    assert_eq!(refusal(node.restore("k", good).wait()), KvError::NoSpace);
-    assert_eq!(node.restore("", good).wait().unwrap().put, 1);
+    eventually(|| node.alarms().wait().ok()?.alarms.pop());
+    assert_eq!(refusal(node.restore("ballast/k", good).wait()), KvError::NoSpace);
+    assert_eq!(node.restore("ballast/", good).wait().unwrap().put, 1);
 }
 
 #[test]

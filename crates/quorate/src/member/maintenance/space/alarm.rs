@@ -14,7 +14,7 @@ use crate::member::space_quota::SpaceQuota;
 #[derive(Default)]
 pub(super) struct SpaceAlarm {
     /// Whether the member clears every such alarm. Otherwise an operator does, as with etcd.
-    pub(super) has_no_operator: bool,
+    has_no_operator: bool,
     /// Whether it has raised the alarm for its container. A peak of the application can cause
     /// that, so no operator has to clear it. This ends when the alarm is seen to end.
     is_for_container: bool,

@@ -11,6 +11,7 @@ use tracing::{Level, warn};
 use super::{SpaceFacts, SpaceUse};
 use crate::member::fullness::KeyHistoryShare;
 use crate::member::maintenance::GC_RECORDS_MAX;
+use crate::member::memory::capacity::scaled;
 use crate::member::monitoring::problems::Problem;
 
 #[derive(Default)]
@@ -136,11 +137,6 @@ impl HistoryCensus {
         let (at, first) = *self.lasting_sizes.front()?;
         (size > first && now > at).then(|| (size - first) as f64 / (now - at).as_secs_f64())
     }
-}
-
-/// Returns `size * part / whole`.
-fn scaled(size: u64, part: u64, whole: u64) -> u64 {
-    (u128::from(size) * u128::from(part) / u128::from(whole.max(1))) as u64
 }
 
 /// The pause between counts, unless much is written.

@@ -10,9 +10,10 @@ use tracing::{info, warn};
 
 use super::{ReplicaFolder, size_of_files};
 use crate::config::Config;
-use crate::config::budget::MemoryBudget;
+use crate::config::container::Container;
 use crate::config::engine::Engine;
 use crate::error::OpenError;
+use crate::member::memory::capacity::ContainerUse;
 use crate::member::monitoring::problems::Problem;
 use crate::tools::repair::RepairError;
 use crate::tools::repair::converting::{ConvertedFolder, SourceState};
@@ -111,21 +112,9 @@ fn failure(cause: impl Into<OpenError>) -> ConversionObstacle {
 fn memory_for_state(config: &Config, engine: Engine) -> Option<u64> {
     let default_quota = engine.default_quota()?;
     let quota = config.space_quota.unwrap_or(default_quota).bytes();
-    let budget = config.budget();
-    let Some(room) = budget.for_state() else { return Some(quota) };
-    // A stated budget is the member's alone. A container also holds the application.
-    let taken = match budget {
-        MemoryBudget::Container { .. } => allocated_memory().map_or(0, ByteSize::bytes),
-        _ => 0,
-    };
-    Some(quota.min(room.bytes().saturating_sub(taken)))
-}
-
-/// Returns the resident memory of the process without its files, which Linux can take back.
-fn allocated_memory() -> Option<ByteSize> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    line.split_whitespace().next()?.parse().ok().map(ByteSize::kib)
+    let stated = config.memory.and_then(|_| config.budget().for_state()).map(ByteSize::bytes);
+    let container = Container::find(Path::new("/")).and_then(|it| ContainerUse::of(&it));
+    [Some(quota), stated, container.map(ContainerUse::free)].into_iter().flatten().min()
 }
 
 /// Reads the state, but only until it exceeds `room`. Returns `None` if it is cancelled.
