@@ -6,8 +6,9 @@ use std::sync::mpsc::Sender;
 
 use quorate_storage::LogStore;
 use quorate_storage::space::Disk;
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::{ByteSize, ClusterId, MemberId};
 
+use crate::config::budget::MemoryBudget;
 use crate::member::client_server::ServerControl;
 use crate::member::machine::StoreMachine;
 use crate::member::memory::capacity::ContainerUse;
@@ -32,6 +33,12 @@ pub trait MemberDevices {
 
     /// Serves remote clients, and drops `running` at the end.
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl>;
+}
+
+/// Returns the room that a state would have in the simulated container without an application.
+pub(crate) fn steady_room() -> Option<ByteSize> {
+    let limit = ByteSize::new(DEVICES.get()?.container_use()?.limit);
+    MemoryBudget::Container { limit, members: 1 }.for_state()
 }
 
 thread_local! {

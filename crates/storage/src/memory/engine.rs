@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -33,6 +33,10 @@ struct EngineDisk {
     incarnation: AtomicU64,
     latch: FailureLatch,
     faults: FaultSwitch,
+    /// Whether it stands for an engine whose memory can run out.
+    is_scarce: AtomicBool,
+    /// The largest size of such an engine after a write or a restore.
+    size_max: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
@@ -53,6 +57,18 @@ impl MemoryState {
 impl EngineDisk {
     fn incarnation(&self) -> u64 {
         self.incarnation.load(Ordering::Acquire)
+    }
+
+    fn size_of(&self, content: &Content) -> u64 {
+        let rows = content.bound();
+        let overhead = if self.is_scarce.load(Ordering::Relaxed) { ROW_OVERHEAD } else { 0 };
+        rows.bytes + rows.records * overhead
+    }
+
+    fn note_size(&self, content: &Content) {
+        if self.is_scarce.load(Ordering::Relaxed) {
+            self.size_max.fetch_max(self.size_of(content), Ordering::Relaxed);
+        }
     }
 
     /// Refuses an `action` of a view or a restore that began before a crash.
@@ -79,6 +95,8 @@ impl MemoryEngine {
             incarnation: AtomicU64::new(0),
             latch: FailureLatch::default(),
             faults: FaultSwitch::default(),
+            is_scarce: AtomicBool::new(false),
+            size_max: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -89,6 +107,20 @@ impl MemoryEngine {
         let copy = Self::new(&self.shared.tables);
         *copy.shared.current.write() = self.shared.current.read().clone();
         copy
+    }
+
+    /// Makes the engine count its rows as the checkpoint engine does, whose memory can run out. A
+    /// fork does not inherit that. Applications must not use it.
+    #[doc(hidden)]
+    pub fn make_scarce(&self) {
+        self.shared.is_scarce.store(true, Ordering::Relaxed);
+        self.shared.note_size(&self.shared.current.read().content);
+    }
+
+    /// Returns the largest size since [`Self::make_scarce`]. Applications must not use it.
+    #[doc(hidden)]
+    pub fn size_max(&self) -> u64 {
+        self.shared.size_max.load(Ordering::Relaxed)
     }
 
     /// Returns how many batches a crash could discard: those written since the last flush.
@@ -174,6 +206,7 @@ impl Engine for MemoryEngine {
         if !batch.is_empty() {
             current.content.apply(batch);
             current.unflushed.push(batch.clone());
+            self.shared.note_size(&current.content);
         }
         Ok(())
     }
@@ -217,11 +250,19 @@ impl Engine for MemoryEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        self.shared.current.read().content.bound().bytes
+        self.shared.size_of(&self.shared.current.read().content)
     }
 
     fn memory_bytes(&self) -> u64 {
         self.size_bytes()
+    }
+
+    fn keys_in_memory(&self, table: Table) -> Option<ContentBound> {
+        self.shared.is_scarce.load(Ordering::Relaxed).then(|| {
+            let content = &self.shared.current.read().content;
+            let size = content.btree(content.index_of(table)).size();
+            ContentBound { records: size.rows, bytes: size.key_bytes }
+        })
     }
 
     fn is_reclaiming(&self) -> bool {
@@ -306,6 +347,7 @@ impl Restore for MemoryRestore {
         engine.shared.latch.check()?;
         engine.shared.check_incarnation(incarnation, "restore")?;
         engine.check(FaultPoint::Sync)?;
+        engine.shared.note_size(&content);
         *current = MemoryState::durable(content);
         Ok(())
     }
@@ -317,6 +359,9 @@ fn disorder(detail: String) -> StorageError {
 
 /// Stands for a path in errors.
 const ENGINE_PATH: &str = "memory-engine";
+
+/// The memory of a row besides its key and value, about as in the checkpoint engine.
+const ROW_OVERHEAD: u64 = 100;
 
 #[cfg(test)]
 mod tests {
