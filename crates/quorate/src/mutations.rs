@@ -25,6 +25,9 @@ seed! { in publish:
         known.data_id != 0)).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
 }
 
+// member/maintenance/space/alarm.rs
+seed! { in step: mutant!(M496, ended.push(facts.member), ()) }
+
 // member/maintenance/space/giving_way.rs
 seed! { in step: mutant!(M366, compaction_up_to(reader, Some(target))?, None) }
 

@@ -9,6 +9,8 @@
 pub mod caller;
 #[doc(hidden)]
 pub mod conditions;
+#[doc(hidden)]
+pub mod filling;
 mod intercept;
 #[doc(hidden)]
 pub mod platform;

@@ -8,7 +8,8 @@ use quorate::MemoryData;
 use quorate::replicas::Listing;
 use quorate::simulation::StoreMachine;
 use quorate::simulation::machine::{
-    ArchiveStore, MemberDevices, ReplicaControl, ReplicaMachine, ReplicaNote, ServerControl,
+    ArchiveStore, ContainerUse, MemberDevices, ReplicaControl, ReplicaMachine, ReplicaNote,
+    ServerControl,
 };
 use quorate::simulation::remote::ClientHost;
 use quorate::transport::Transport;
@@ -65,6 +66,7 @@ impl ReplicaMachine for CurrentMachine {
             refuse("starts a `Replica`, but has no volume. Use `env.connect()`");
         }
         let Volume { data, note, .. } = machines::volume(index);
+        count_in_container(&data);
         let name = machines::with(index, |it| it.pod_name.clone().unwrap_or(it.name.clone()));
         (name, address(index), data, note)
     }
@@ -74,6 +76,7 @@ impl ReplicaMachine for CurrentMachine {
     }
 
     fn put_aside(&self, is_kept: bool, empty: &MemoryData) {
+        count_in_container(empty);
         if let Some(data) = with_volume(|it| std::mem::replace(&mut it.data, empty.clone())) {
             note_decision(Decision::PutAside { data, is_kept });
         }
@@ -147,9 +150,30 @@ impl MemberDevices for CurrentMachine {
         if REGISTERS.get() { machine } else { machine.bootstrapping(Vec::new()) }
     }
 
+    fn container_use(&self) -> Option<ContainerUse> {
+        machines::is_running(current()).then(|| container_use(current().machine))?
+    }
+
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl> {
         remote_server::start(host, running)
     }
+}
+
+/// Makes data take the memory of the present process, if that has a limit.
+fn count_in_container(data: &MemoryData) {
+    if machines::with(current().machine, |machine| machine.memory.is_some()) {
+        data.stores().1.make_scarce();
+    }
+}
+
+/// Returns the memory of the process on a machine, if that has a limit.
+pub(crate) fn container_use(machine: usize) -> Option<ContainerUse> {
+    machines::with(machine, |machine| {
+        let memory = machine.memory.as_mut().filter(|_| machine.process.is_some())?;
+        memory.heap = memory.heap.max(machine.volume.data.stores().1.size_max());
+        let used = memory.application + memory.peak + memory.heap;
+        Some(ContainerUse { limit: memory.limit, used })
+    })
 }
 
 /// Returns `None` if the present process has ended.

@@ -55,6 +55,8 @@ pub(crate) struct Machine {
     pub(crate) pod_name: Option<String>,
     pub(crate) volume: Volume,
     pub(crate) disk: DiskState,
+    /// `None` unless its processes run in a container with a limit.
+    pub(crate) memory: Option<MachineMemory>,
     /// How its last process has ended.
     pub(super) last_end: String,
     /// The last of its processes that has returned an error.
@@ -82,6 +84,17 @@ pub(crate) struct DiskState {
     pub(crate) delay: Duration,
     pub(crate) is_full: bool,
     pub(crate) is_stuck: bool,
+}
+
+/// The container of a machine, in bytes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MachineMemory {
+    pub(crate) limit: u64,
+    /// What the process always needs besides the state, and what it needs for a moment.
+    pub(crate) application: u64,
+    pub(crate) peak: u64,
+    /// The largest size of a state in the present process. Its allocator gives nothing back.
+    pub(crate) heap: u64,
 }
 
 pub(crate) struct Process {
@@ -131,6 +144,7 @@ pub(crate) fn add(name: String, kind: MachineKind, program: Program) {
         pod_name: None,
         volume: Volume::default(),
         disk: DiskState::default(),
+        memory: None,
         last_end: String::new(),
         failed_start: None,
         failure_count: 0,
@@ -244,6 +258,7 @@ pub(crate) fn start(index: usize) {
         machine.has_power = true;
         machine.process.is_none().then_some(())?;
         machine.starts += 1;
+        machine.memory = machine.memory.map(|it| MachineMemory { peak: 0, heap: 0, ..it });
         let id = ProcessId { machine: index, start: machine.starts };
         machine.process = Some(Process {
             id,

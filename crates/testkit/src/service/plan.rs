@@ -134,6 +134,7 @@ pub(crate) enum Episode {
     LoseDisksEarly,
     DeployWithoutVolumes,
     RecoverWithoutVolumes,
+    FillTheStore,
 }
 
 /// A replica or a worker.

@@ -593,4 +593,6 @@ mutants! {
     M494,
     /// Keys that expire or are deleted stay in the reserve of a full store.
     M495,
+    /// A replica never clears its alarm, although it has room again.
+    M496,
 }

@@ -313,6 +313,9 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M491, M, "", "mvcc/src/apply/job_groups/admission.rs", Together),
     recipe(Mutant::M492, M, "", "mvcc/src/keys/indexes/tracker.rs", Together),
     recipe(Mutant::M493, M, "", "supervisor/src/supervisor/archiving.rs", Platform),
+    recipe(Mutant::M494, M, "", "mvcc/src/usage/turnover.rs", Platform),
+    recipe(Mutant::M495, M, "", "mvcc/src/usage/reserve.rs", Platform),
+    recipe(Mutant::M496, M, "", "quorate/src/member/maintenance/space/alarm.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -29,7 +29,7 @@ pub(super) fn lend(db: Client) -> Arc<Client> {
     db
 }
 
-fn client_of(pod: usize) -> Option<Arc<Client>> {
+pub(super) fn client_of(pod: usize) -> Option<Arc<Client>> {
     CLIENTS.with_borrow(|all| all.get(&pod)?.upgrade())
 }
 

@@ -1,13 +1,16 @@
 //! What a platform does to its replicas. After each episode they must reach their roles.
 
+mod filling;
 mod losses;
 mod names;
 mod orderly;
 mod outages;
 mod set_back;
 
+use std::cell::Cell;
 use std::time::Duration;
 
+pub(super) use self::filling::deal_load;
 use super::conditions::{self, CALM_SINCE, Harm};
 use super::{pods, roles};
 use crate::rng::{Purpose, Stream};
@@ -15,6 +18,11 @@ use crate::service::disk::WRITTEN;
 use crate::service::executor::{LocalFuture, now, sleep};
 use crate::service::nemesis;
 use crate::service::plan::Episode;
+
+thread_local! {
+    /// The noise of the present episode.
+    static NOISE: Cell<u32> = const { Cell::new(0) };
+}
 
 /// Defines the harm and the function of each episode, and how often it is drawn.
 macro_rules! episodes {
@@ -59,6 +67,8 @@ episodes! {
     MissAStandby * 1: Outage, outages::miss_standby();
     MeetAnotherService * 1: Outage, names::meet_another_service();
     LoseTheDns * 1: Outage, names::lose_dns();
+    // Its replicas have limits.
+    FillTheStore * 0: Outage, filling::fill_the_store(NOISE.get());
     DisturbTheStart * 0: Loss, losses::disturb_start();
     InterruptAPromotion * 2: Loss, losses::interrupt_promotion();
     CloneAVolume * 2: Loss, losses::clone_volume();
@@ -84,6 +94,7 @@ impl Episode {
             Harm::None => sleep(CALM_SINCE.get().saturating_sub(now())).await,
             _ => conditions::disturb(),
         }
+        NOISE.set(noise);
         // So it makes the same choices without the episodes before it.
         pods::random(|random| *random = Stream::new(noise.into(), Purpose::Nemesis, 0, 0));
         // A worker follows orderly changes by the addresses that the members publish.

@@ -82,13 +82,15 @@ pub(super) fn ledger<T>(work: impl FnOnce(&mut Ledger) -> T) -> T {
 /// Writes and reads whenever the process gets requests. All processes make about five writes a
 /// second. Some always have a request in flight while roles change.
 pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
-    let is_eager = random(|it| it.index(pods::wanted().len().max(3))) == 0;
+    // Nothing deletes these writes, so a store with a limit gets few and short ones.
+    let is_sparing = SHAPE.get().rooms.is_some();
+    let is_eager = random(|it| it.index(pods::wanted().len().max(3))) == 0 && !is_sparing;
     let mut cluster = None;
     let mut previous = None;
     let mut due = Duration::ZERO;
     loop {
         let since = ledger(|it| it.standby_since.get(&executor::current().machine).copied());
-        let is_moving = since.is_some_and(|since| now() < since + secs(2));
+        let is_moving = since.is_some_and(|since| now() < since + secs(2)) && !is_sparing;
         let pause = tokio::time::sleep(if is_eager || is_moving {
             millis(20)
         } else {
@@ -97,11 +99,12 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
         let is_due = now() >= due;
         if is_due {
             let slowness = if now() < IDLE_UNTIL.get() { 100 } else { 1 };
+            let slowness = if is_sparing { 5 } else { slowness };
             due = now() + up_to(millis(400) * (pods::wanted().len() as u32 + 1) * slowness);
         }
         let is_changing = is_moving || (is_eager && now() < ledger(|it| it.roles.1) + millis(400));
         let is_promised = is_serving();
-        let size = if is_due { VALUE_SIZE } else { 0 };
+        let size = if is_due && !is_sparing { VALUE_SIZE } else { 0 };
         let is_regular = is_due && (is_promised || is_eager);
         if (is_regular || is_changing)
             && let Some((ResponseHeader { cluster_id: own, .. }, number)) =

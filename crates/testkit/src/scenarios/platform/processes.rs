@@ -18,6 +18,7 @@ use super::roles::{ARE_VOTERS_DUE, VOTERS};
 use super::shape::{SHAPE, WORKLOADS_EVERY};
 use super::{at_work, handles};
 use quorate_workloads::caller::{Caller, perhaps_dropped, tolerate};
+use quorate_workloads::filling;
 use quorate_workloads::rounds::{self, Workload};
 use quorate_workloads::unreliable::UnreliableBackend;
 
@@ -165,15 +166,22 @@ async fn check_dispute(replica: &Replica) {
     }
 }
 
+/// Returns how many processes run workloads.
+pub(super) fn working_count() -> usize {
+    wanted().len().min(WORKING_PODS_MAX) + 1
+}
+
 /// Runs the workloads of the seed, and never ends.
 async fn work(env: Env, db: Client, is_ready: impl Fn() -> bool) {
-    if SHAPE.get().has_workloads() && env.number() < WORKING_PODS_MAX {
+    if SHAPE.get().rooms.is_some() && env.number() < WORKING_PODS_MAX {
+        filling::serve(db, is_ready).await;
+    } else if SHAPE.get().has_workloads() && env.number() < WORKING_PODS_MAX {
         while !(IS_WORKING.get() && is_ready()) {
             sleep(millis(500)).await;
         }
         let (db, _) = UnreliableBackend::wrap(&db);
         let tasks = LocalSet::new();
-        let processes = wanted().len().min(WORKING_PODS_MAX) + 1;
+        let processes = working_count();
         for workload in rounds::of(SHAPE.get().seed / WORKLOADS_EVERY) {
             for _ in (0..CALLERS_MEAN).filter(|_| env.random(0..processes as u64) == 0) {
                 tasks.spawn_local(repeat(env, db.clone(), workload));

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::conditions::{self, CALM_SINCE, Harm, IS_COMPACTED, IS_WORKING, READY_UNTIL};
-use super::episodes::EPISODES;
+use super::episodes::{EPISODES, deal_load};
 use super::ledger::{self, ledger};
 use super::roles::{self, reaches};
+use super::rooms::{self, RoomShape};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
 use super::{early_loss, invariants, pods, processes, stateless};
 use crate::plan::FaultClass;
@@ -33,6 +34,10 @@ impl Script for Deployments {
             let mut noise = random.draw() as u32;
             if self.0.is_none() && stateless::is_due(seed) {
                 noise = stateless::deal(seed, name, position / 2, noise);
+            }
+            if name == Episode::FillTheStore {
+                let turn = if self.0.is_none() { seed / FILLING_EVERY } else { seed };
+                noise = deal_load(turn.wrapping_mul(FILLING_COUNT).wrapping_add(position), noise);
             }
             let action = FaultAction::Episode { name, noise };
             faults.push(PlannedFault { at_ms, lasting_ms: 0, action });
@@ -90,8 +95,8 @@ impl Script for Deployments {
 impl Deployments {
     fn episodes(&self, seed: u64) -> Vec<Episode> {
         use Episode::{
-            DeployWithoutVolumes, DisturbTheStart, LoseDisksEarly, RecoverWithoutVolumes,
-            RunForHours,
+            DeployWithoutVolumes, DisturbTheStart, FillTheStore, LoseDisksEarly,
+            RecoverWithoutVolumes, RunForHours,
         };
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let fits = |it: &Episode| !has_workloads || it.harm() < Harm::Loss;
@@ -102,7 +107,11 @@ impl Deployments {
                 return [DeployWithoutVolumes, RecoverWithoutVolumes]
                     .repeat(stateless::PAIR_COUNT as usize);
             }
+            Some(FillTheStore) => return vec![FillTheStore; FILLING_COUNT as usize],
             Some(only) => vec![only],
+            None if seed % FILLING_EVERY == 23 => {
+                return vec![FillTheStore; FILLING_COUNT as usize];
+            }
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
             None if seed % 400 == 100 => return vec![RunForHours],
             None => {
@@ -129,7 +138,11 @@ impl Deployments {
 }
 
 async fn play(plan: &ServicePlan) {
-    let shape = PlatformShape::of(plan.seed);
+    let fills = |it: &PlannedFault| {
+        matches!(it.action, FaultAction::Episode { name: Episode::FillTheStore, .. })
+    };
+    let rooms = plan.faults.iter().any(fills).then(|| RoomShape::of(plan.seed));
+    let shape = PlatformShape { rooms, ..PlatformShape::of(plan.seed) };
     begin(shape, plan.replicas).await;
     let is_start = |it: &&PlannedFault| {
         matches!(it.action, FaultAction::Episode { name: Episode::DisturbTheStart, .. })
@@ -189,6 +202,10 @@ async fn begin(shape: PlatformShape, count: usize) {
         links.lag = shape.lag;
     });
     nemesis::during(format!("{shape:?}"), async {}).await;
+    if let Some(limits) = shape.rooms {
+        limits.install();
+        executor::spawn(SIMULATION, rooms::observe(limits));
+    }
     (0..count.max(if shape.states_count { 1 } else { shape.voters })).for_each(pods::start);
     executor::spawn(SIMULATION, platform::observe_roles());
     executor::spawn(SIMULATION, invariants::observe());
@@ -228,6 +245,10 @@ pub(super) async fn end_work() {
         "an audit",
     );
 }
+
+/// One of so many seeds fills its store, and does that so often.
+const FILLING_EVERY: u64 = 32;
+const FILLING_COUNT: u64 = 2;
 
 /// Beyond the default times after which a voter is replaced and a claim ends.
 const LASTING_MS_MAX: u32 = 40_000;

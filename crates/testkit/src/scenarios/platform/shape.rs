@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate::{Archive, ByteSize, Config, Replicas};
 
+use super::rooms::RoomShape;
 use crate::rng::{Purpose, Stream};
 use crate::service::Env;
 use crate::sim::{millis, secs};
@@ -32,6 +33,8 @@ pub(super) struct PlatformShape {
     pub(super) lag: Duration,
     /// `None` if the pods have volumes.
     pub(super) stateless: Option<StatelessShape>,
+    /// `None` unless the store fills.
+    pub(super) rooms: Option<RoomShape>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +67,7 @@ impl PlatformShape {
             may_create: true,
             names: ("shop", None),
             stateless: None,
+            rooms: None,
             lag: millis(
                 [0, 40, 100]
                     [random.index(if seed.is_multiple_of(WORKLOADS_EVERY) { 2 } else { 3 })],
@@ -74,11 +78,9 @@ impl PlatformShape {
 
     /// Returns whether the processes use recipes. Without them, a run has time for more episodes.
     pub(super) fn has_workloads(self) -> bool {
-        self.seed.is_multiple_of(if self.stateless.is_some() {
-            STATELESS_WORKLOADS_EVERY
-        } else {
-            WORKLOADS_EVERY
-        })
+        let every =
+            if self.stateless.is_some() { STATELESS_WORKLOADS_EVERY } else { WORKLOADS_EVERY };
+        self.seed.is_multiple_of(every) && self.rooms.is_none()
     }
 
     pub(super) fn replace_after(self) -> Duration {
@@ -104,6 +106,9 @@ impl PlatformShape {
             config = config.log_keep_entries(50).flush_after_size(ByteSize::kib(64));
             replicas =
                 replicas.replace_after(self.replace_after()).forget_after(self.forget_after());
+        }
+        if let Some(rooms) = self.rooms {
+            config = rooms.configure(config, env.number());
         }
         if let Some(stateless) = self.stateless {
             replicas = if stateless.has_volumes { replicas } else { replicas.without_volumes() };

@@ -30,6 +30,7 @@ impl SpaceAlarm {
     }
 
     /// Returns the commands that are due for a state of `size` bytes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M496))]
     pub(super) fn step(
         &mut self,
         facts: &SpaceFacts<'_>,
