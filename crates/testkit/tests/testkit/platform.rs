@@ -59,8 +59,8 @@ fn replicas_keep_their_promises() {
     for report in sampling::seeds(0..120).map(|seed| check(seed, None)).chain(stateless) {
         unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
     }
-    // Few runs reach all checks of a fork, or of a return.
-    let episodes = ["return after a purge", "set a quorum back"];
+    // Few runs reach all checks of a fork, of a return, or of a full store.
+    let episodes = ["return after a purge", "set a quorum back", "fill the store"];
     let aimed = (0..30).flat_map(|seed| episodes.map(|episode| (2 * seed + 1, Some(episode))));
     for (seed, episode) in [(SEED_OF_KEPT_FORK, None)].into_iter().chain(aimed) {
         if sampling::is_whole() && !unchecked.is_empty() {
@@ -103,6 +103,11 @@ fn a_route_that_is_still_connecting_refuses_no_job() {
 #[test]
 fn slow_disks_and_links_move_no_role() {
     check_episode("slow all down", 0..10);
+}
+
+#[test]
+fn a_full_store_takes_writes_again_without_an_operator() {
+    check_episode("fill the store", 0..30);
 }
 
 #[test]

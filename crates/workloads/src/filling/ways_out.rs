@@ -33,7 +33,7 @@ pub(super) async fn make_room(db: &Client, shape: TurnShape) {
     };
     // A replica that has stopped ends its process.
     sleep(secs(30)).await;
-    ensure(false, "a runner outlasts a full store", ended);
+    ensure(false, "a program makes room in a full store", ended);
 }
 
 async fn delete_items(db: &Client, tick: &Tick) -> Tried {
