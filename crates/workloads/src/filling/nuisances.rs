@@ -15,7 +15,7 @@ pub enum Nuisance {
     Sessions,
     /// New schedules, whose records stay.
     Schedules,
-    /// Transactions with an idempotency key, whose results stay.
+    /// Locks that are released with an idempotency key, whose result stays.
     Results,
     /// Locks that are released together with a smaller put.
     Trades,
@@ -59,12 +59,15 @@ async fn call(db: &Client, nuisance: Nuisance) -> Tried {
             let schedule = Schedule::every(db, name(200), secs(3_600));
             timeout(millis(200), schedule.next()).await.ok().transpose().map(drop)
         }
-        Nuisance::Results => db.txn().then(delete("absent")).run_once(name(100)).await.map(drop),
-        Nuisance::Trades => {
+        Nuisance::Results | Nuisance::Trades => {
             let session = Session::open(db, 3).await?;
             let guard = Mutex::new(&session, name(800)).lock().await?;
             let release = db.txn().then(delete(guard.key().to_owned()));
-            release.then(put(name(20), vec![0; 500])).commit().await.map(drop)
+            if nuisance == Nuisance::Results {
+                release.run_once(name(200)).await.map(drop)
+            } else {
+                release.then(put(name(20), vec![0; 500])).commit().await.map(drop)
+            }
         }
     }
 }

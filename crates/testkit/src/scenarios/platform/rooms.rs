@@ -84,7 +84,10 @@ pub(super) async fn observe(rooms: RoomShape) {
 /// Lets the application in a pod take all memory for a while, but for two thirds of the headroom.
 pub(super) async fn peak(pod: usize, lasting: Duration) {
     let Some(container) = devices::container_use(pod) else { return };
-    let size = (container.limit - HEADROOM / 3 * 2).saturating_sub(container.used);
+    // A pod without the data may fetch them meanwhile, and no member could help that.
+    let largest = pods::wanted().filter_map(state_size).max().unwrap_or(0);
+    let used = container.used + largest.saturating_sub(state_size(pod).unwrap_or(0));
+    let size = (container.limit - HEADROOM / 3 * 2).saturating_sub(used);
     journal::log(pod, format!("has a peak of {} for {lasting:?}", ByteSize::new(size)));
     let set = |size| machines::with(pod, |it| it.memory.iter_mut().for_each(|it| it.peak = size));
     set(size);

@@ -74,11 +74,13 @@ fn draw_turn(load: Load) -> TurnShape {
         &[Trades],
         &[Sessions, Schedules, Results, Trades],
     ];
+    let nuisances = if load == Load::Overwrites { &[] } else { pick(&streams) };
     TurnShape {
         load,
         value_size: if load == Load::Overwrites { 8_000 } else { pick(&[200, 1_000, 4_000]) },
-        is_schedule_late: chance(40),
-        nuisances: if load == Load::Overwrites { &[] } else { pick(&streams) },
+        // No store can tell a new schedule that makes room from those that have used up its share.
+        is_schedule_late: chance(50) && !nuisances.contains(&Schedules),
+        nuisances,
     }
 }
 
