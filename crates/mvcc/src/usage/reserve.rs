@@ -58,6 +58,7 @@ impl ReserveUse {
             RoomNeed::Nothing => true,
             RoomNeed::Reserve => current <= size,
             RoomNeed::HalfReserve => current <= size / 2,
+            RoomNeed::QuarterReserve => current <= size / 4,
             RoomNeed::Room => false,
         };
         if !fits {

@@ -28,6 +28,8 @@ pub(crate) enum RoomNeed {
     Reserve,
     /// What it adds may last. It may use half of the reserve, so that claims always find some.
     HalfReserve,
+    /// It trades a claim for what lasts. It may use a quarter, so that new schedules find some.
+    QuarterReserve,
     /// It writes data, and makes no room.
     Room,
 }
@@ -56,9 +58,10 @@ impl Turnover {
             return RoomNeed::Nothing;
         }
         if self.freed() > self.written() {
-            // Trading claims for data again and again would use up the reserve.
-            let grows_data = self.data.written > self.data.freed;
-            return if grows_data { RoomNeed::HalfReserve } else { RoomNeed::Nothing };
+            // Trading claims for data or results again and again would use up the reserve.
+            let is_trade = self.data.written > self.data.freed
+                || (keeps_result && self.data.written == self.data.freed);
+            return if is_trade { RoomNeed::QuarterReserve } else { RoomNeed::Nothing };
         }
         let keeps_data = self.data.written > 0 && self.data.written >= self.data.freed;
         let is_only_result = keeps_result && self.freed() == 0 && self.claims.written == 0;

@@ -42,9 +42,11 @@ impl ChangedVersions {
         self.0.iter().filter(|it| it.1 == purpose).map(|it| it.0).sum()
     }
 
-    /// Returns how many halves of a reserve the command may use; `None` if it needs no reserve.
-    fn halves(&self, command: &Command) -> Result<Option<i64>, KvError> {
-        if self.size(1, ALL) == 0 || (self.growth(ALL) < 0 && self.growth(&[Data]) <= 0) {
+    /// Returns how many quarters of a reserve the command may use; `None` if it needs no reserve.
+    fn quarters(&self, command: &Command) -> Result<Option<i64>, KvError> {
+        let has_key = matches!(command, Command::Extended(request) if request.receipt.is_some());
+        let is_trade = self.growth(&[Data]) > 0 || (has_key && self.growth(&[Data]) == 0);
+        if self.size(1, ALL) == 0 || (self.growth(ALL) < 0 && !is_trade) {
             return Ok(None);
         }
         if self.growth(ALL) < 0 {
@@ -53,11 +55,10 @@ impl ChangedVersions {
         if self.size(1, &[Data]) > 0 && self.growth(&[Data]) >= 0 {
             return Err(KvError::NoSpace);
         }
-        let has_key = matches!(command, Command::Extended(request) if request.receipt.is_some());
         if has_key && self.size(-1, ALL) == 0 && self.size(1, &[Claim]) == 0 {
             return Err(KvError::NoSpace);
         }
-        Ok(Some(if self.added_count(Record) > 0 { 1 } else { 2 }))
+        Ok(Some(if self.added_count(Record) > 0 { 2 } else { 4 }))
     }
 }
 
@@ -128,8 +129,8 @@ impl Model {
             return Err(KvError::NoSpace);
         }
         reserve.current = (reserve.current + versions.growth(ALL)).max(0);
-        if let Some(halves) = versions.halves(command)?
-            && reserve.current > size * halves.min(self.halves_for(proposal)) / 2
+        if let Some(quarters) = versions.quarters(command)?
+            && reserve.current > size * quarters.min(2 * self.halves_for(proposal)) / 4
         {
             return Err(KvError::NoSpace);
         }
@@ -157,13 +158,15 @@ impl Model {
             _ => return Ok(()),
         }
         for (prefix, refusal) in self.exceeded_limits(&self.written_sizes()) {
-            let Ok(halves) = self.versions_below(b"").halves(command) else { return Err(refusal) };
+            let Ok(quarters) = self.versions_below(b"").quarters(command) else {
+                return Err(refusal);
+            };
             let own = self.versions_below(&prefix);
             let added_keys = own.added_count(Data);
             let taken = reserve.of_prefixes.entry(prefix).or_default();
             *taken += own.growth(ALL).max(0);
             let has_more_data = added_keys > 0 || own.growth(&[Data]) > added_keys * KEY_SIZE;
-            if has_more_data || *taken > halves.unwrap_or(1) * (8 << 10) {
+            if has_more_data || *taken > quarters.unwrap_or(0).max(2) * (4 << 10) {
                 return Err(refusal);
             }
         }
