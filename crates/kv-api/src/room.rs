@@ -110,6 +110,9 @@ impl KeyPurpose {
         let is_short = key.len() + value.len() <= CLAIM_SIZE_MAX;
         if is_short && lease != 0 && (is_named_after(key, lease) || is_of_shard(key)) {
             Self::Claim
+        } else if is_short && key == VOTERS_KEY.as_bytes() {
+            // It lasts, but there is only one, and replicas cannot be scaled down without it.
+            Self::Claim
         } else if !bookkeeping::is_marked(value) {
             Self::Data
         } else if is_short && key.ends_with(b"/claim") && bookkeeping::unmarked(value).is_empty() {
@@ -145,6 +148,9 @@ fn split_last_segment(key: &[u8]) -> (&[u8], &[u8]) {
     key.split_at(slash.map_or(0, |index| index + 1))
 }
 
+/// The key whose value is the number of voters that was set at run time.
+pub const VOTERS_KEY: &str = "/quorate/voters";
+
 /// The folder of an assignment that has the owner of each shard.
 pub const SHARD_OWNERS: &str = "owners/";
 
@@ -159,7 +165,8 @@ mod tests {
     fn only_the_keys_of_recipes_are_claims_and_records() {
         use KeyPurpose::{Claim, Data, Record};
         let long = vec![0; CLAIM_SIZE_MAX];
-        let cases: [(&str, &[u8], i64, KeyPurpose); 11] = [
+        let cases: [(&str, &[u8], i64, KeyPurpose); 12] = [
+            (VOTERS_KEY, b"3", 0, Claim),
             ("locks/a/2f", b"", 0x2f, Claim),
             ("locks/a/2f-1", b"address", 0x2f, Claim),
             ("locks/a/2f", &long, 0x2f, Data),

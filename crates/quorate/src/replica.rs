@@ -11,13 +11,14 @@ pub(crate) mod source;
 
 use std::sync::Arc;
 
+use quorate_kv_api::room::VOTERS_KEY;
 use quorate_raft_node::driver::Duty;
 use quorate_runtime::threads::is_simulated;
 use quorate_streams::Socket;
 use quorate_supervisor::Readiness;
 use quorate_transport::TransportError;
 
-use self::process::{Shared, StopMode, VOTERS_KEY};
+use self::process::{Shared, StopMode};
 use self::settings::Replicas;
 use crate::client::Client;
 use crate::client::base::backend::ResponsePromise;

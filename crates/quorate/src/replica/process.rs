@@ -549,9 +549,6 @@ impl ReadinessLog {
     }
 }
 
-/// The key whose value is the number of voters that was set at run time.
-pub(crate) const VOTERS_KEY: &str = "/quorate/voters";
-
 const THREAD: &str = "quorate-replica";
 
 /// How long a shutdown waits for the writes that are in flight.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
+use quorate_kv_api::room::VOTERS_KEY;
 use quorate_runtime::threads;
 use quorate_supervisor::internal::{
     ArchiveOutcome, ArchiveTask, Arrivals, Continuation, DataFault, Mailbox, MemberView,
@@ -19,6 +20,7 @@ use quorate_types::MemberId;
 use quorate_types::lineage::{Era, Lineage};
 use tracing::warn;
 
+use super::Shared;
 use super::archive::ArchiveWorker;
 use super::faults::{fault_of_opening, fault_of_stop};
 use super::folder::ReplicaFolder;
@@ -27,7 +29,6 @@ use super::members::{
 };
 use super::reporters::Reporters;
 use super::routes::Routes;
-use super::{Shared, VOTERS_KEY};
 use crate::client::base::status::Consensus;
 use crate::config::cluster::Cluster;
 use crate::config::first_start::{MEMBERS_MAX, ReplicaLink};
