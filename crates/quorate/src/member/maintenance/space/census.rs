@@ -107,7 +107,7 @@ impl HistoryCensus {
         let percent = history_size * 100 / size.max(1);
         let is_large = percent >= 10 && history_size >= limit.saturating_sub(size) / 2;
         let kept = if self.gives_way { Some(0) } else { self.kept_size };
-        let is_bounded = kept.is_some_and(|kept| kept < limit / 4);
+        let is_bounded = self.gives_way || kept.is_some_and(|kept| kept < limit / 4);
         // The count is not exact, so a small rest may be none.
         let has_only_deletions = self.begun.collected == self.begun.revision && percent >= 10;
         let yielding_size = if self.gives_way { history_size } else { 0 };
