@@ -62,7 +62,9 @@ impl MemberMemory {
     /// Derives the limits. Only an engine that keeps its state in memory has an `engine_quota`.
     pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>) -> Self {
         let budget = config.budget();
-        let room = engine_quota.and(budget.for_state()).or_else(super::simulated::steady_room);
+        let simulated = super::simulated::container_budget();
+        let engine_quota = engine_quota.or(simulated.map(|_| ByteSize::gib(1)));
+        let room = engine_quota.and(simulated.unwrap_or(budget).for_state());
         let stated_room = room.filter(|_| config.memory.is_some());
         let quota_within = |room: Option<ByteSize>| match config.space_quota {
             Some(quota) if !config.is_quota_default => Some(quota),

@@ -35,10 +35,10 @@ pub trait MemberDevices {
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl>;
 }
 
-/// Returns the room that a state would have in the simulated container without an application.
-pub(crate) fn steady_room() -> Option<ByteSize> {
+/// Returns the budget in a simulated container. Its state is limited as a checkpoint engine is.
+pub(crate) fn container_budget() -> Option<MemoryBudget> {
     let limit = ByteSize::new(DEVICES.get()?.container_use()?.limit);
-    MemoryBudget::Container { limit, members: 1 }.for_state()
+    Some(MemoryBudget::Container { limit, members: 1 })
 }
 
 thread_local! {
