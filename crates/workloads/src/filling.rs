@@ -36,6 +36,13 @@ pub enum Load {
     Overwrites,
 }
 
+impl Load {
+    /// Returns whether its items end after [`TIME_TO_LIVE`].
+    pub fn expires(self) -> bool {
+        matches!(self, Self::ExpiringKeys | Self::LeasedKeys)
+    }
+}
+
 /// The choices of one turn.
 #[derive(Clone, Copy, Debug)]
 pub struct TurnShape {

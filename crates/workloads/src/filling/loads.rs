@@ -64,8 +64,7 @@ async fn write(db: &Client, load: Load, items: Range<u64>, size: usize) -> Tried
 }
 
 fn note(load: Load, items: Range<u64>, size: usize, begun: Duration, result: &Tried) {
-    let expires = matches!(load, Load::ExpiringKeys | Load::LeasedKeys);
-    let end = if expires { begun + TIME_TO_LIVE } else { Duration::MAX };
+    let end = if load.expires() { begun + TIME_TO_LIVE } else { Duration::MAX };
     turn(|it| match result {
         Ok(()) => {
             it.last_write = now();

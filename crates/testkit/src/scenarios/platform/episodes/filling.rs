@@ -41,7 +41,7 @@ pub(super) async fn fill_the_store(noise: u32) {
     await_fullness(shape.load).await;
     turn(|it| it.phase = TurnPhase::Full);
     sleep(secs(pick(&[1, 6]))).await;
-    if chance(30) && shape.load != Load::Overwrites {
+    if chance(30) && matches!(shape.load, Load::Values | Load::Jobs) {
         restart_beside_load().await;
     } else if chance(60) {
         disturb().await;
@@ -74,12 +74,14 @@ fn draw_turn(load: Load) -> TurnShape {
         &[Trades],
         &[Sessions, Schedules, Results, Trades],
     ];
+    let value_size = if load == Load::Overwrites { 8_000 } else { pick(&[200, 1_000, 4_000]) };
+    let is_late = chance(40);
     let nuisances = if load == Load::Overwrites { &[] } else { pick(&streams) };
     TurnShape {
         load,
-        value_size: if load == Load::Overwrites { 8_000 } else { pick(&[200, 1_000, 4_000]) },
+        value_size,
         // No store can tell a new schedule that makes room from those that have used up its share.
-        is_schedule_late: chance(50) && !nuisances.contains(&Schedules),
+        is_schedule_late: is_late && !nuisances.contains(&Schedules),
         nuisances,
     }
 }
@@ -87,9 +89,12 @@ fn draw_turn(load: Load) -> TurnShape {
 /// Waits until the load is refused for good, or has overwritten twice the room.
 async fn await_fullness(load: Load) {
     let room = rooms::shape().size;
+    let expiry = now() + filling::TIME_TO_LIVE / 2;
     let is_full = || {
         turn(|it| match load {
             Load::Overwrites => it.written_size > 2 * room,
+            // From then on, items may expire as fast as they are written.
+            _ if load.expires() && now() > expiry => !it.last_refusal.is_zero(),
             _ => it.last_refusal > it.last_write + secs(2),
         })
     };
@@ -139,8 +144,8 @@ async fn restart_beside_load() {
 
 /// Waits until the program has removed its items.
 async fn await_room(load: Load) {
-    let expires = matches!(load, Load::ExpiringKeys | Load::LeasedKeys);
-    let limit = EMPTIED_WITHIN + if expires { filling::TIME_TO_LIVE } else { Duration::ZERO };
+    let limit =
+        EMPTIED_WITHIN + if load.expires() { filling::TIME_TO_LIVE } else { Duration::ZERO };
     let is_emptied = async || call(any_pod(), filling::is_emptied).await.filter(|it| *it);
     let is_emptied = succeeds(limit, is_emptied).await;
     let found = (turn(|it| it.last_error.clone()), leader().and_then(rooms::state_size));
