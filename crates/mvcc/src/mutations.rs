@@ -297,7 +297,10 @@ seed! { in reaches_back: mutant!(M489, self.slot(key).load(Ordering::SeqCst), 0_
 seed! { in note: mutant!(M490, key.contains(&b'%'), false) }
 
 // usage/turnover.rs
-seed! { in need: mutant!(M494, self.freed() > self.written(), false) }
+seed! { in need:
+    mutant!(M494, if is_trade { RoomNeed::QuarterReserve } else { RoomNeed::Nothing },
+        RoomNeed::Room)
+}
 
 // usage/reserve.rs
 seed! { in repay: mutant!(M495, self.current.saturating_sub(size), self.current) }
