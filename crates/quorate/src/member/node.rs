@@ -44,7 +44,7 @@ use crate::member::repairs::RepairLog;
 use crate::member::requests::MemberBackend;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
-use crate::member::simulated::DEVICES;
+use crate::member::simulated::{DEVICES, fit_batches};
 use crate::member::{Member, join};
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
@@ -496,7 +496,7 @@ fn driver_config(
         contacts: Vec::new(),
         via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
         seed: boot_id,
-        tuning: config.tuning_on(room.disk.as_deref()),
+        tuning: fit_batches(config.tuning_on(room.disk.as_deref())),
     }
 }
 

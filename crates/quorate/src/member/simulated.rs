@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
+use quorate_raft_node::core::Tuning;
 use quorate_storage::LogStore;
 use quorate_storage::space::Disk;
 use quorate_types::{ByteSize, ClusterId, MemberId};
@@ -39,6 +40,16 @@ pub trait MemberDevices {
 pub(crate) fn container_budget() -> Option<MemoryBudget> {
     let limit = ByteSize::new(DEVICES.get()?.container_use()?.limit);
     Some(MemoryBudget::Container { limit, members: 1 })
+}
+
+/// Gives the batches of a member the share of a simulated container that they have of a real one.
+/// It is smaller than any budget.
+pub(crate) fn fit_batches(mut tuning: Tuning) -> Tuning {
+    if let Some(container) = DEVICES.get().and_then(MemberDevices::container_use) {
+        tuning.unapplied_size_max = ByteSize::new(container.limit / 64);
+        tuning.log_read_size = ByteSize::new(container.limit / 128);
+    }
+    tuning
 }
 
 thread_local! {
