@@ -41,8 +41,8 @@ pub(super) async fn fill_the_store(noise: u32) {
     await_fullness(shape.load).await;
     turn(|it| it.phase = TurnPhase::Full);
     sleep(secs(pick(&[1, 6]))).await;
-    if chance(30) && matches!(shape.load, Load::Values | Load::Jobs) {
-        restart_beside_load().await;
+    if chance(30) {
+        restart_beside_load(shape.load).await;
     } else if chance(60) {
         disturb().await;
     }
@@ -131,15 +131,21 @@ fn note_calm() {
 }
 
 /// Restarts all pods of a full store, which must then take no more than the pod with most room.
-async fn restart_beside_load() {
+async fn restart_beside_load(load: Load) {
     let largest = || wanted().filter_map(rooms::state_size).max().unwrap_or(0);
     let before = largest();
+    turn(|it| it.undisturbed_since = None);
+    journal::log(0, "the platform kills all pods".to_owned());
     wanted().for_each(pods::kill);
     pause(secs(2)).await;
     roles::settle().await;
+    note_calm();
     sleep(secs(5)).await;
-    let fits = largest() <= before + rooms::shape().spread + RESTART_MARGIN;
-    ensure(fits, "a restart lifts no limit", (before, largest()));
+    // With other loads the size goes up and down.
+    if matches!(load, Load::Values | Load::Jobs) {
+        let fits = largest() <= before + rooms::shape().spread + RESTART_MARGIN;
+        ensure(fits, "a restart lifts no limit", (before, largest()));
+    }
 }
 
 /// Waits until the program has removed its items.
