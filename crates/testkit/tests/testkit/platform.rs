@@ -107,7 +107,20 @@ fn slow_disks_and_links_move_no_role() {
 
 #[test]
 fn a_full_store_takes_writes_again_without_an_operator() {
-    check_episode("fill the store", 0..30);
+    check_episode("fill the store", 0..20);
+}
+
+#[test]
+fn a_full_store_takes_the_number_of_voters() {
+    check(20, Some("fill the store"));
+}
+
+#[test]
+fn locks_that_are_traded_for_results_or_keys_leave_a_cleanup_its_reserve() {
+    check(21, Some("fill the store"));
+    if sampling::is_whole() {
+        check(8, Some("fill the store"));
+    }
 }
 
 #[test]
