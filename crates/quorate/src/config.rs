@@ -100,6 +100,8 @@ pub struct Config {
     pub(crate) compact_when_full: Option<bool>,
     pub(crate) replace_dead_members: Option<Duration>,
     pub(crate) space_quota: Option<ByteSize>,
+    /// The successive members of a replica share it.
+    pub(crate) former_heap: Option<Arc<parking_lot::Mutex<budget::FormerHeap>>>,
     pub(crate) is_quota_default: bool,
     pub(crate) lease_checkpoint_interval: Duration,
     pub(crate) hash_check_interval: Option<Duration>,
@@ -199,6 +201,7 @@ impl Config {
             compact_when_full: None,
             replace_dead_members: None,
             space_quota: None,
+            former_heap: None,
             is_quota_default: false,
             lease_checkpoint_interval: Duration::from_secs(300),
             hash_check_interval: Some(Duration::from_secs(86_400)),

@@ -86,6 +86,15 @@ impl Config {
     }
 }
 
+/// The memory that the allocator has for rows, as the last member of a replica has measured it. It
+/// outlasts that member, and the next one would take it for the application's.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FormerHeap {
+    pub(crate) size: u64,
+    /// The least use of the container since it had that size.
+    pub(crate) used_min: u64,
+}
+
 /// What a member knows about the memory that it may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemoryBudget {

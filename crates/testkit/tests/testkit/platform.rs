@@ -111,6 +111,11 @@ fn a_full_store_takes_writes_again_without_an_operator() {
 }
 
 #[test]
+fn the_next_member_of_a_replica_gets_the_memory_of_the_former_state() {
+    check(50, Some("fill the store"));
+}
+
+#[test]
 fn a_full_store_takes_the_number_of_voters() {
     check(20, Some("fill the store"));
 }

@@ -8,6 +8,7 @@
 //! ceiling as the state grows. The freed memory then counts less, and not at all once that rise has
 //! taken half of what was left. It counts again as the state shrinks, because the pieces join.
 
+use crate::config::budget::FormerHeap;
 use crate::config::container::Container;
 use crate::member::monitoring::resources::resident_memory;
 
@@ -82,6 +83,17 @@ impl ContainerUse {
 }
 
 impl RowHeap {
+    /// Continues the estimate of an earlier member in the same process.
+    pub(crate) fn resume(&mut self, former: FormerHeap) {
+        self.size = former.size;
+        self.used_min = former.used_min;
+    }
+
+    /// Returns what a later member needs for that.
+    pub(crate) fn as_former(&self) -> FormerHeap {
+        FormerHeap { size: self.size, used_min: self.used_min }
+    }
+
     /// Returns the bytes that a state may take in all, which has `size` bytes now. What a
     /// garbage collection frees lies between the rest of the garbage, so it counts only at the end.
     pub(crate) fn capacity(

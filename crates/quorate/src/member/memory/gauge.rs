@@ -1,8 +1,10 @@
 //! Measures the container of a member, and sets the room of its state and its caches by that.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_mvcc::Reader;
 use quorate_transport::events::defer;
 use quorate_types::{ByteSize, Instant};
@@ -11,6 +13,7 @@ use tracing::{Level, info};
 use super::MemberMemory;
 use super::capacity::{ContainerUse, RowHeap, scaled};
 use crate::config::Config;
+use crate::config::budget::FormerHeap;
 use crate::config::container::Container;
 use crate::member::simulated::DEVICES;
 
@@ -28,6 +31,8 @@ pub(crate) struct MemoryGauge {
     heeds_container: bool,
     container: Option<Container>,
     heap: RowHeap,
+    /// Where the next member of a replica finds that estimate.
+    former_heap: Arc<Mutex<FormerHeap>>,
     is_tight: bool,
     /// When the limit is read again, because it can change.
     next_search: Instant,
@@ -49,9 +54,14 @@ impl MemoryGauge {
             };
             defer(Level::INFO, move || info!(%budget, %source, "memory budget"));
         }
+        let former_heap = config.former_heap.clone().unwrap_or_default();
+        let mut heap = RowHeap::default();
+        heap.resume(*former_heap.lock());
         Self {
             heeds_container,
             container,
+            heap,
+            former_heap,
             next_search: Instant::ZERO + SEARCH_INTERVAL,
             ..Self::default()
         }
@@ -98,6 +108,7 @@ impl MemoryGauge {
         let limit = scaled(capacity, size + 1, size + 1 + deletion_size);
         reader.set_memory_short(size > limit + limit / 16);
         reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
+        *self.former_heap.lock() = self.heap.as_former();
         let others = ByteSize::new(self.heap.others(container));
         memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others }));
     }
