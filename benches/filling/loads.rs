@@ -60,7 +60,9 @@ impl Load {
         let mut count = 0;
         let mut number = 0;
         let ends_by_time = matches!(self.kind, ItemKind::Expiring | ItemKind::Leased);
-        while last_success.elapsed() < REFUSED_FOR && count < self.count_max {
+        // The garbage of the round before may hold the room at first.
+        let is_early = || begun.elapsed() < 3 * REFUSED_FOR;
+        while (is_early() || last_success.elapsed() < REFUSED_FOR) && count < self.count_max {
             if ends_by_time && begun.elapsed() > TIME_TO_LIVE - 2 * REFUSED_FOR {
                 break;
             }
@@ -199,4 +201,4 @@ const QUEUE: &str = "jobs/mails";
 const TIME_TO_LIVE: Duration = Duration::from_secs(25);
 /// A store is full when it has refused items for so long.
 const REFUSED_FOR: Duration = Duration::from_secs(3);
-const WAIT_MAX: Duration = Duration::from_secs(180);
+const WAIT_MAX: Duration = Duration::from_secs(120);

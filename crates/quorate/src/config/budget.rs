@@ -73,8 +73,11 @@ impl Config {
                 MemoryBudget::Stated(_) => budget.part(4, most.commands_pending_size_max),
                 _ => most.commands_pending_size_max,
             },
-            message_size_max: budget.part(512, most.message_size_max),
-            log_cache_size: budget.buffer(32, most.log_cache_size),
+            message_size_max: budget.part(1_024, most.message_size_max),
+            log_cache_size: match budget {
+                MemoryBudget::Unlimited => most.log_cache_size,
+                _ => budget.buffer(64, most.log_cache_size).max(ByteSize::mib(1)),
+            },
             // A dozen threads copy these entries, and the allocator keeps each one's peak.
             unapplied_size_max: match budget {
                 MemoryBudget::Unlimited => most.unapplied_size_max,

@@ -1,12 +1,18 @@
 //! How large a state in memory may grow, by what its container really uses.
 //!
-//! The state may take what is free below a *ceiling*, some way under the container's limit. It may
-//! also take what it has freed itself: an allocator keeps such memory, so the container still
-//! counts it.
+//! ```text
+//! 0                                        ceiling     brink          limit
+//! |-- application, member and state ----------|-----------|--------------|
+//!                                               buffers     peaks, program
+//! ```
 //!
-//! But freed memory may be in pieces that are too small. That shows when the use rises above the
-//! ceiling as the state grows. The freed memory then counts less, and not at all once that rise has
-//! taken half of what was left. It counts again as the state shrinks, because the pieces join.
+//! The state may take what is free below the ceiling. It may also take what it has freed itself: an
+//! allocator keeps such memory, so the container still counts it. An allocator also keeps the
+//! buffers of large requests, which is what the memory up to the brink is for.
+//!
+//! Freed memory may be in pieces that are too small. That shows when the use rises above the brink
+//! as the state grows. Growth then ends within a few MiB. The freed memory counts again as the state
+//! shrinks, because the pieces join.
 
 use crate::config::budget::FormerHeap;
 use crate::config::container::Container;
@@ -31,10 +37,10 @@ pub(crate) struct RowHeap {
     used_min: u64,
     /// The largest size of the state since it has had no garbage.
     unswept: u64,
-    /// The rise of the use above the ceiling that the growth of the state has caused.
+    /// The rise of the use above the brink that the growth of the state has caused.
     spilled: u64,
     /// The size of the state and the use at the last sample.
-    last: (u64, u64),
+    last: Option<(u64, u64)>,
 }
 
 impl ContainerUse {
@@ -44,40 +50,29 @@ impl ContainerUse {
         Some(Self { limit: container.limit.bytes(), used: used.bytes() })
     }
 
+    /// Returns the memory above the ceiling.
+    fn headroom(self) -> u64 {
+        (self.limit / 4).min(HEADROOM_MAX)
+    }
+
+    fn brink(self) -> u64 {
+        self.limit - self.headroom() / 2
+    }
+
     /// Returns what is left below the ceiling.
     pub(crate) fn free(self) -> u64 {
-        self.ceiling().saturating_sub(self.used)
+        (self.limit - self.headroom()).saturating_sub(self.used)
     }
 
-    /// Returns the memory above the ceiling. It is for requests in flight, for the reserve, for
-    /// peaks of the application, and for the pages of the program.
-    fn headroom(self) -> u64 {
-        (self.limit / 32 * 7).min(HEADROOM_MAX)
-    }
-
-    fn ceiling(self) -> u64 {
-        self.limit - self.headroom()
-    }
-
-    /// Returns how far the use is in the upper half of the headroom. The lower half is for the
-    /// buffers of large requests, which the allocator keeps, too.
-    fn excess(self) -> u64 {
-        self.used.saturating_sub(self.limit - self.headroom() / 2)
-    }
-
-    /// Returns by how much the growth of the state may still raise the use. Near the limit that is
-    /// only enough to find out that it does, and at the limit it is nothing.
-    fn left(self) -> u64 {
-        let probe_size = self.headroom() / 28;
-        match self.limit.saturating_sub(self.used) {
-            rest if rest < 2 * probe_size => 0,
-            rest => rest.saturating_sub(self.headroom() / 3).max(probe_size),
-        }
+    /// Returns by how much the growth of the state may raise the use above the brink: a quarter of
+    /// what is left, and nothing in the last MiBs.
+    fn spill_max(self) -> u64 {
+        (self.limit - self.headroom() / 16).saturating_sub(self.used) / 4
     }
 
     /// Returns whether caches should be small. They grow again only when that leaves a margin.
     pub(crate) fn is_tight(self, was_tight: bool) -> bool {
-        let margin = if was_tight { self.limit / 4 } else { self.limit / 8 };
+        let margin = if was_tight { self.headroom() } else { self.headroom() / 2 };
         self.free() < margin
     }
 }
@@ -105,10 +100,11 @@ impl RowHeap {
         self.unswept = if has_garbage { self.unswept.max(size) } else { size };
         self.note_size(size, container.used);
         self.note_spill(size, container);
-        let left = container.left();
         let freed = self.size.saturating_sub(self.unswept);
-        let reusable = scaled(freed, left.saturating_sub(self.spilled), left);
-        (size + reusable + container.free()).saturating_sub(container.excess())
+        let spill_max = container.spill_max();
+        let reusable = scaled(freed, spill_max.saturating_sub(self.spilled), spill_max);
+        let excess = container.used.saturating_sub(container.brink());
+        (size + reusable + container.free()).saturating_sub(excess)
     }
 
     fn note_size(&mut self, size: u64, used: u64) {
@@ -122,9 +118,9 @@ impl RowHeap {
 
     fn note_spill(&mut self, size: u64, container: ContainerUse) {
         let used = container.used;
-        let (size_before, used_before) = std::mem::replace(&mut self.last, (size, used));
+        let Some((size_before, used_before)) = self.last.replace((size, used)) else { return };
         if size >= size_before {
-            let rise = used.saturating_sub(used_before.max(container.ceiling()));
+            let rise = used.saturating_sub(used_before.max(container.brink()));
             self.spilled += rise.min(size - size_before);
         } else {
             self.spilled = scaled(self.spilled, size, size_before);
@@ -155,57 +151,54 @@ mod tests {
         let mut heap = RowHeap::default();
         let mut capacity = 0;
         for (size, used) in samples {
-            capacity = heap.capacity(
-                size << 20,
-                false,
-                ContainerUse { limit: 256 << 20, used: used << 20 },
-            );
+            let container = ContainerUse { limit: 256 << 20, used: used << 20 };
+            capacity = heap.capacity(size << 20, false, container);
         }
         capacity >> 20
     }
 
     #[test]
     fn the_state_gets_what_the_others_leave_below_the_ceiling() {
-        assert_eq!(capacity_after(&[(0, 20)]), 180);
-        assert_eq!(capacity_after(&[(0, 20), (50, 170)]), 80);
+        assert_eq!(capacity_after(&[(0, 20)]), 172);
+        assert_eq!(capacity_after(&[(0, 20), (50, 170)]), 72);
         assert_eq!(capacity_after(&[(50, 220)]), 50);
-        assert_eq!(capacity_after(&[(50, 240)]), 38);
+        assert_eq!(capacity_after(&[(50, 240)]), 34);
     }
 
     #[test]
     fn freed_rows_count_once_whether_the_allocator_keeps_them_or_not() {
-        assert_eq!(capacity_after(&[(80, 200), (0, 200)]), 80);
-        assert_eq!(capacity_after(&[(80, 200), (0, 120)]), 80);
-        assert_eq!(capacity_after(&[(80, 200), (0, 120), (0, 190)]), 10);
+        assert_eq!(capacity_after(&[(72, 192), (0, 192)]), 72);
+        assert_eq!(capacity_after(&[(72, 192), (0, 120)]), 72);
+        assert_eq!(capacity_after(&[(72, 192), (0, 120), (0, 182)]), 10);
     }
 
     #[test]
     fn rows_count_as_freed_when_all_garbage_is_collected() {
         let mut heap = RowHeap::default();
-        let container = ContainerUse { limit: 256, used: 200 };
-        let steps = [(80, false), (40, true), (10, true), (10, false)];
-        assert_eq!(steps.map(|(size, it)| heap.capacity(size, it, container)), [80, 40, 10, 80]);
+        let container = ContainerUse { limit: 256, used: 192 };
+        let steps = [(72, false), (40, true), (10, true), (10, false)];
+        assert_eq!(steps.map(|(size, it)| heap.capacity(size, it, container)), [72, 40, 10, 72]);
     }
 
     #[test]
     fn a_peak_of_the_application_leaves_no_trace() {
-        assert_eq!(capacity_after(&[(80, 200), (10, 200), (10, 240)]), 68);
-        assert_eq!(capacity_after(&[(80, 200), (10, 200), (10, 253)]), 0);
-        assert_eq!(capacity_after(&[(80, 200), (10, 200), (11, 250), (11, 200)]), 80);
+        assert_eq!(capacity_after(&[(72, 192), (10, 192), (10, 240)]), 56);
+        assert_eq!(capacity_after(&[(72, 192), (10, 192), (10, 253)]), 0);
+        assert_eq!(capacity_after(&[(72, 192), (10, 192), (11, 250), (11, 192)]), 72);
     }
 
     #[test]
     fn growth_ends_early_if_freed_rows_are_of_no_use_and_resumes_after_a_deletion() {
-        let mut samples = vec![(180, 200), (5, 200)];
+        let mut samples = vec![(172, 192), (5, 192)];
         let mut size = 5;
-        let mut used = 200;
+        let mut used = 192;
         while capacity_after(&samples) > size {
             size += 1;
             used += 1;
             samples.push((size, used));
         }
-        assert_eq!(used, 219);
+        assert_eq!(used, 230);
         samples.push((0, used));
-        assert_eq!(capacity_after(&samples), 180);
+        assert_eq!(capacity_after(&samples), 166);
     }
 }
