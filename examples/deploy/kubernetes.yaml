@@ -4,7 +4,7 @@
 #   kubectl apply -f kubernetes.yaml
 #
 # Orders accumulate, so build the shop with RocksDB, which holds as much as its disk. The checkpoint engine is for
-# settings, locks and short queues: in 256 MiB it holds about 100,000 values of 1 kB. See docs/guide/src/sizing.md#engines.
+# settings, locks and short queues: in 256 MiB it holds about 120,000 values of 1 kB. See docs/guide/src/sizing.md#engines.
 apiVersion: v1
 kind: Service
 metadata:

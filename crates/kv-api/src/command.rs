@@ -343,7 +343,7 @@ mod tests {
         let names: Vec<_> = urgent.iter().map(Command::name).collect();
         let expected = "LeaseGrant LeaseRevoke Alarm LeaseCheckpoint LeaseKeepAlive LeaseExpire \
                         MembersFound MembersChange MemberPublish Version Auth Withdraw Generation \
-                        Job";
+                        Job LeaseGrant";
         assert_eq!(names.join(" "), expected);
         assert!(!Command::is_urgent(b"") && !Command::is_urgent(b"\xff"));
     }

@@ -34,9 +34,9 @@ pub struct SessionGrantRequest {
 /// What a version of a key is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyPurpose {
-    /// It is short, and ends with its holder: a lock, a shard, or the claim of a tick.
+    /// It is short, and ends with its holder: a lock, or the claim of a tick.
     Claim,
-    /// It is other bookkeeping: the record of a schedule, the flag of an index, or a kept result.
+    /// It is other bookkeeping: a shard, a schedule, the flag of an index, or a kept result.
     Record,
     /// It is the application's.
     Data,
@@ -52,6 +52,14 @@ impl FullStore {
     pub fn at(limit: u64) -> Self {
         let reserve_size = (limit / 64).clamp(Self::RESERVE_SIZE_MIN, Self::RESERVE_SIZE_MAX);
         Self { reserve_size, follows_alarm: false }
+    }
+
+    /// Returns the mark for a prefix with too many old versions, in a store that has room. Other
+    /// writers clear the reserve there, so it serves only short bookkeeping.
+    #[must_use]
+    pub fn for_old_versions(self, command: &Command) -> Self {
+        let is_bookkeeping = !command.names_data() && command.space_cost() <= BOOKKEEPING_SIZE_MAX;
+        if is_bookkeeping { self } else { Self { reserve_size: 0, ..self } }
     }
 }
 
@@ -91,16 +99,25 @@ impl Command {
     pub fn names_way_out(&self) -> bool {
         let mut is_named = false;
         self.visit_writes(&mut |write| is_named |= matches!(write, KeyWrite::Delete(_)));
-        let mut note = |put: &PutRequest| {
-            is_named |= KeyPurpose::of(&put.key, &put.value, put.lease) != KeyPurpose::Data;
-        };
+        self.visit_purposes(&mut |purpose| is_named |= purpose != KeyPurpose::Data);
+        is_named
+    }
+
+    /// Returns whether it names a put of data, in any branch.
+    pub fn names_data(&self) -> bool {
+        let mut is_named = false;
+        self.visit_purposes(&mut |purpose| is_named |= purpose == KeyPurpose::Data);
+        is_named
+    }
+
+    fn visit_purposes(&self, visit: &mut dyn FnMut(KeyPurpose)) {
+        let mut note = |put: &PutRequest| visit(KeyPurpose::of(&put.key, &put.value, put.lease));
         if let Self::Put(put) = self {
             note(put);
         } else if let Some(txn) = self.txn() {
             visit_puts(&txn.success, &mut note);
             visit_puts(&txn.failure, &mut note);
         }
-        is_named
     }
 }
 
@@ -108,8 +125,11 @@ impl KeyPurpose {
     /// Returns the purpose of a version. A program can imitate each, so the reserve has a limit.
     pub fn of(key: &[u8], value: &[u8], lease: i64) -> Self {
         let is_short = key.len() + value.len() <= CLAIM_SIZE_MAX;
-        if is_short && lease != 0 && (is_named_after(key, lease) || is_of_shard(key)) {
+        if is_short && lease != 0 && is_named_after(key, lease) {
             Self::Claim
+        } else if is_short && lease != 0 && is_of_shard(key) {
+            // Thousands of them may last as long as their process.
+            Self::Record
         } else if is_short && key == VOTERS_KEY.as_bytes() {
             // It lasts, but there is only one, and replicas cannot be scaled down without it.
             Self::Claim
@@ -154,6 +174,9 @@ pub const VOTERS_KEY: &str = "/quorate/voters";
 /// The folder of an assignment that has the owner of each shard.
 pub const SHARD_OWNERS: &str = "owners/";
 
+/// Has room for a claim and the records of a schedule.
+const BOOKKEEPING_SIZE_MAX: u64 = 4 << 10;
+
 /// Has room for a long name and an address.
 const CLAIM_SIZE_MAX: usize = 1 << 10;
 
@@ -172,7 +195,7 @@ mod tests {
             ("locks/a/2f", &long, 0x2f, Data),
             ("locks/a/2f0", b"", 0x2f, Data),
             ("locks/a/0", b"", 0, Data),
-            ("mail/owners/12", b"address", 7, Claim),
+            ("mail/owners/12", b"address", 7, Record),
             ("mail/owners/12", b"address", 0, Data),
             ("homeowners/12", b"address", 7, Data),
             ("nightly/claim", &bookkeeping::marked(""), 0, Claim),

@@ -298,7 +298,7 @@ seed! { in note: mutant!(M490, key.contains(&b'%'), false) }
 
 // usage/turnover.rs
 seed! { in need:
-    mutant!(M494, if is_trade { RoomNeed::QuarterReserve } else { RoomNeed::Nothing },
+    mutant!(M494, if is_trade { RoomNeed::Rest } else { RoomNeed::Nothing },
         RoomNeed::Room)
 }
 

@@ -42,7 +42,7 @@ impl Execute for SessionGrantRequest {
         execution: &mut Execution<'_, '_>,
     ) -> Result<LeaseGrantResponse, RequestError> {
         let is_short = self.ttl <= SHORT_SESSION_TTL_MAX;
-        let need = if is_short { RoomNeed::Reserve } else { RoomNeed::HalfReserve };
+        let need = if is_short { RoomNeed::Claim } else { RoomNeed::Record };
         execution.draw_for_lease(need)?;
         self.as_lease().execute(execution)
     }

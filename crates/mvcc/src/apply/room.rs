@@ -74,15 +74,18 @@ impl Execution<'_, '_> {
         self.cluster.reserve.used.take_current(KEY_SIZE, 0, need, size)
     }
 
-    /// Keeps half of the reserve from tenants, for the application.
+    /// Keeps a quarter of the reserve from tenants, for the application.
     fn for_caller(&self, need: RoomNeed) -> RoomNeed {
         let is_restricted = self.cluster.auth.state.restriction(&self.caller).is_some();
-        if need == RoomNeed::Reserve && is_restricted { RoomNeed::HalfReserve } else { need }
+        if need == RoomNeed::Claim && is_restricted { RoomNeed::TenantClaim } else { need }
     }
 
     /// Refuses a command that has grown a prefix beyond its limits. Each prefix has a reserve of
     /// its own, for the commands that a full store would take.
     pub(super) fn check_limits(&mut self, command: &Command) -> Result<(), RequestError> {
+        if command.has_plain_writes() {
+            self.check_trades()?;
+        }
         let exceeded = self.cluster.accounts.exceeded();
         if exceeded.is_empty() {
             return Ok(());
@@ -102,6 +105,18 @@ impl Execution<'_, '_> {
             }
             let own = self.turnover_below(&self.cluster.accounts.prefixes.at(index).0)?;
             if own.data.has_grown() || !self.cluster.accounts.draw_on_reserve(index, need) {
+                return Err(refusal.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a command that leaves data where a claim beyond the limits was. That exceeds no
+    /// limit again, but would use up the reserve of the prefix.
+    fn check_trades(&self) -> Result<(), RequestError> {
+        for (index, refusal) in self.cluster.accounts.without_spare_reserve() {
+            let own = self.turnover_below(&self.cluster.accounts.prefixes.at(index).0)?;
+            if own.claims.freed > own.claims.written && own.data.written > own.data.freed {
                 return Err(refusal.into());
             }
         }

@@ -186,7 +186,34 @@ impl PrefixAccounts {
         let PrefixAccount { used, before, .. } = &mut self.accounts[index];
         let growth = used.size().saturating_sub(before.unwrap_or(*used).size());
         used.reserved = used.reserved.saturating_add(growth);
-        used.reserved <= if need == RoomNeed::Reserve { RESERVE_SIZE } else { RESERVE_SIZE / 2 }
+        // A command that frees keys elsewhere may add records here.
+        let need = if need == RoomNeed::Nothing { RoomNeed::Record } else { need };
+        need.permits(used.reserved, RESERVE_SIZE)
+    }
+
+    /// Returns the prefixes of the running command that are beyond a limit, and have no reserve
+    /// left for what lasts. Each has its refusal.
+    pub(crate) fn without_spare_reserve(&self) -> Vec<(usize, KvError)> {
+        let mut found = Vec::new();
+        for index in &self.changing {
+            let (prefix, limits) = &self.prefixes.entries[*index];
+            let used = self.accounts[*index].used;
+            if RoomNeed::Rest.permits(used.reserved, RESERVE_SIZE) {
+                continue;
+            }
+            let keys =
+                limits.keys_max.filter(|max| used.keys > *max).map(|it| (LimitKind::Keys, it));
+            let bytes =
+                limits.bytes_max.filter(|max| used.bytes > *max).map(|it| (LimitKind::Bytes, it));
+            if let Some((kind, limit)) = keys.or(bytes) {
+                found.push((
+                    *index,
+                    KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit },
+                ));
+            }
+        }
+        found.sort_unstable_by_key(|(index, _)| *index);
+        found
     }
 
     /// Ends the running command: keeps its counts if it was applied, and undoes them otherwise.

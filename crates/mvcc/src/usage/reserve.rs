@@ -54,14 +54,7 @@ impl ReserveUse {
         size: u64,
     ) -> Result<(), KvError> {
         let current = (self.current + written).saturating_sub(freed);
-        let fits = match need {
-            RoomNeed::Nothing => true,
-            RoomNeed::Reserve => current <= size,
-            RoomNeed::HalfReserve => current <= size / 2,
-            RoomNeed::QuarterReserve => current <= size / 4,
-            RoomNeed::Room => false,
-        };
-        if !fits {
+        if !need.permits(current, size) {
             return Err(KvError::NoSpace);
         }
         self.current = current;

@@ -19,19 +19,37 @@ pub(crate) struct VersionFlow {
     pub(crate) added_count: i64,
 }
 
-/// What a command needs.
+/// What a command needs. The longer its additions may last, the less of the reserve it may use. So
+/// no stream of one kind keeps the kinds above it out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RoomNeed {
     /// It leaves fewer current bytes, and no more data.
     Nothing,
-    /// What it adds ends by itself. It may use the whole reserve.
-    Reserve,
-    /// What it adds may last. It may use half of the reserve, so that claims always find some.
-    HalfReserve,
-    /// It trades a claim for what lasts. It may use a quarter, so that new schedules find some.
-    QuarterReserve,
+    /// It adds claims, which end by themselves.
+    Claim,
+    /// It adds claims of a restricted caller.
+    TenantClaim,
+    /// It adds records, or a lease that may outlast its process for long.
+    Record,
+    /// It keeps a result, or trades a claim for data.
+    Rest,
     /// It writes data, and makes no room.
     Room,
+}
+
+impl RoomNeed {
+    /// Returns whether such a command may leave `taken` bytes of a reserve of `size` taken.
+    pub(crate) fn permits(self, taken: u64, size: u64) -> bool {
+        let quarters = match self {
+            Self::Nothing => return true,
+            Self::Claim => 4,
+            Self::TenantClaim => 3,
+            Self::Record => 2,
+            Self::Rest => 1,
+            Self::Room => return false,
+        };
+        taken <= size * quarters / 4
+    }
 }
 
 impl Turnover {
@@ -61,16 +79,18 @@ impl Turnover {
             // Trading claims for data or results again and again would use up the reserve.
             let is_trade = self.data.written > self.data.freed
                 || (keeps_result && self.data.written == self.data.freed);
-            return if is_trade { RoomNeed::QuarterReserve } else { RoomNeed::Nothing };
+            return if is_trade { RoomNeed::Rest } else { RoomNeed::Nothing };
         }
         let keeps_data = self.data.written > 0 && self.data.written >= self.data.freed;
         let is_only_result = keeps_result && self.freed() == 0 && self.claims.written == 0;
         if keeps_data || is_only_result {
             RoomNeed::Room
+        } else if keeps_result {
+            RoomNeed::Rest
         } else if self.records.added_count > 0 {
-            RoomNeed::HalfReserve
+            RoomNeed::Record
         } else {
-            RoomNeed::Reserve
+            RoomNeed::Claim
         }
     }
 

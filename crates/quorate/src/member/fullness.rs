@@ -141,15 +141,19 @@ impl Member {
             return None;
         }
         let left = limit.saturating_sub(lasting) as f64;
-        let time_left =
+        let mut time_left =
             share.growth_rate.and_then(|it| Duration::try_from_secs_f64(left / it).ok());
+        if SpaceQuota::default().at_most(limit).is_used_up_by(size) || self.is_disk_full() {
+            time_left = Some(Duration::ZERO);
+        }
         let measured = self.memory.measured().filter(|measured| measured.limit == limit);
         let is_of_budget = self.memory.is_quota_of_budget && limit == self.memory.quota.size();
         let size = ByteSize::new(size);
         let limit = ByteSize::new(limit);
         if measured.is_some() || is_of_budget {
             let others = measured.map(|measured| measured.others);
-            Some(Problem::MemoryShort { size, limit, others, time_left })
+            let kept = measured.map_or(ByteSize::new(0), |measured| measured.kept);
+            Some(Problem::MemoryShort { size, limit, others, kept, time_left })
         } else {
             Some(Problem::SpaceShort { size, limit, time_left })
         }

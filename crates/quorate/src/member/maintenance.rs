@@ -75,7 +75,7 @@ pub struct Maintenance {
     /// Until when hashes and garbage collection yield to writes.
     paused_until: Option<Instant>,
     /// Whether there is no operator to clear the alarms of removed members.
-    is_of_replica: bool,
+    ends_space_alarms: bool,
 }
 
 impl std::fmt::Debug for Maintenance {
@@ -152,7 +152,7 @@ impl Maintenance {
             space: space::SpaceMaintenance::default(),
             gauge: MemoryGauge::default(),
             paused_until: None,
-            is_of_replica: false,
+            ends_space_alarms: false,
         }
     }
 
@@ -177,9 +177,9 @@ impl Maintenance {
         };
         let mut maintenance = Self::new(store, settings);
         let history =
-            HistoryMaintenance::new(store.reader(), memory.history).within(memory.steady_quota);
+            HistoryMaintenance::new(store.reader(), memory.history).within(memory.steady_quota());
         maintenance.history = Some(history.counting(memory.history_cost));
-        maintenance.is_of_replica = config.replica.is_some();
+        maintenance.ends_space_alarms = config.ends_space_alarm();
         let kept_size = memory.history.map(|kept| kept.size.bytes());
         maintenance.space =
             space::SpaceMaintenance::new(config.compact_when_full == Some(true), kept_size);
@@ -187,7 +187,7 @@ impl Maintenance {
             maintenance.space = maintenance.space.without_operator();
         }
         maintenance.gauge = MemoryGauge::new(config);
-        maintenance.gauge.look(memory, &maintenance.reader, Instant::ZERO);
+        maintenance.gauge.look(memory, &maintenance.reader, Default::default(), Instant::ZERO);
         maintenance.replacing_dead_members(config.replace_dead_members)
     }
 
@@ -255,7 +255,7 @@ impl Maintenance {
         commands.extend(self.idle_clients.step(now, leadership.leads, &self.reader));
         if leadership.leads {
             self.comparer.await_deciders(now, report);
-            commands.extend(self.damage_alarm.clear_for_removed(now, self.is_of_replica));
+            commands.extend(self.damage_alarm.clear_for_removed(now, self.ends_space_alarms));
             commands.extend(self.comparer.end_dispute(now, report));
         }
         // Hashes and garbage collection would meet known damage again and again.
@@ -304,6 +304,7 @@ fn keep_history(
     history: &mut HistoryMaintenance,
     now: Instant,
 ) -> Result<(), StoreError> {
+    history.quota = member.memory.steady_quota();
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
     let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
     for command in work.other_commands() {
@@ -351,7 +352,8 @@ pub(crate) fn run(
         certificate.look(member, now);
         resources.look(member, now);
         let Maintenance { gauge, reader, .. } = &mut maintenance;
-        gauge.look(&member.memory, reader, now);
+        let history = *member.room.key_history_share.lock();
+        gauge.look(&member.memory, reader, history, now);
         share.adjust(reader, gauge.limit(), gauge.is_tight());
         member.given.remember(folder);
         maintenance.paused_until = yielding.paused_until(member, &maintenance);

@@ -21,6 +21,7 @@ use crate::config::Config;
 use crate::config::budget::MemoryBudget;
 use crate::config::maintenance::KeptHistory;
 
+use crate::member::simulated::container_budget;
 use crate::member::space_quota::SpaceQuota;
 
 /// The limits that follow from the budget and the engine of a member.
@@ -37,9 +38,8 @@ pub(crate) struct MemberMemory {
     pub(crate) is_quota_of_budget: bool,
     /// The room in the container, for a state in memory.
     measured: Mutex<Option<MeasuredRoom>>,
-    /// The quota, or the room that the state would have without an application. It bounds what
-    /// holds and tenants keep, which must not depend on the peaks of the application.
-    pub(crate) steady_quota: SpaceQuota,
+    /// Whether the state is in memory, and has no quota that was set.
+    follows_budget: bool,
     pub(crate) history: Option<KeptHistory>,
     pub(crate) history_cost: KeyHistoryCost,
 }
@@ -62,15 +62,13 @@ impl MemberMemory {
     /// Derives the limits. Only an engine that keeps its state in memory has an `engine_quota`.
     pub(crate) fn new(config: &Config, engine_quota: Option<ByteSize>) -> Self {
         let budget = config.budget();
-        let simulated = super::simulated::container_budget();
+        let simulated = container_budget();
         let engine_quota = engine_quota.or(simulated.map(|_| ByteSize::gib(1)));
-        let room = engine_quota.and(simulated.unwrap_or(budget).for_state());
-        let stated_room = room.filter(|_| config.memory.is_some());
-        let quota_within = |room: Option<ByteSize>| match config.space_quota {
-            Some(quota) if !config.is_quota_default => Some(quota),
-            default => default.or(engine_quota).into_iter().chain(room).min(),
-        };
-        let quota = quota_within(stated_room);
+        let stated_room = engine_quota.and(config.memory).and(budget.for_state());
+        let stated_quota = config.space_quota.filter(|_| !config.is_quota_default);
+        let default_quota =
+            config.space_quota.or(engine_quota).into_iter().chain(stated_room).min();
+        let quota = stated_quota.or(default_quota);
         let gives_way = config.is_history_default && engine_quota.is_some();
         let mut history = config.kept_history;
         if let Some(history) = history.as_mut().filter(|_| gives_way) {
@@ -84,7 +82,7 @@ impl MemberMemory {
             quota: SpaceQuota::new(quota),
             is_quota_of_budget: stated_room.is_some() && quota == stated_room,
             measured: Mutex::default(),
-            steady_quota: SpaceQuota::new(quota_within(room)),
+            follows_budget: engine_quota.is_some() && stated_quota.is_none(),
             history,
             history_cost: if gives_way { KeyHistoryCost::Memory } else { KeyHistoryCost::Encoded },
         }
@@ -92,6 +90,16 @@ impl MemberMemory {
 
     pub(crate) fn budget(&self) -> MemoryBudget {
         *self.budget.lock()
+    }
+
+    /// Returns the quota, or the room that the state would have without an application. It bounds
+    /// what holds and tenants keep, which must not depend on the peaks of the application.
+    pub(crate) fn steady_quota(&self) -> SpaceQuota {
+        if !self.follows_budget {
+            return self.quota;
+        }
+        let room = container_budget().unwrap_or_else(|| self.budget()).for_state();
+        room.map_or(self.quota, |room| self.quota.at_most(room.bytes()))
     }
 
     pub(crate) fn measured(&self) -> Option<MeasuredRoom> {

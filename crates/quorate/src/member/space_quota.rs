@@ -77,7 +77,8 @@ impl SpaceQuota {
         command: &Command,
         size: impl FnOnce() -> u64,
     ) -> Result<(), KvError> {
-        if !matches!(command, Command::LeaseGrant(_)) || !reader.is_restricted(caller) {
+        let is_grant = matches!(command, Command::LeaseGrant(_) | Command::SessionGrant(_));
+        if !is_grant || !reader.is_restricted(caller) {
             return Ok(());
         }
         let leases_size = reader.lease_count() as u64 * command.space_cost();

@@ -79,5 +79,6 @@ impl Child {
     }
 }
 
-/// A joined value takes a search, and about 64 bytes. Shorter values are not worth that.
-pub(super) const REPEATED_SIZE_MIN: usize = 192;
+/// A joined value takes a search, two allocations and about 110 bytes. A shorter one would save
+/// little more than that.
+pub(super) const REPEATED_SIZE_MIN: usize = 320;

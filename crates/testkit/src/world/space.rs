@@ -78,7 +78,8 @@ impl World<'_> {
             Err(failure) => return Err(unreadable(failure)),
         };
         if may_pass {
-            return Ok(Ok(Some(FullStore::at(self.plan.limits.space_quota))));
+            let full = FullStore::at(self.plan.limits.space_quota);
+            return Ok(Ok(Some(if has_no_room { full } else { full.for_old_versions(command) })));
         }
         if has_no_room && !matches!(command, Command::Group(_)) {
             self.raise_alarm(slot)?;

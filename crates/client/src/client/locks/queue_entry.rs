@@ -60,7 +60,8 @@ impl QueueEntry {
         conditions: Vec<Compare>,
     ) -> Result<Option<Self>, Error> {
         session.check()?;
-        let key = format!("{prefix}{}", session.client().runtime().unique());
+        // A full store takes a key that is named after its lease.
+        let key = format!("{}-{}", session.key_under(prefix), session.client().runtime().unique());
         let taken = Self::new(session, key, None).take(Bytes::new(), conditions).await?;
         Ok(taken.map(|(entry, _)| entry))
     }

@@ -43,7 +43,7 @@ impl HistoryWork {
 pub struct HistoryMaintenance {
     reader: Reader,
     kept: Option<KeptHistory>,
-    quota: SpaceQuota,
+    pub(super) quota: SpaceQuota,
     cost: KeyHistoryCost,
     /// The size of the member's changes at the last look.
     size_seen: u64,

@@ -10,9 +10,9 @@
 //! allocator keeps such memory, so the container still counts it. An allocator also keeps the
 //! buffers of large requests, which is what the memory up to the brink is for.
 //!
-//! Freed memory may be in pieces that are too small. That shows when the use rises above the brink
-//! as the state grows. Growth then ends within a few MiB. The freed memory counts again as the state
-//! shrinks, because the pieces join.
+//! Freed memory may be in pieces that are too small. That shows when writes raise the use well
+//! above the ceiling, which is called a *spill*. Growth then ends within a few MiB. The freed
+//! memory counts again as the state shrinks, because the pieces join.
 
 use crate::config::budget::FormerHeap;
 use crate::config::container::Container;
@@ -28,6 +28,18 @@ pub struct ContainerUse {
     pub used: u64,
 }
 
+/// The rows of a state at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RowSample {
+    pub(crate) size: u64,
+    /// That size without the deletions that only a further write can remove.
+    pub(crate) lasting_size: u64,
+    /// The memory of all rows that were written so far.
+    pub(crate) written: u64,
+    /// Whether a garbage collection is in progress.
+    pub(crate) has_garbage: bool,
+}
+
 /// Estimates the memory that the allocator has for the rows of the state. It reads no clock.
 #[derive(Debug, Default)]
 pub(crate) struct RowHeap {
@@ -37,10 +49,10 @@ pub(crate) struct RowHeap {
     used_min: u64,
     /// The largest size of the state since it has had no garbage.
     unswept: u64,
-    /// The rise of the use above the brink that the growth of the state has caused.
+    /// The rise of the use that writes have caused, although there was freed memory.
     spilled: u64,
-    /// The size of the state and the use at the last sample.
-    last: Option<(u64, u64)>,
+    /// The last sample, with the use then.
+    last: Option<(RowSample, u64)>,
 }
 
 impl ContainerUse {
@@ -64,8 +76,12 @@ impl ContainerUse {
         (self.limit - self.headroom()).saturating_sub(self.used)
     }
 
-    /// Returns by how much the growth of the state may raise the use above the brink: a quarter of
-    /// what is left, and nothing in the last MiBs.
+    /// Returns the use above which a rise is a spill: half-way from the ceiling to the brink.
+    fn spill_start(self) -> u64 {
+        self.brink() - self.headroom() / 4
+    }
+
+    /// Returns the largest spill: a quarter of what is left, and nothing in the last MiBs.
     fn spill_max(self) -> u64 {
         (self.limit - self.headroom() / 16).saturating_sub(self.used) / 4
     }
@@ -89,17 +105,13 @@ impl RowHeap {
         FormerHeap { size: self.size, used_min: self.used_min }
     }
 
-    /// Returns the bytes that a state may take in all, which has `size` bytes now. What a
-    /// garbage collection frees lies between the rest of the garbage, so it counts only at the end.
-    pub(crate) fn capacity(
-        &mut self,
-        size: u64,
-        has_garbage: bool,
-        container: ContainerUse,
-    ) -> u64 {
-        self.unswept = if has_garbage { self.unswept.max(size) } else { size };
+    /// Returns the bytes that a state may take in all. What a garbage collection frees lies between
+    /// the rest of the garbage, so it counts only at the end.
+    pub(crate) fn capacity(&mut self, rows: RowSample, container: ContainerUse) -> u64 {
+        let size = rows.size;
+        self.unswept = if rows.has_garbage { self.unswept.max(size) } else { size };
         self.note_size(size, container.used);
-        self.note_spill(size, container);
+        self.note_spill(rows, container);
         let freed = self.size.saturating_sub(self.unswept);
         let spill_max = container.spill_max();
         let reusable = scaled(freed, spill_max.saturating_sub(self.spilled), spill_max);
@@ -116,16 +128,20 @@ impl RowHeap {
         }
     }
 
-    fn note_spill(&mut self, size: u64, container: ContainerUse) {
+    fn note_spill(&mut self, rows: RowSample, container: ContainerUse) {
         let used = container.used;
-        let Some((size_before, used_before)) = self.last.replace((size, used)) else { return };
-        if size >= size_before {
-            let rise = used.saturating_sub(used_before.max(container.brink()));
-            self.spilled += rise.min(size - size_before);
-        } else {
-            self.spilled = scaled(self.spilled, size, size_before);
+        let Some((before, used_before)) = self.last.replace((rows, used)) else { return };
+        if rows.lasting_size < before.lasting_size {
+            self.spilled = scaled(self.spilled, rows.lasting_size, before.lasting_size);
         }
+        let rise = used.saturating_sub(used_before.max(container.spill_start()));
+        self.spilled += rise.min(rows.written - before.written);
         self.spilled = self.spilled.saturating_sub(used_before.saturating_sub(used));
+    }
+
+    /// Returns what the allocator keeps of freed rows, beside a state of `size` bytes.
+    pub(crate) fn kept(&self, size: u64) -> u64 {
+        self.size.saturating_sub(size)
     }
 
     /// Returns what the container uses besides the rows.
@@ -150,9 +166,13 @@ mod tests {
     fn capacity_after(samples: &[(u64, u64)]) -> u64 {
         let mut heap = RowHeap::default();
         let mut capacity = 0;
+        let mut rows = RowSample { size: 0, lasting_size: 0, written: 0, has_garbage: false };
         for (size, used) in samples {
+            rows.written += (size << 20).saturating_sub(rows.size);
+            rows.size = size << 20;
+            rows.lasting_size = rows.size;
             let container = ContainerUse { limit: 256 << 20, used: used << 20 };
-            capacity = heap.capacity(size << 20, false, container);
+            capacity = heap.capacity(rows, container);
         }
         capacity >> 20
     }
@@ -177,7 +197,13 @@ mod tests {
         let mut heap = RowHeap::default();
         let container = ContainerUse { limit: 256, used: 192 };
         let steps = [(72, false), (40, true), (10, true), (10, false)];
-        assert_eq!(steps.map(|(size, it)| heap.capacity(size, it, container)), [72, 40, 10, 72]);
+        let samples = steps.map(|(size, has_garbage)| RowSample {
+            size,
+            lasting_size: size,
+            written: 0,
+            has_garbage,
+        });
+        assert_eq!(samples.map(|rows| heap.capacity(rows, container)), [72, 40, 10, 72]);
     }
 
     #[test]
@@ -197,8 +223,8 @@ mod tests {
             used += 1;
             samples.push((size, used));
         }
-        assert_eq!(used, 230);
+        assert_eq!(used, 217);
         samples.push((0, used));
-        assert_eq!(capacity_after(&samples), 166);
+        assert_eq!(capacity_after(&samples), 172);
     }
 }

@@ -10,11 +10,12 @@ use quorate_transport::events::defer;
 use quorate_types::{ByteSize, Instant};
 use tracing::{Level, info};
 
-use super::MemberMemory;
-use super::capacity::{ContainerUse, RowHeap, scaled};
+use super::capacity::{ContainerUse, RowHeap, RowSample, scaled};
+use super::{KeyHistoryCost, MemberMemory};
 use crate::config::Config;
 use crate::config::budget::FormerHeap;
 use crate::config::container::Container;
+use crate::member::fullness::KeyHistoryShare;
 use crate::member::simulated::DEVICES;
 
 /// What was measured last.
@@ -24,6 +25,8 @@ pub(crate) struct MeasuredRoom {
     pub(crate) limit: u64,
     /// What the container uses besides the state.
     pub(crate) others: ByteSize,
+    /// What the allocator keeps of freed rows.
+    pub(crate) kept: ByteSize,
 }
 
 #[derive(Default)]
@@ -78,7 +81,13 @@ impl MemoryGauge {
     }
 
     /// Measures if that is due.
-    pub(crate) fn look(&mut self, memory: &MemberMemory, reader: &Reader, now: Instant) {
+    pub(crate) fn look(
+        &mut self,
+        memory: &MemberMemory,
+        reader: &Reader,
+        history: KeyHistoryShare,
+        now: Instant,
+    ) {
         if self.heeds_container && now >= self.next_search {
             self.search(now);
         }
@@ -104,13 +113,17 @@ impl MemoryGauge {
         let Some(deletion_size) = deletion_size else { return };
         // The state must fit together with what its deletion takes, and both grow alike.
         let has_garbage = reader.collected() < reader.compact_revision();
-        let capacity = self.heap.capacity(size, has_garbage, container);
+        let written = KeyHistoryCost::Memory.of_changes(reader);
+        let lasting_size = history.without_last_deletions(size, reader.revision());
+        let rows = RowSample { size, lasting_size, written, has_garbage };
+        let capacity = self.heap.capacity(rows, container);
         let limit = scaled(capacity, size + 1, size + 1 + deletion_size);
         reader.set_memory_short(size > limit + limit / 16);
         reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
         *self.former_heap.lock() = self.heap.as_former();
         let others = ByteSize::new(self.heap.others(container));
-        memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others }));
+        let kept = ByteSize::new(self.heap.kept(size));
+        memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others, kept }));
     }
 
     fn search(&mut self, now: Instant) {

@@ -153,7 +153,9 @@ pub enum Problem {
         limit: ByteSize,
         /// What the container uses besides the state, if that sets the limit.
         others: Option<ByteSize>,
-        /// The time until writes are refused, if the data go on growing as in the last hour.
+        /// What the allocator keeps of deleted rows. Only a restart gives that to the application.
+        kept: ByteSize,
+        /// The time until growth is refused, at the rate of the last hour; zero if it is.
         time_left: Option<Duration>,
     },
     /// The state has three quarters of its [quota](crate::Config::space_quota) or of a disk.
@@ -163,7 +165,7 @@ pub enum Problem {
         size: ByteSize,
         /// What it may take.
         limit: ByteSize,
-        /// The time until writes are refused, if the data go on growing as in the last hour.
+        /// The time until growth is refused, at the rate of the last hour; zero if it is.
         time_left: Option<Duration>,
     },
     /// Within the last ten minutes, the member has given up history for room that

@@ -96,7 +96,12 @@ impl MemberBackend {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
             let size = || member.size_for_quota();
-            member.memory.steady_quota.check_leases(&reader, self.caller(), command, size)?;
+            // In a full store, the reserve limits the leases of sessions.
+            let is_of_reserve =
+                matches!(command, Command::SessionGrant(_)) && (lacks_room || has_alarm);
+            if !is_of_reserve {
+                member.memory.steady_quota().check_leases(&reader, self.caller(), command, size)?;
+            }
         }
         if !lacks_room && !has_alarm {
             return Ok(None);
@@ -129,10 +134,11 @@ impl MemberBackend {
         let Ok(reader) = self.member.reader() else { return Ok(None) };
         let Some(prefixes) = reader.limited_prefixes() else { return Ok(None) };
         let size = || self.member.size_for_quota();
-        let mut share = self.member.memory.steady_quota.check_old_versions(&reader, command, size);
+        let mut share =
+            self.member.memory.steady_quota().check_old_versions(&reader, command, size);
         // For a prefix with too many old versions, the store is full.
         if share.is_err() && is_judged && self.may_make_room(&reader, command)? {
-            *full = Some(self.member.full_mark());
+            *full = Some(self.member.full_mark().for_old_versions(command));
             share = Ok(());
         }
         let rates = Rates::of(&prefixes, command);

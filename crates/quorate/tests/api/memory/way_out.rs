@@ -7,7 +7,7 @@ use quorate::error::KvError;
 use quorate::history::At;
 use quorate::limits::PrefixLimits;
 use quorate::monitoring::Problem;
-use quorate::recipes::{Assignment, Delivery, Jobs, Mutex, Schedule, Session};
+use quorate::recipes::{Assignment, Delivery, Jobs, Mutex, RwLock, Schedule, Semaphore, Session};
 use quorate::{ByteSize, Client, Config, Error, MemoryData, Node, add, delete, delete_prefix, put};
 
 use crate::memory::{RESPONDS, eventually, refusal};
@@ -84,8 +84,13 @@ fn sessions_get_locks_and_shards() {
     in_full_store_and_prefix(|db| {
         let session = Session::open(db, 60).wait().unwrap();
         Mutex::new(&session, "cleanup").lock().wait().unwrap().unlock().wait().unwrap();
-        let shards = Assignment::new(db, "sweepers", 2).join("here").wait().unwrap();
+        drop(Semaphore::new(&session, "permits", 2).acquire().wait().unwrap());
+        drop(RwLock::new(&session, "table").write().wait().unwrap());
+        // There are more shards than the reserve holds.
+        let shards = Assignment::new(db, "sweepers", 512).join("here").wait().unwrap();
         assert!(shards.next().wait().unwrap().is_some());
+        eventually(|| shards.failure());
+        let _guard = Mutex::new(&session, "cleanup").lock().wait().unwrap();
     });
 }
 
@@ -225,4 +230,29 @@ fn the_release_of_a_hold_is_reported() {
         drop(node.put("p/k", vec![0; 10_000]).wait());
         node.problems().into_iter().find(|it| matches!(it, Problem::HoldsReleased { .. }))
     });
+}
+
+#[test]
+fn a_tenant_cannot_trade_its_reserve_for_data() {
+    let node = Node::open(config()).unwrap();
+    node.set_limits("t/", PrefixLimits::default().keys(0)).wait().unwrap();
+    let session = Session::open(&node, 60).wait().unwrap();
+    let trade = |number: usize| {
+        let _guard = Mutex::new(&session, "t/lock").lock().wait().unwrap();
+        let txn = node.txn().then(delete_prefix("t/lock/")).then(put(format!("t/{number}"), ""));
+        txn.commit().wait()
+    };
+    assert!((0..50).any(|number| lacks_room(trade(number))));
+    let _guard = Mutex::new(&session, "t/cleanup").lock().wait().unwrap();
+}
+
+#[test]
+fn a_tenant_that_shrinks_one_value_leaves_room_for_others() {
+    let node = Node::open(config().space_quota(ByteSize::mib(4))).unwrap();
+    node.set_limits("a/", PrefixLimits::default().bytes(100_000)).wait().unwrap();
+    for size in (49_800..50_000).rev() {
+        drop(node.put("a/k", vec![0; size]).wait());
+        node.put("other", "v").wait().unwrap();
+    }
+    node.put("a/k", "short").wait().unwrap();
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::room::KeyPurpose::{self, Claim, Data, Record};
-use quorate_kv_api::{KeyValue, KvError};
+use quorate_kv_api::{KeyValue, KvError, LimitKind};
 
 use super::{Model, takes_space};
 
@@ -58,6 +58,9 @@ impl ChangedVersions {
         if has_key && self.size(-1, ALL) == 0 && self.size(1, &[Claim]) == 0 {
             return Err(KvError::NoSpace);
         }
+        if has_key {
+            return Ok(Some(1));
+        }
         Ok(Some(if self.added_count(Record) > 0 { 2 } else { 4 }))
     }
 }
@@ -89,8 +92,8 @@ impl Model {
                 Ok(())
             }
             Command::SessionGrant(grant) => {
-                let halves = if grant.ttl <= 300 { self.halves_for(proposal) } else { 1 };
-                if self.reserve.current + KEY_SIZE > size * halves / 2 {
+                let quarters = if grant.ttl <= 300 { self.quarters_for(proposal) } else { 2 };
+                if self.reserve.current + KEY_SIZE > size * quarters / 4 {
                     return Err(KvError::NoSpace);
                 }
                 self.reserve.current += KEY_SIZE;
@@ -100,8 +103,8 @@ impl Model {
         }
     }
 
-    fn halves_for(&self, proposal: &Proposal) -> i64 {
-        if self.is_restricted(&proposal.caller) { 1 } else { 2 }
+    fn quarters_for(&self, proposal: &Proposal) -> i64 {
+        if self.is_restricted(&proposal.caller) { 3 } else { 4 }
     }
 
     /// Judges the changes of a command. Returns the reserves as they are if it is applied.
@@ -130,7 +133,7 @@ impl Model {
         }
         reserve.current = (reserve.current + versions.growth(ALL)).max(0);
         if let Some(quarters) = versions.quarters(command)?
-            && reserve.current > size * quarters.min(2 * self.halves_for(proposal)) / 4
+            && reserve.current > size * quarters.min(self.quarters_for(proposal)) / 4
         {
             return Err(KvError::NoSpace);
         }
@@ -157,6 +160,7 @@ impl Model {
             }
             _ => return Ok(()),
         }
+        self.judge_trades()?;
         for (prefix, refusal) in self.exceeded_limits(&self.written_sizes()) {
             let Ok(quarters) = self.versions_below(b"").quarters(command) else {
                 return Err(refusal);
@@ -166,8 +170,30 @@ impl Model {
             let taken = reserve.of_prefixes.entry(prefix).or_default();
             *taken += own.growth(ALL).max(0);
             let has_more_data = added_keys > 0 || own.growth(&[Data]) > added_keys * KEY_SIZE;
-            if has_more_data || *taken > quarters.unwrap_or(0).max(2) * (4 << 10) {
+            if has_more_data || *taken > quarters.unwrap_or(2) * (4 << 10) {
                 return Err(refusal);
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects the trade of a claim for data in a prefix that is beyond its limits, and has used a
+    /// quarter of its reserve.
+    fn judge_trades(&self) -> Result<(), KvError> {
+        for (prefix, _) in self.reserve.of_prefixes.iter().filter(|(_, taken)| **taken > 4 << 10) {
+            let own = self.versions_below(prefix);
+            if own.growth(&[Claim]) >= 0 || own.growth(&[Data]) <= 0 {
+                continue;
+            }
+            let limits = self.native.limits.last()[prefix];
+            let [keys, bytes] = self.usage(prefix, self.revision, &self.written_sizes());
+            for (kind, max, used) in [
+                (LimitKind::Keys, limits.keys_max, keys),
+                (LimitKind::Bytes, limits.bytes_max, bytes),
+            ] {
+                if let Some(limit) = max.filter(|max| used > *max) {
+                    return Err(KvError::LimitExceeded { prefix: prefix.to_vec(), kind, limit });
+                }
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use super::Problem;
 
 pub(super) fn describe(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match problem {
-        Problem::MemoryShort { size, limit, others, time_left } => {
+        Problem::MemoryShort { size, limit, others, kept, time_left } => {
             write!(
                 f,
                 "the state takes {} of memory, and has room for {}",
@@ -20,6 +20,14 @@ pub(super) fn describe(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Re
                 write!(f, " beside the {} that the rest of the container uses", rounded(*others))?;
             }
             describe_time_left(*time_left, f)?;
+            if kept > size {
+                return write!(
+                    f,
+                    "; the allocator keeps {} of deleted rows, so restart the process, or give \
+                     it more memory",
+                    rounded(*kept)
+                );
+            }
             f.write_str(
                 "; delete keys, give it more memory, or build with the feature rocksdb and set \
                  engine to rocksdb, which converts each replica at its next start",
@@ -60,6 +68,9 @@ pub(super) fn describe(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Re
 }
 
 fn describe_time_left(time: Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if time == Some(Duration::ZERO) {
+        return f.write_str("; it is full, and refuses writes that add data");
+    }
     let Some(seconds) = time.map(|time| time.as_secs()) else { return Ok(()) };
     f.write_str("; at the present growth it is full in ")?;
     match seconds {
