@@ -12,8 +12,8 @@ pub(super) struct PackedKeys {
     ends: Vec<u32>,
 }
 
-/// Room for longer keys is allocated when they arrive.
-const RESERVED_SIZE_MAX: usize = 2 << 10;
+/// Room for longer keys is allocated when they arrive, which may double it.
+const RESERVED_SIZE_MAX: usize = 8 << 10;
 
 pub(super) const CACHE_LINE_SIZE: usize = 64;
 
