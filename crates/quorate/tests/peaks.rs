@@ -75,7 +75,7 @@ fn check_deletion(is_memory_short: bool) {
         apply(&mut store, sequence, &TxnRequest { success, ..TxnRequest::default() }.into());
     }
     let reader = store.reader();
-    reader.set_memory_short(is_memory_short);
+    reader.set_memory_capacity(is_memory_short.then(|| reader.size_bytes()));
     let stated_mib = (reader.deletion_size().expect("it is in memory") >> 20) as usize;
     let limit = if is_memory_short { stated_mib * 2 / 3 } else { stated_mib * 9 / 8 };
     within_mib(limit, || apply(&mut store, 101, &DeleteRangeRequest::prefix("0").into()));

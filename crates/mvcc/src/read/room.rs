@@ -9,6 +9,7 @@ use quorate_kv_api::{KeySpan, OpRequest, PutRequest};
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;
+use crate::read::shared::SharedState;
 use crate::usage::turnover::KEY_SIZE;
 use crate::{LIVE, Reader, StoreError};
 
@@ -67,21 +68,36 @@ impl Reader {
         self.shared.reserve_history_size.load(Ordering::Relaxed)
     }
 
-    /// Says whether less memory is left than a deletion takes. Readers then wait for each run of
-    /// commands, which so needs about half of it. Not for applications.
+    /// Sets the memory for the state and its deletion. If that is clearly too little, readers wait
+    /// for each run of commands, which so needs about half for a deletion. Not for applications.
     #[doc(hidden)]
-    pub fn set_memory_short(&self, is_short: bool) {
-        self.shared.is_memory_short.store(is_short, Ordering::Relaxed);
+    pub fn set_memory_capacity(&self, size: Option<u64>) {
+        self.shared.memory_capacity.store(size.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns the memory that the end of all keys and leases takes for a while; `None` unless
     /// the engine keeps its rows in memory. Not for applications.
     #[doc(hidden)]
     pub fn deletion_size(&self) -> Option<u64> {
+        self.shared.deletion_size()
+    }
+}
+
+impl SharedState {
+    fn deletion_size(&self) -> Option<u64> {
         let keys = self.engine().keys_in_memory(LIVE)?;
-        Some(
-            2 * keys.bytes + keys.records * DELETION_SIZE + self.lease_count() as u64 * EXPIRY_SIZE,
-        )
+        let leases = self.lessor().count() as u64;
+        Some(2 * keys.bytes + keys.records * DELETION_SIZE + leases * EXPIRY_SIZE)
+    }
+
+    /// Returns whether the memory would not suffice for a deletion beside a view of its keys.
+    pub(crate) fn is_memory_short(&self) -> bool {
+        let capacity = self.memory_capacity.load(Ordering::Relaxed);
+        if capacity == u64::MAX {
+            return false;
+        }
+        let needed = self.engine().size_bytes() + self.deletion_size().unwrap_or(0);
+        needed > capacity + capacity / 16
     }
 }
 

@@ -41,8 +41,8 @@ pub(crate) struct SharedState {
     /// The last index of the client that has been idle for longest; 0 without receipts.
     pub(crate) oldest_receipt: AtomicU64,
     pub(crate) has_space_alarm: AtomicBool,
-    /// Whether the memory would not suffice for a deletion beside a view of its keys.
-    pub(crate) is_memory_short: AtomicBool,
+    /// The memory for the state and its deletion; `u64::MAX` if that is not limited.
+    pub(crate) memory_capacity: AtomicU64,
     pub(crate) reserve_history_size: AtomicU64,
     pub(crate) expiry_clock: Mutex<ExpiryClock>,
     lessor: Lessor,
@@ -90,7 +90,7 @@ impl SharedState {
             incarnation: AtomicU64::new(0),
             oldest_receipt: AtomicU64::new(0),
             has_space_alarm: AtomicBool::new(false),
-            is_memory_short: AtomicBool::new(false),
+            memory_capacity: AtomicU64::new(u64::MAX),
             reserve_history_size: AtomicU64::new(0),
             expiry_clock: Mutex::default(),
             lessor,

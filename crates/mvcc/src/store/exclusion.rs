@@ -24,7 +24,7 @@ pub(super) struct ReaderExclusion<'a> {
 impl<'a> ReaderExclusion<'a> {
     /// Begins the exclusion if memory is short.
     pub(super) fn if_needed(shared: &'a SharedState) -> Option<Self> {
-        if !shared.is_memory_short.load(Ordering::Relaxed) {
+        if !shared.is_memory_short() {
             return None;
         }
         let auth = shared.auth.write();

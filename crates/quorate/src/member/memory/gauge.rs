@@ -104,7 +104,7 @@ impl MemoryGauge {
         let Some(container) = self.container_use() else {
             if self.container.is_none() {
                 self.is_tight = false;
-                reader.set_memory_short(false);
+                reader.set_memory_capacity(None);
                 memory.set_measured(None);
             }
             return;
@@ -118,7 +118,7 @@ impl MemoryGauge {
         let rows = RowSample { size, lasting_size, written, has_garbage };
         let capacity = self.heap.capacity(rows, container);
         let limit = scaled(capacity, size + 1, size + 1 + deletion_size);
-        reader.set_memory_short(size > limit + limit / 16);
+        reader.set_memory_capacity(Some(capacity));
         reader.engine().limit_memory(ByteSize::new(memory.room_with(limit)));
         *self.former_heap.lock() = self.heap.as_former();
         let others = ByteSize::new(self.heap.others(container));

@@ -30,9 +30,9 @@ impl MemberBackend {
         let mut full = None;
         if !matches!(command, Command::Withdraw(_)) {
             let counted = self.counted_write(&mut command)?;
-            let counted = counted.as_ref().unwrap_or(&command);
             // The state machine does not judge what a command only counts as.
-            let is_judged = std::ptr::eq(counted, &command);
+            let is_judged = counted.is_none();
+            let counted = counted.as_ref().unwrap_or(&command);
             full = self.check_room(counted, is_judged, timeout)?;
             rated = self.check_prefixes(counted, is_judged, &mut full)?;
         }
@@ -107,6 +107,7 @@ impl MemberBackend {
             return Ok(None);
         }
         // An operator may have just cleared the alarm at another member, so the log decides.
+        // Without one, writes that cannot pass stay out of the log.
         let awaits_log =
             !lacks_room && (!member.fullness.ends_alarm || !command.has_plain_writes());
         if awaits_log || (is_judged && self.may_make_room(&reader, command)?) {
