@@ -172,13 +172,13 @@ impl MemoryBudget {
 
     /// Sets the sizes of the caches and buffers of a state machine.
     pub(crate) fn fit(self, store: Store) -> Store {
+        // A state in memory has little room for the copies of a part, and writes one cheaply.
+        let is_tight = self != Self::Unlimited && store.reader().deletion_size().is_some();
+        let part_size = self.buffer(if is_tight { 128 } else { 32 }, ByteSize::mib(32));
         store
             .with_headers_size(self.for_headers())
             .with_recent_events_size(self.for_events())
-            .with_part_size(match self {
-                Self::Unlimited => ByteSize::mib(32),
-                _ => self.buffer(128, ByteSize::mib(32)).max(ByteSize::mib(1)),
-            })
+            .with_part_size(part_size.max(ByteSize::mib(1)))
     }
 
     /// Returns a part for a cache or a buffer. Threads, the merging of files and one large response

@@ -86,10 +86,11 @@ impl ContainerUse {
         (self.limit - self.headroom() / 16).saturating_sub(self.used) / 4
     }
 
-    /// Returns whether caches should be small. They grow again only when that leaves a margin.
-    pub(crate) fn is_tight(self, was_tight: bool) -> bool {
-        let margin = if was_tight { self.headroom() } else { self.headroom() / 2 };
-        self.free() < margin
+    /// Returns whether caches should be small. A state in memory gets their room before the ceiling
+    /// is reached. They grow again only when that leaves a margin.
+    pub(crate) fn is_tight(self, was_tight: bool, has_state: bool) -> bool {
+        let steps = u64::from(was_tight) + u64::from(has_state);
+        self.free() <= steps * self.headroom() / 2
     }
 }
 

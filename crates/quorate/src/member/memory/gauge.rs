@@ -109,7 +109,7 @@ impl MemoryGauge {
             }
             return;
         };
-        self.is_tight = container.is_tight(self.is_tight);
+        self.is_tight = container.is_tight(self.is_tight, deletion_size.is_some());
         let Some(deletion_size) = deletion_size else { return };
         // The state must fit together with what its deletion takes, and both grow alike.
         let has_garbage = reader.collected() < reader.compact_revision();
