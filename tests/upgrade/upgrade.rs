@@ -443,7 +443,7 @@ fn restore_with_fourth(cluster: &Cluster) -> Outcome {
 fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
     let client = cluster.present(0, |node| Ok(node.client()))?;
     let mut later = Command::of_each_row();
-    // Version 8 has no row of its own, but a new option of a put.
+    // Version 8 also has a new option of a put.
     let put = quorate::put("unless equal", "");
     later.push(Command::from(ExtendedRequest {
         txn: quorate_kv_api::TxnRequest { success: vec![put.into()], ..Default::default() },

@@ -94,7 +94,7 @@ fn the_shard_tick_and_delivery_of_a_dead_process_move_after_ten_seconds() {
 }
 
 #[test]
-fn shards_and_ticks_wait_at_the_quota_and_go_on_after_it() {
+fn shards_and_ticks_in_a_full_store_wait_only_for_the_reserve() {
     check(async |db| {
         let member = db.status().await?.member_id;
         let assignment = Assignment::singleton(&db, "shards");
@@ -102,6 +102,10 @@ fn shards_and_ticks_wait_at_the_quota_and_go_on_after_it() {
         first.next().await?;
         let second = assignment.join("second").await?;
         db.raise_alarm(member, AlarmType::NoSpace).await?;
+        let mut sessions = Vec::new();
+        while let Ok(session) = quorate::recipes::Session::open(&db, 300).await {
+            sessions.push(session);
+        }
         first.leave().await?;
         let (sender, mut ticks) = tokio::sync::mpsc::unbounded_channel();
         let task = Schedule::every(&db, "ticks", secs(1)).run(async |_| sender.send(()));
@@ -109,7 +113,9 @@ fn shards_and_ticks_wait_at_the_quota_and_go_on_after_it() {
             sleep(secs(40)).await;
             assert!(second.all_owned().is_empty() && ticks.is_empty());
             assert!(matches!(second.failure(), Some(Error::Refused(KvError::NoSpace))));
-            db.clear_alarm(member, AlarmType::NoSpace).await?;
+            for session in sessions {
+                session.close().await?;
+            }
             assert!(second.next().await?.is_some() && ticks.recv().await.is_some());
             assert!(second.failure().is_none());
             Ok(())
@@ -133,7 +139,7 @@ fn workers_go_on_at_the_quota_but_no_job_is_added() {
         job.postpone(secs(1)).await?;
         jobs.claim().await?.release().await?;
         jobs.claim().await?.bury("").await?;
-        assert!(matches!(jobs.revive(&id).await, Err(Error::Refused(KvError::NoSpace))));
+        assert!(jobs.revive(&id).await?, "its new state is the shorter one");
         Ok(())
     });
 }

@@ -142,7 +142,7 @@ fn a_member_on_a_full_disk_opens_serves_reads_and_refuses_writes() {
         let node = open();
         node.delete("0").wait().expect("deletions need no room");
         fs::remove_file(ballast).expect("removable");
-        until("room", || put(&node, "key", 8, 0));
+        until("room", || put(&node, "other", 8, 0));
     }
 }
 
@@ -349,7 +349,7 @@ fn a_growing_history_is_reported_or_compacted() {
         let kept = plain.clone().keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
         for config in [plain.compact_when_full(true), kept] {
             let node = Node::open(config).expect("opens");
-            until("room", || put(&node, "key", 8, 0));
+            until("room", || put(&node, "other", 8, 0));
             (0..700).for_each(|seed| assert!(put(&node, "key", 100_000, seed), "{engine} {seed}"));
         }
     }
