@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::time::Instant;
 
-use quorate::api::AlarmType;
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::history::{At, Keys};
@@ -19,13 +18,22 @@ use crate::calm;
 
 fn check(test: impl AsyncFn(Client) -> ServiceResult + Send + Sync + 'static) {
     let sim = Sim::new("promises").replicas(1, async |env| {
-        // With the default history, a replica that has room clears the alarm `NoSpace`.
-        let config = env.replica_config().keep_history(secs(3_600), ByteSize::mib(64));
+        // A test can use up so small a quota, and its reserve.
+        let config = env.replica_config().space_quota(ByteSize::mib(4));
         let _replica = Replica::start(config, env.replicas())?;
         pending().await
     });
     let sim = sim.faults(Faults::none()).run_for(secs(1)).seeds(0..1);
     sim.check_end(async move |env| test(env.connect().await?).await).run();
+}
+
+/// Writes until the store stays full. An alarm would not do, because a replica with room clears it.
+async fn fill(db: &Client) {
+    let mut keys = (0..).map(|number: u32| format!("filler/{number}"));
+    for size in [100_000, 10_000, 1_000, 1_000] {
+        while db.put(keys.next().expect("the range has no end"), vec![0; size]).await.is_ok() {}
+        sleep(secs(2)).await;
+    }
 }
 
 #[test]
@@ -96,12 +104,11 @@ fn the_shard_tick_and_delivery_of_a_dead_process_move_after_ten_seconds() {
 #[test]
 fn shards_and_ticks_in_a_full_store_wait_only_for_the_reserve() {
     check(async |db| {
-        let member = db.status().await?.member_id;
         let assignment = Assignment::singleton(&db, "shards");
         let first = assignment.join("first").await?;
         first.next().await?;
         let second = assignment.join("second").await?;
-        db.raise_alarm(member, AlarmType::NoSpace).await?;
+        fill(&db).await;
         let mut sessions = Vec::new();
         while let Ok(session) = quorate::recipes::Session::open(&db, 300).await {
             sessions.push(session);
@@ -132,14 +139,14 @@ fn workers_go_on_at_the_quota_but_no_job_is_added() {
     check(async |db| {
         let jobs = Jobs::new(&db, "jobs");
         let id = jobs.enqueue(&"mail".into()).await?;
-        db.raise_alarm(db.status().await?.member_id, AlarmType::NoSpace).await?;
+        fill(&db).await;
         assert!(jobs.enqueue(&"mail".into()).await.is_err());
         let job = jobs.claim().await?;
         job.extend(secs(60)).await?;
         job.postpone(secs(1)).await?;
         jobs.claim().await?.release().await?;
         jobs.claim().await?.bury("").await?;
-        assert!(jobs.revive(&id).await?, "its new state is the shorter one");
+        assert!(matches!(jobs.revive(&id).await, Err(Error::Refused(KvError::NoSpace))));
         Ok(())
     });
 }
