@@ -152,6 +152,11 @@ impl MemoryBudget {
         self.buffer(parts, MEMORY_MAX).max(ByteSize::mib(4))
     }
 
+    /// Returns the memory that leases get even in a container that is nearly full.
+    pub(crate) fn for_leases(self) -> ByteSize {
+        self.part(8, MEMORY_MAX)
+    }
+
     /// Returns the memory of the default history on an engine that keeps it in memory.
     pub(crate) fn for_history(self) -> ByteSize {
         self.part(8, MEMORY_MAX)

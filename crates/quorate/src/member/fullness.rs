@@ -77,7 +77,11 @@ impl Member {
 
     /// Returns whether the container has room for all that a command may add.
     pub(crate) fn has_memory_for(&self, command: &Command) -> bool {
-        let Some(measured) = self.memory.measured() else { return true };
+        let Some(measured) = self.memory.measured() else {
+            let is_grant = matches!(command, Command::LeaseGrant(_) | Command::SessionGrant(_));
+            let count = || self.reader().map_or(0, |reader| reader.lease_count());
+            return !is_grant || self.memory.has_room_for_lease(count());
+        };
         let room = SpaceQuota::new(Some(ByteSize::new(measured.limit)));
         let size = || self.recent_size(measured.limit).0;
         !room.lacks_room(command, size)

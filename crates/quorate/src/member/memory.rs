@@ -9,6 +9,7 @@ pub(crate) mod sharing;
 pub(crate) mod watches;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use quorate_mvcc::Reader;
@@ -38,6 +39,8 @@ pub(crate) struct MemberMemory {
     pub(crate) is_quota_of_budget: bool,
     /// The room in the container, for a state in memory.
     measured: Mutex<Option<MeasuredRoom>>,
+    /// Whether the container is nearly full.
+    is_tight: AtomicBool,
     /// Whether the state is in memory, and has no quota that was set.
     follows_budget: bool,
     pub(crate) history: Option<KeptHistory>,
@@ -82,6 +85,7 @@ impl MemberMemory {
             quota: SpaceQuota::new(quota),
             is_quota_of_budget: stated_room.is_some() && quota == stated_room,
             measured: Mutex::default(),
+            is_tight: AtomicBool::new(false),
             follows_budget: engine_quota.is_some() && stated_quota.is_none(),
             history,
             history_cost: if gives_way { KeyHistoryCost::Memory } else { KeyHistoryCost::Encoded },
@@ -108,6 +112,14 @@ impl MemberMemory {
 
     fn set_measured(&self, room: Option<MeasuredRoom>) {
         *self.measured.lock() = room;
+    }
+
+    /// Returns whether a member with `count` leases has the memory for another one. Leases are in
+    /// memory with any engine. They always get their part of the budget, so that a peak of the
+    /// application refuses none of an ordinary number.
+    pub(crate) fn has_room_for_lease(&self, count: usize) -> bool {
+        !self.is_tight.load(Ordering::Relaxed)
+            || count as u64 * LEASE_SIZE < self.budget().for_leases().bytes()
     }
 
     /// Returns the quota, or the room in the container if that is less.
@@ -147,3 +159,19 @@ impl KeyHistoryCost {
 
 /// The memory of a version on the checkpoint engine, besides its key and value.
 pub(crate) const VERSION_SIZE: u64 = 250;
+
+/// The memory of a lease with its times.
+const LEASE_SIZE: u64 = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leases_beyond_their_part_of_the_budget_need_room_in_the_container() {
+        let memory = MemberMemory::new(&Config::new("data").memory(ByteSize::mib(128)), None);
+        assert!(memory.has_room_for_lease(1_000_000));
+        memory.is_tight.store(true, Ordering::Relaxed);
+        assert!(memory.has_room_for_lease(32_767) && !memory.has_room_for_lease(32_768));
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -104,12 +105,14 @@ impl MemoryGauge {
         let Some(container) = self.container_use() else {
             if self.container.is_none() {
                 self.is_tight = false;
+                memory.is_tight.store(false, Ordering::Relaxed);
                 reader.set_memory_capacity(None);
                 memory.set_measured(None);
             }
             return;
         };
         self.is_tight = container.is_tight(self.is_tight, deletion_size.is_some());
+        memory.is_tight.store(self.is_tight, Ordering::Relaxed);
         let Some(deletion_size) = deletion_size else { return };
         // The state must fit together with what its deletion takes, and both grow alike.
         let has_garbage = reader.collected() < reader.compact_revision();
