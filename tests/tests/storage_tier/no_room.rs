@@ -349,7 +349,8 @@ fn a_growing_history_is_reported_or_compacted() {
         let kept = plain.clone().keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
         for config in [plain.compact_when_full(true), kept] {
             let node = Node::open(config).expect("opens");
-            until("room", || put(&node, "other", 8, 0));
+            // A shorter value may still fit into the full store.
+            until("room", || put(&node, "key", 100_000, 0));
             (0..700).for_each(|seed| assert!(put(&node, "key", 100_000, seed), "{engine} {seed}"));
         }
     }
