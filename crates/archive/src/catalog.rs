@@ -1,9 +1,12 @@
 //! The objects of an archive; see `docs/disk_format.md`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use prost::Message as _;
+
+use crate::segment::SegmentHead;
 
 /// What an archive had at one time.
 #[derive(Clone, Debug, Default)]
@@ -12,6 +15,12 @@ pub struct Catalog {
     pub claim: Option<Claim>,
     /// From the oldest data to the newest.
     pub backups: Vec<BackupName>,
+    /// The last head of some chains, by generation. A base from which no restore leads there is
+    /// left out.
+    pub heads: BTreeMap<u64, SegmentHead>,
+    /// The segment that is missing, or why the last one of a chain cannot be read. Its head is then
+    /// that of the one before.
+    pub damage: Option<String>,
     /// The objects that stand for the names under which it was claimed.
     pub(crate) names: Vec<String>,
     /// The seconds since 1970 at the listing.
@@ -39,6 +48,22 @@ pub struct Claim {
     /// The revision of the cluster at the time of the claim.
     #[prost(int64, tag = "6")]
     pub revision: i64,
+    /// The lease with which the generation begins; 0 for none.
+    #[prost(uint32, tag = "7")]
+    pub lease_seconds: u32,
+}
+
+/// A backup, and how far the segments after it lead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RestorePlan {
+    /// The backup.
+    pub backup: BackupName,
+    /// The entry that a restore must reach; 0 if any will do.
+    pub index: u64,
+    /// The revision that it has then.
+    pub revision: i64,
+    /// The seconds since 1970 at which that was saved.
+    pub time: u64,
 }
 
 /// What the name of a backup says. Newer data sort later, whatever the clocks say.
@@ -52,16 +77,16 @@ pub struct BackupName {
     pub revision: i64,
     /// The seconds since 1970.
     pub time: u64,
-    /// The cluster that has written it.
+    /// The cluster that has written it. In generation 0: the first one that had its data.
     pub cluster: u64,
     /// Whether it is in the format of age.
     pub is_encrypted: bool,
 }
 
 impl Catalog {
-    /// Returns whether it has neither a claim nor a backup.
+    /// Returns whether it has no claim, no backup and no segment.
     pub fn is_blank(&self) -> bool {
-        self.claim.is_none() && self.backups.is_empty()
+        self.claim.is_none() && self.backups.is_empty() && self.heads.is_empty()
     }
 
     /// Returns whether a service with this name has used it.
@@ -73,7 +98,67 @@ impl Catalog {
     /// Returns the number of the last generation.
     pub fn generation(&self) -> u64 {
         let claimed = self.claim.as_ref().map_or(0, |claim| claim.generation);
-        claimed.max(self.backups.last().map_or(0, |backup| backup.generation))
+        let shipped = self.heads.keys().next_back().copied().unwrap_or(0);
+        claimed.max(shipped).max(self.backups.last().map_or(0, |backup| backup.generation))
+    }
+
+    /// Returns the last head of the last generation.
+    pub fn last_head(&self) -> Option<&SegmentHead> {
+        self.heads.get(&self.generation())
+    }
+
+    /// Returns what a seal of the last generation follows: its last head, or else its claim as a
+    /// head with the number 0.
+    pub fn chain_end(&self) -> Option<SegmentHead> {
+        if let Some(head) = self.last_head() {
+            return Some(head.clone());
+        }
+        let claim = self.claim.as_ref().filter(|claim| claim.generation == self.generation())?;
+        Some(SegmentHead {
+            generation: claim.generation,
+            cluster: claim.cluster,
+            revision: claim.revision,
+            lease_seconds: claim.lease_seconds,
+            is_encrypted: self.is_encrypted(),
+            ..SegmentHead::default()
+        })
+    }
+
+    /// Takes a head that has been read or written since the listing.
+    pub fn note_head(&mut self, head: &SegmentHead) {
+        if self.heads.get(&head.generation).is_none_or(|known| known.number < head.number) {
+            self.heads.insert(head.generation, head.clone());
+        }
+    }
+
+    /// Returns the way to the newest data, through the backups that are usable.
+    ///
+    /// It prefers the base of a chain, because a later backup may be that of a copy of the cluster.
+    pub fn plan(&self, is_usable: impl Fn(&BackupName) -> bool) -> Option<RestorePlan> {
+        let newest = *self.backups.iter().rfind(|backup| is_usable(backup))?;
+        let alone = RestorePlan::of_backup(newest);
+        let head = self.heads.get(&newest.generation);
+        let Some(head) = head.filter(|head| head.saved_index > 0 && !newest.is_final) else {
+            return Some(alone);
+        };
+        let backup = head.base().filter(is_usable).unwrap_or(newest);
+        Some(RestorePlan {
+            backup,
+            index: head.saved_index,
+            revision: head.saved_revision.max(backup.revision),
+            time: if head.saved_index == head.last() { head.time } else { backup.time },
+        })
+    }
+
+    /// Returns whether its newest data are encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        let backup = self.backups.last();
+        match self.heads.values().next_back() {
+            Some(head) if backup.is_none_or(|backup| backup.generation <= head.generation) => {
+                head.is_encrypted
+            }
+            _ => backup.is_some_and(|backup| backup.is_encrypted),
+        }
     }
 
     /// Returns whether a backup is a final one of the last generation.
@@ -84,15 +169,23 @@ impl Catalog {
     /// Returns the highest revision that it knows of.
     pub fn revision(&self) -> i64 {
         let claimed = self.claim.iter().map(|claim| claim.revision);
-        claimed.chain(self.backups.iter().map(|it| it.revision)).max().unwrap_or(0)
+        let shipped = self.heads.values().map(|head| head.revision);
+        let backed_up = self.backups.iter().map(|backup| backup.revision);
+        claimed.chain(shipped).chain(backed_up).max().unwrap_or(0)
     }
 
-    /// Returns the age at the listing of the newest among some backups. One from a clock that was
-    /// far ahead counts as old.
-    pub fn age(&self, counts: impl Fn(&BackupName) -> bool) -> Option<Duration> {
-        let ages =
-            self.backups.iter().filter(|it| counts(it)).map(|it| self.time.abs_diff(it.time));
-        ages.min().map(Duration::from_secs)
+    /// Returns how long before the listing something was written. That is unknown if it is dated
+    /// after the listing, because one of the two clocks is wrong.
+    pub fn age_of(&self, time: u64) -> Option<Duration> {
+        let is_possible = time <= self.time.saturating_add(CLOCKS_DIFFER_BY_SECONDS);
+        is_possible.then(|| Duration::from_secs(self.time.saturating_sub(time)))
+    }
+}
+
+impl RestorePlan {
+    /// Returns the plan that takes a backup, and whatever follows it.
+    pub fn of_backup(backup: BackupName) -> Self {
+        Self { backup, index: 0, revision: backup.revision, time: backup.time }
     }
 }
 
@@ -119,6 +212,11 @@ impl Claim {
 }
 
 impl BackupName {
+    /// Returns whether it can be the name of a backup of this cluster at this revision.
+    pub fn describes(&self, cluster: u64, revision: i64) -> bool {
+        self.revision == revision && (self.cluster == cluster || self.generation == 0)
+    }
+
     /// Returns `None` for the name of any other object.
     pub fn parse(name: &str) -> Option<Self> {
         let mut parts = name.split('.').next()?.rsplit('-');
@@ -152,3 +250,5 @@ pub(crate) fn object_of(service: &str) -> String {
 }
 
 const CLAIM_VERSION: u8 = 1;
+/// Clocks that work differ by less.
+const CLOCKS_DIFFER_BY_SECONDS: u64 = 5;

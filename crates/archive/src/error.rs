@@ -36,10 +36,17 @@ pub enum ArchiveError {
         /// What is wrong.
         detail: String,
     },
-    /// A backup is encrypted, and none of the keys fits.
+    /// An object is encrypted, and none of the keys fits.
     #[error("{object} is encrypted with a key that was not given")]
     #[non_exhaustive]
     WrongKey {
+        /// Its name.
+        object: String,
+    },
+    /// An object was written by a later version of Quorate.
+    #[error("{object} has a later format: use a newer Quorate")]
+    #[non_exhaustive]
+    NewerFormat {
         /// Its name.
         object: String,
     },
@@ -57,6 +64,16 @@ impl ArchiveError {
     /// Returns whether the store may have carried out the call.
     pub fn is_outcome_unknown(&self) -> bool {
         self.is_retryable()
+    }
+
+    /// Returns whether an object is damaged, or does not exist.
+    #[doc(hidden)]
+    pub fn is_loss(&self) -> bool {
+        match self {
+            Self::Damaged { .. } => true,
+            Self::Store { cause, .. } => cause.kind() == io::ErrorKind::NotFound,
+            _ => false,
+        }
     }
 
     pub(crate) fn invalid(setting: &'static str, detail: impl ToString) -> Self {

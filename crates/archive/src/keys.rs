@@ -6,7 +6,6 @@ use age::x25519::Identity;
 use age::{DecryptError, Decryptor, Encryptor};
 
 use crate::error::ArchiveError;
-use crate::store::ObjectContent;
 
 /// The first key encrypts, and all decrypt.
 pub(crate) struct Keys(Vec<Identity>);
@@ -32,18 +31,21 @@ impl Keys {
         self.0.is_empty()
     }
 
-    /// Writes the content, in the clear if there is no key.
+    /// Returns a checksum of the public part of each key.
+    pub(crate) fn ids(&self) -> Vec<u32> {
+        self.0.iter().map(|key| crc32c::crc32c(key.to_public().to_string().as_bytes())).collect()
+    }
+
+    /// Writes what `fill` writes, in the clear if there is no key.
     pub(crate) fn encrypt(
         &self,
-        content: &mut dyn ObjectContent,
+        fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
         writer: &mut dyn Write,
     ) -> io::Result<()> {
-        let Some(recipient) = self.0.first().map(Identity::to_public) else {
-            return content.fill(writer);
-        };
+        let Some(recipient) = self.0.first().map(Identity::to_public) else { return fill(writer) };
         let encryptor = Encryptor::with_recipients([&recipient as _].into_iter());
         let mut writer = encryptor.map_err(io::Error::other)?.wrap_output(writer)?;
-        content.fill(&mut writer)?;
+        fill(&mut writer)?;
         writer.finish().map(drop)
     }
 

@@ -1,12 +1,14 @@
-//! The operations on an archive. All of them block.
+//! The calls for the claims and the backups of an archive. All of them block.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::SystemTime;
 
 use crate::catalog::{BackupName, Catalog, Claim, object_of};
 use crate::error::ArchiveError;
 use crate::keys::Keys;
+use crate::retention::Retention;
 use crate::store::{ArchiveStore, ObjectContent};
 
 /// An archive with its store and its keys.
@@ -14,7 +16,11 @@ pub struct OpenArchive {
     pub(crate) name: String,
     pub(crate) store: Arc<dyn ArchiveStore>,
     pub(crate) keys: Keys,
-    pub(crate) count: usize,
+    /// Whether it writes with its first key. Otherwise the keys only decrypt.
+    pub(crate) encrypts: bool,
+    pub(crate) retention: Retention,
+    /// Whether two create-only puts of one name have succeeded, and no long test has passed since.
+    pub(crate) is_suspect: AtomicBool,
 }
 
 impl OpenArchive {
@@ -27,36 +33,66 @@ impl OpenArchive {
         Ok(sorted(&self.list()?, BackupName::parse))
     }
 
-    /// Returns its backups and its last claim.
+    /// Returns its backups, its last claim, and the last heads of the newest chains.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError::Store`], or [`ArchiveError::Damaged`] for that claim.
+    /// [`ArchiveError::Store`], [`ArchiveError::NewerFormat`], or [`ArchiveError::Damaged`] for
+    /// that claim.
     pub fn catalog(&self) -> Result<Catalog, ArchiveError> {
-        let names = self.list()?;
-        let claim = sorted(&names, Claim::generation_in).pop().map(|last| self.read_claim(last));
-        let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        Ok(Catalog {
-            time,
-            names: names.iter().filter(|it| it.ends_with(".service")).cloned().collect(),
+        self.catalog_with(0)
+    }
+
+    /// Returns a catalog that also has the last head of one further generation.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::catalog`].
+    pub fn catalog_with(&self, generation: u64) -> Result<Catalog, ArchiveError> {
+        self.catalog_of(&self.list()?, generation)
+    }
+
+    pub(crate) fn catalog_of(
+        &self,
+        names: &[String],
+        generation: u64,
+    ) -> Result<Catalog, ArchiveError> {
+        let claim = sorted(names, Claim::generation_in).pop().map(|last| self.read_claim(last));
+        let mut catalog = Catalog {
+            time: seconds_since_1970(),
+            names: names.iter().filter(|name| name.ends_with(".service")).cloned().collect(),
             claim: claim.transpose()?,
-            backups: sorted(&names, BackupName::parse),
-        })
+            backups: sorted(names, BackupName::parse),
+            ..Catalog::default()
+        };
+        self.read_last_heads(&mut catalog, names, generation)?;
+        Ok(catalog)
+    }
+
+    /// Returns whether a cluster has the claim of a generation, and none has a later one.
+    ///
+    /// Old claims are deleted from the oldest. So if the next claim is missing and then this one
+    /// exists, there has never been a later one.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError::Store`], [`ArchiveError::Damaged`].
+    pub fn has_last_claim(&self, cluster: u64, generation: u64) -> Result<bool, ArchiveError> {
+        Ok(self.find_claim(generation + 1)?.is_none()
+            && self.find_claim(generation)?.is_some_and(|claim| claim.cluster == cluster))
     }
 
     /// Writes a claim unless its generation has one. Only a later catalog shows which one counts.
-    /// A repetition under another name of the service records that name.
+    /// A repetition under another name of the service records that name. `token` is random.
     ///
     /// # Errors
     ///
     /// [`ArchiveError::Store`], [`ArchiveError::IgnoresCondition`].
-    pub fn claim(&self, claim: &Claim) -> Result<(), ArchiveError> {
+    pub fn claim(&self, claim: &Claim, token: u64) -> Result<(), ArchiveError> {
         let create = |name: &str, content: &[u8]| {
             self.store.create(name, content).map_err(|it| ArchiveError::store("create", name, it))
         };
-        if create(PROBE, b"first")? && create(PROBE, b"second")? {
-            return Err(ArchiveError::IgnoresCondition);
-        }
+        self.test_condition(token)?;
         if !create(&Claim::name_of(claim.generation), &claim.to_bytes())? {
             let first = self.read_claim(claim.generation)?;
             if first.cluster == claim.cluster && first.service != claim.service {
@@ -88,40 +124,32 @@ impl OpenArchive {
         backup: BackupName,
         plain: &mut dyn ObjectContent,
     ) -> Result<BackupName, ArchiveError> {
-        let backup = BackupName { is_encrypted: !self.keys.is_empty(), ..backup };
+        let backup = BackupName { is_encrypted: self.encrypts, ..backup };
         let name = backup.to_string();
-        let written = self.store.write(&name, &mut EncryptedContent { keys: &self.keys, plain });
+        let written = if self.encrypts {
+            self.store.write(&name, &mut EncryptedContent { keys: &self.keys, plain })
+        } else {
+            self.store.write(&name, plain)
+        };
         written.map(|()| backup).map_err(|it| ArchiveError::store("write", &name, it))
     }
 
-    /// Deletes old claims, and the backups that `newest` has pushed beyond the count. Without a
-    /// generation, those are only backups of its cluster.
-    ///
-    /// # Errors
-    ///
-    /// [`ArchiveError::Store`]. [`ArchiveError::WrongKey`] if the oldest backup or one that is due
-    /// has another key; nothing is deleted then.
-    pub fn rotate(&self, newest: &BackupName) -> Result<(), ArchiveError> {
-        let names = self.list()?;
-        let mut older = sorted(&names, BackupName::parse);
-        older.retain(|it| it < newest && (it.generation > 0 || it.cluster == newest.cluster));
-        let due = older.len().saturating_sub(self.count - 1);
-        for backup in older.iter().take(due.max(1)).filter(|it| it.is_encrypted) {
-            match self.read(backup) {
-                Ok(_) | Err(ArchiveError::Damaged { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let claims = sorted(&names, Claim::generation_in).into_iter().rev().skip(CLAIMS_KEPT);
-        for name in older[..due].iter().map(BackupName::to_string).chain(claims.map(Claim::name_of))
-        {
-            self.store.delete(&name).map_err(|it| ArchiveError::store("delete", &name, it))?;
-        }
-        Ok(())
+    pub(crate) fn list(&self) -> Result<Vec<String>, ArchiveError> {
+        self.store.list().map_err(|error| ArchiveError::store("list", &self.name, error))
     }
 
-    fn list(&self) -> Result<Vec<String>, ArchiveError> {
-        self.store.list().map_err(|error| ArchiveError::store("list", &self.name, error))
+    fn find_claim(&self, generation: u64) -> Result<Option<Claim>, ArchiveError> {
+        let read = self.read_claim(generation);
+        let is_missing = match &read {
+            Err(ArchiveError::Store { cause, .. }) => match cause.kind() {
+                ErrorKind::NotFound => true,
+                // S3 says this of a missing object if the caller may list only a prefix.
+                ErrorKind::PermissionDenied => !self.list()?.contains(&Claim::name_of(generation)),
+                _ => false,
+            },
+            _ => false,
+        };
+        if is_missing { Ok(None) } else { read.map(Some) }
     }
 
     fn read_claim(&self, generation: u64) -> Result<Claim, ArchiveError> {
@@ -142,13 +170,10 @@ struct EncryptedContent<'a> {
 
 impl ObjectContent for EncryptedContent<'_> {
     fn fill(&mut self, writer: &mut dyn Write) -> io::Result<()> {
-        self.keys.encrypt(self.plain, writer)
+        self.keys.encrypt(&mut |writer| self.plain.fill(writer), writer)
     }
 
     fn check(&self, reader: &mut dyn Read) -> io::Result<()> {
-        if self.keys.is_empty() {
-            return self.plain.check(reader);
-        }
         match self.keys.decrypt("the copy", reader) {
             Ok(mut reader) => self.plain.check(&mut reader),
             Err(error) if error.is_retryable() => Err(io::Error::other(error)),
@@ -157,14 +182,14 @@ impl ObjectContent for EncryptedContent<'_> {
     }
 }
 
-fn sorted<T: Ord>(names: &[String], parse: fn(&str) -> Option<T>) -> Vec<T> {
+pub(crate) fn sorted<T: Ord>(names: &[String], parse: fn(&str) -> Option<T>) -> Vec<T> {
     let mut parsed = Vec::from_iter(names.iter().filter_map(|name| parse(name)));
     parsed.sort();
     parsed
 }
 
-/// The object on which the condition of a put is tested.
-const PROBE: &str = "create-only.probe";
-/// A listing may miss what is created or deleted while it runs, but never so many generations.
-const CLAIMS_KEPT: usize = 16;
+pub(crate) fn seconds_since_1970() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
 const CLAIM_SIZE_MAX: u64 = 65_536;

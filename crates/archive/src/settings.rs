@@ -9,6 +9,7 @@ use crate::error::ArchiveError;
 use crate::folder::FolderStore;
 use crate::keys::Keys;
 use crate::open::OpenArchive;
+use crate::retention::Retention;
 use crate::store::ArchiveStore;
 
 /// A folder, or a prefix in object storage, that keeps the data of one service while none of its
@@ -24,8 +25,22 @@ pub struct Archive {
     location: Location,
     options: Vec<(String, String)>,
     keys: Vec<String>,
+    ends_encryption: bool,
     interval: Duration,
-    count: usize,
+    retention: Retention,
+    loss_max: Option<Duration>,
+}
+
+/// What the settings of an archive say about encryption.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum Encryption {
+    /// Nothing. So the data may be written in the clear only if they have been so far.
+    Unstated,
+    /// They have a key.
+    On,
+    /// They end it.
+    Ended,
 }
 
 #[derive(Clone)]
@@ -64,44 +79,88 @@ impl Archive {
 
     /// Sets an option of object storage, in preference to its variable of the environment. The
     /// names are those of the crate `object_store`: `endpoint`, `region`, `access_key_id`,
-    /// `secret_access_key`, `allow_http`.
+    /// `secret_access_key`, `allow_http`, `proxy_url`, `timeout`. One that cannot take effect is
+    /// refused at the start.
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.push((name.into(), value.into()));
         self
     }
 
-    /// Encrypts the backups, with the feature `age`. `key` is the text that `age-keygen` prints.
+    /// Encrypts the data, with the feature `age`. `key` is the text that `age-keygen` prints.
     /// Keys in further lines or calls only decrypt. Default: no encryption.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.keys.push(key.into());
         self
     }
 
-    /// Sets the time between two backups of a running cluster; 1 s to a year. Default: 15 min.
-    /// Each backup has all data. If all replicas crash, the writes since the last one are lost.
+    /// Ends encryption: new objects are written in the clear, and all [keys](Self::key) only
+    /// decrypt. Without this, a replica that lacks the key of an encrypted archive writes nothing.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// # let former_key = "";
+    /// let archive = Archive::folder("/mnt/shared/shop").key(former_key).unencrypted();
+    /// ```
+    pub fn unencrypted(mut self) -> Self {
+        self.ends_encryption = true;
+        self
+    }
+
+    /// Sets the time between two backups of a cluster that takes writes; 1 s to a year. Default:
+    /// 15 min. Each backup has all data, and a restore replays the log since the last one. So a
+    /// short time costs traffic, and a long one prolongs a restore.
     pub fn interval(mut self, interval: Duration) -> Self {
         self.interval = interval;
         self
     }
 
-    /// Sets how many backups are kept; 1 to 10,000. Default: 24.
+    /// Sets how many of the newest backups are kept; 1 to 10,000. Default: 24. Beside those, up to
+    /// 32 older ones cover the last week.
     pub fn keep(mut self, count: usize) -> Self {
-        self.count = count;
+        self.retention.count = count;
+        self
+    }
+
+    /// States the longest time whose writes may be lost with all replicas; whole seconds from 5 s
+    /// to a day. New replicas then continue by themselves, once they have waited so long. In
+    /// exchange, a cluster that has not reached its archive for that time refuses writes, renewals
+    /// and linearizable reads.
+    ///
+    /// Default: none. No request then depends on the archive, and continuing needs an order.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// use std::time::Duration;
+    /// let archive = Archive::folder("/mnt/shared/shop").loss_max(Duration::from_secs(30));
+    /// ```
+    pub fn loss_max(mut self, time: Duration) -> Self {
+        self.loss_max = Some(time);
         self
     }
 
     fn at(location: Location) -> Self {
-        let interval = Duration::from_secs(900);
-        Self { location, options: Vec::new(), keys: Vec::new(), interval, count: 24 }
+        Self {
+            location,
+            options: Vec::new(),
+            keys: Vec::new(),
+            ends_encryption: false,
+            interval: Duration::from_secs(900),
+            retention: Retention { count: 24, thins_out: true },
+            loss_max: None,
+        }
     }
 }
 
 /// For the crates of this workspace; applications must not use these methods.
 #[doc(hidden)]
 impl Archive {
-    /// Uses a folder, which is created if it is missing.
+    /// Uses a folder for plain backups, which is created if it is missing. It keeps exactly the
+    /// number of [`Self::keep`].
     pub fn new_folder(path: PathBuf) -> Self {
-        Self::at(Location::Folder(Arc::new(FolderStore { path, may_create: true })))
+        let mut archive =
+            Self::at(Location::Folder(Arc::new(FolderStore { path, may_create: true })));
+        archive.retention.thins_out = false;
+        archive
     }
 
     /// Replaces the store. Encryption is left out, because no seed repeats it.
@@ -111,7 +170,26 @@ impl Archive {
 
     /// Returns the interval and the count.
     pub fn schedule(&self) -> (Duration, usize) {
-        (self.interval, self.count)
+        (self.interval, self.retention.count)
+    }
+
+    /// Returns the time of [`Self::loss_max`].
+    pub fn lease(&self) -> Option<Duration> {
+        self.loss_max
+    }
+
+    /// Returns what it says about encryption.
+    pub fn encryption(&self) -> Encryption {
+        match (self.ends_encryption, self.keys.is_empty()) {
+            (true, _) => Encryption::Ended,
+            (false, false) => Encryption::On,
+            (false, true) => Encryption::Unstated,
+        }
+    }
+
+    /// Returns a number other than 0, by which replicas see whether they name the same archive.
+    pub fn id(&self) -> u32 {
+        crc32c::crc32c(self.to_string().trim_end_matches('/').as_bytes()).max(1)
     }
 
     /// Reads the keys and the options. It does not call the store.
@@ -133,11 +211,14 @@ impl Archive {
                 ));
             }
         };
+        let keys = Keys::parse(&self.keys)?;
         Ok(OpenArchive {
             name: self.to_string(),
             store,
-            keys: Keys::parse(&self.keys)?,
-            count: self.count,
+            encrypts: !keys.is_empty() && !self.ends_encryption,
+            keys,
+            retention: self.retention,
+            is_suspect: false.into(),
         })
     }
 }

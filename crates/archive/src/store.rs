@@ -15,7 +15,8 @@ pub trait ArchiveStore: Send + Sync {
     ///
     /// # Errors
     ///
-    /// Those of the store. A broken download is an error of the reader, and never an early end.
+    /// Those of the store, with [`io::ErrorKind::NotFound`] for a missing object. A broken
+    /// download is an error of the reader, and never an early end.
     fn read(&self, name: &str) -> io::Result<Box<dyn Read + '_>>;
 
     /// Writes a short object unless it exists. Returns whether it has.
@@ -38,6 +39,35 @@ pub trait ArchiveStore: Send + Sync {
     ///
     /// Those of the store.
     fn delete(&self, name: &str) -> io::Result<()>;
+
+    /// Reads some objects of at most `size_max` bytes each, at the same time if the store can.
+    fn read_all(&self, names: &[String], size_max: u64) -> Vec<io::Result<Vec<u8>>> {
+        let read = |name: &String| {
+            let mut content = Vec::new();
+            self.read(name)?.take(size_max).read_to_end(&mut content)?;
+            Ok(content)
+        };
+        names.iter().map(read).collect()
+    }
+
+    /// Creates one object so many times, at the same time if the store can. Returns how many of
+    /// the calls have written it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::create`].
+    fn create_in_race(&self, name: &str, content: &[u8], count: usize) -> io::Result<usize> {
+        (0..count).map(|_| self.create(name, content).map(usize::from)).sum()
+    }
+
+    /// Deletes objects in any order.
+    ///
+    /// # Errors
+    ///
+    /// Those of the store.
+    fn delete_all(&self, names: &[String]) -> io::Result<()> {
+        names.iter().try_for_each(|name| self.delete(name))
+    }
 }
 
 /// The source of a long object.

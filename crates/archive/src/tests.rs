@@ -48,8 +48,9 @@ fn the_first_claim_counts_and_a_damaged_one_is_an_error() {
         given_up: 1,
         service: "s".into(),
         revision: 5,
+        lease_seconds: 0,
     };
-    [7, 8].into_iter().for_each(|cluster| archive.claim(&claim(cluster)).unwrap());
+    [7, 8].into_iter().for_each(|cluster| archive.claim(&claim(cluster), cluster).unwrap());
     assert_eq!(archive.catalog().unwrap().claim, Some(claim(7)));
     let path = folder.path().join("0000000002.claim");
     let mut bytes = fs::read(&path).unwrap();
@@ -66,7 +67,7 @@ fn the_first_claim_counts_and_a_damaged_one_is_an_error() {
 #[test]
 fn rotation_spares_newer_and_foreign_backups_and_a_bad_copy_never_appears() {
     let folder = tempfile::tempdir().unwrap();
-    let archive = Archive::folder(folder.path()).keep(1).open().unwrap();
+    let archive = Archive::new_folder(folder.path().into()).keep(1).open().unwrap();
     let foreign = BackupName { cluster: 8, ..backup(0, 1) };
     for name in [foreign, backup(1, 50), backup(2, 10), backup(1, 60)] {
         add(&archive, name).unwrap();
@@ -101,7 +102,7 @@ fn backups_of_another_key_are_neither_read_nor_deleted() {
     let [old, new] =
         [(); 2].map(|()| age::x25519::Identity::generate().to_string().expose_secret().to_owned());
     let folder = tempfile::tempdir().unwrap();
-    let with = |text: &str| Archive::folder(folder.path()).keep(1).key(text).open();
+    let with = |text: &str| Archive::new_folder(folder.path().into()).keep(1).key(text).open();
     add(&with(&old).unwrap(), backup(1, 1)).unwrap();
     let wrong = with(&new).unwrap();
     assert!(matches!(add(&wrong, backup(1, 2)), Err(ArchiveError::WrongKey { .. })));

@@ -3,7 +3,6 @@
 use std::io::{self, Read, Write};
 
 use crate::error::ArchiveError;
-use crate::store::ObjectContent;
 
 pub(crate) struct Keys;
 
@@ -17,12 +16,16 @@ impl Keys {
         true
     }
 
+    pub(crate) fn ids(&self) -> Vec<u32> {
+        Vec::new()
+    }
+
     pub(crate) fn encrypt(
         &self,
-        content: &mut dyn ObjectContent,
+        fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
         writer: &mut dyn Write,
     ) -> io::Result<()> {
-        content.fill(writer)
+        fill(writer)
     }
 
     pub(crate) fn decrypt<'a>(

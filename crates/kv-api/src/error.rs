@@ -326,7 +326,8 @@ pub enum KvError {
         /// The number of such keys.
         count: u64,
     },
-    /// The last replicas are stopping, or the first ones have not claimed their archive yet.
+    /// The last replicas are stopping, or the first ones have not claimed their archive yet. Or
+    /// the cluster has a limit on lost writes, and has not reached its archive for that long.
     #[error("the cluster is frozen while its data move to or from the archive")]
     Frozen,
     /// A refusal that only a later release knows. Applications must not match on it.

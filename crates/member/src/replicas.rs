@@ -48,7 +48,14 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
     // An empty value counts as not given.
     let former = former.map(|name| if name == "-" { "" } else { name });
     let replicas = former.into_iter().fold(replicas, Replicas::former_name);
-    let replicas = archive.into_iter().fold(replicas, Replicas::archive);
+    let replicas = match (archive, given.parse("replicas-without-archive")?) {
+        (Some(_), true) => {
+            return Err(given.wrong("replicas-without-archive", "remove it or --replicas-archive"));
+        }
+        (Some(archive), false) => replicas.archive(archive),
+        (None, true) => replicas.without_archive(),
+        (None, false) => replicas,
+    };
     let mut replicas = replicas.grace_period(given.duration("replicas-grace-period")?);
     if given.parse("replicas-without-volumes")? {
         replicas = replicas.without_volumes();
@@ -58,15 +65,26 @@ pub(crate) fn read(given: &FlagValues) -> Result<Option<Replicas>, BadValue> {
 }
 
 fn read_archive(given: &FlagValues) -> Result<Option<Archive>, BadValue> {
-    let flags @ [key_file, interval, keep] =
-        ["replicas-archive-key-file", "replicas-archive-interval", "replicas-archive-keep"];
+    let flags @ [key_file, interval, keep, loss_max, unencrypted] = [
+        "replicas-archive-key-file",
+        "replicas-archive-interval",
+        "replicas-archive-keep",
+        "replicas-archive-loss-max",
+        "replicas-archive-unencrypted",
+    ];
     let Some(url) = given.some_text("replicas-archive") else {
         let useless = flags.into_iter().find(|flag| given.has(flag));
         return useless
             .map_or(Ok(None), |it| Err(given.wrong(it, "--replicas-archive is missing")));
     };
     let archive = Archive::url(url).map_err(|error| given.wrong("replicas-archive", error))?;
-    let archive = archive.interval(given.duration(interval)?).keep(given.parse(keep)?);
+    let mut archive = archive.interval(given.duration(interval)?).keep(given.parse(keep)?);
+    if given.some_text(loss_max).is_some() {
+        archive = archive.loss_max(given.duration(loss_max)?);
+    }
+    if given.parse(unencrypted)? {
+        archive = archive.unencrypted();
+    }
     let key = given.some_text(key_file).map(std::fs::read_to_string).transpose();
     Ok(Some(key.map_err(|it| given.wrong(key_file, it))?.into_iter().fold(archive, Archive::key)))
 }
@@ -119,7 +137,8 @@ fn serve(
     Ok(true)
 }
 
-const OF_REPLICAS: [&str; 11] = [
+const OF_REPLICAS: [&str; 12] = [
+    "replicas-without-archive",
     "replicas-without-volumes",
     "replicas-grace-period",
     "replicas-archive",

@@ -19,7 +19,7 @@ pub(crate) fn check_readable(head: &Head, requested: i64) -> Result<(), KvError>
     if requested > head.revision {
         return Err(KvError::FutureRevision { requested, current: head.revision });
     }
-    Ok(())
+    head.gaps.check(requested)
 }
 
 /// The approximate size of the keys and values in one page of changes or differences.

@@ -1,5 +1,6 @@
 //! Reads concurrent with the writer.
 
+mod archive;
 mod auth;
 pub(crate) mod census;
 mod damage;
@@ -309,7 +310,8 @@ impl Reader {
         }
         let mut revision = self.revision();
         let pinned = Some(request.revision).filter(|it| *it > 0);
-        if pinned.is_some_and(|it| it > revision || it < self.compact_revision()) {
+        let first_plain = || self.compact_revision().max(self.shared.gaps_end());
+        if pinned.is_some_and(|it| it > revision || it < first_plain()) {
             return Ok(None);
         }
         let mut found = FoundKeys::new(request, ResponseRoom::new(true));

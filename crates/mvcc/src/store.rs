@@ -6,12 +6,12 @@ mod fuzz_tests;
 pub(crate) mod garbage;
 #[cfg(feature = "mutants")]
 mod mutations;
+mod succession;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kv_api::KvError;
-use quorate_kv_api::generation::Generation;
 use quorate_kv_api::protocol::CommandResponse;
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::lineage::{ERAS_VERSION, Lineage};
@@ -30,7 +30,6 @@ use crate::lease::{LeaseSet, Lessor};
 use crate::members::sessions::SessionTable;
 use crate::read::Reader;
 use crate::read::shared::SharedState;
-use crate::snapshot::new_cluster::NewCluster;
 use crate::tables::meta::{self, COLLECTED_KEY, HEAD_KEY, Head, MEMBERSHIP_KEY, UNFINISHED_KEY};
 use crate::usage::accounts::count_imported;
 use crate::v2::{V2Changes, V2History, V2Shared, V2Writer};
@@ -216,31 +215,6 @@ impl Store {
     /// Returns the engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         self.shared.engine()
-    }
-
-    /// Converts this store durably into that of a new cluster. The log must then start at
-    /// [`NewCluster::start`] of the applied position.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::Storage`], [`StoreError::Corrupt`]. The call can then be repeated.
-    pub fn into_new_cluster(self, cluster: &NewCluster) -> Result<(), StoreError> {
-        self.into_generation(cluster, Generation::default())
-    }
-
-    /// Makes a new cluster that begins in `generation`. Not for applications.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::into_new_cluster`].
-    #[doc(hidden)]
-    pub fn into_generation(
-        self,
-        cluster: &NewCluster,
-        generation: Generation,
-    ) -> Result<(), StoreError> {
-        self.check_running()?;
-        cluster.convert(&**self.engine(), generation)
     }
 
     /// Returns a handle for reads, which can be used in other threads.

@@ -143,6 +143,8 @@ pub use quorate_transport::tcp::Security;
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};
 pub use replica::Replica;
 pub use replica::settings::Replicas;
+#[doc(hidden)]
+pub use tools::archive;
 pub use tools::{backup, migration, repair};
 
 // For the programs of this workspace; applications must not use them.

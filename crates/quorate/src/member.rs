@@ -2,6 +2,7 @@
 //! handles share.
 
 pub(crate) mod admission;
+pub(crate) mod archived;
 pub(crate) mod audit_log;
 pub(crate) mod client_server;
 pub(crate) mod damage;
@@ -88,6 +89,8 @@ pub(crate) struct Member {
     /// The configured addresses of members, in addition to those in the store.
     pub(crate) given: Arc<GivenAddresses>,
     pub(crate) store: OpenStore,
+    /// `None` unless a replica has opened it.
+    pub(crate) archive: Option<archived::ArchiveLink>,
     pub(crate) repairs: RepairLog,
     pub(crate) inquiries: InquiryState,
     pub(crate) audit: Arc<AuditLog>,

@@ -46,3 +46,14 @@ seed! { in step: mutant!(M435, now - since, (now - since) * 2) }
 
 // member/maintenance/closing.rs
 seed! { in propose: mutant!(M456, ticker.lock().last_tick(now, clock).map(Into::into), None) }
+
+// member/archived.rs
+seed! { in lacks_lease: mutant!(M504, self.driver.now(), quorate_types::Instant::ZERO) }
+
+// replica/process/shipment.rs
+seed! { in ship:
+    mutant!(M505, archive.has_last_claim(shipment.cluster, shipment.generation)?, true)
+}
+
+// replica/archived.rs
+seed! { in has_saved: mutant!(M506, last >= revision, last + 3 >= revision) }

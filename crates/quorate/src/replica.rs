@@ -1,5 +1,6 @@
 //! Identical replicas of a service, which form and keep a cluster without an operator.
 
+mod archived;
 pub(crate) mod gateway_host;
 pub(crate) mod monitoring;
 mod process;
@@ -124,8 +125,8 @@ impl Replica {
 
     /// Shuts the replica down. It hands over the leadership, and its vote if a stand-by is ready.
     /// If the quorum depends on it, or [without volumes](Replicas::without_volumes), it waits for a
-    /// successor within the [grace period](Replicas::grace_period). The last replicas write the
-    /// final backup of an [archive](Replicas::archive). The client works until then. The shutdown
+    /// successor within the [grace period](Replicas::grace_period). The last replicas bring their
+    /// last writes to the [archive](Replicas::archive). The client works until then. The shutdown
     /// continues even if the returned handle is dropped.
     ///
     /// [Runners](crate::recipes::Runner) and deliveries on its client claim no more, and its shards

@@ -30,7 +30,9 @@ pub use crate::member::space_quota::SpaceQuota;
 /// The machines on which a simulation runs whole replicas. Applications must not use them.
 #[doc(hidden)]
 pub mod machine {
-    pub use quorate_archive::{ArchiveStore, BackupName, ObjectContent};
+    pub use quorate_archive::{
+        ArchiveStore, BackupName, ObjectContent, SegmentHead, SegmentKind, SegmentName,
+    };
     pub use quorate_client::client::base::observer::{
         ClientObserver, RecipeIncident, set_observer,
     };

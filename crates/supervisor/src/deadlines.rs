@@ -29,8 +29,8 @@ pub struct StopDeadlines {
 pub(crate) enum Milestone {
     /// Each replica that the platform stops together with this one has got its signal.
     SignalsArrived = 15,
-    /// The rest is needed for a final backup. That takes about twice as long as a copy to another
-    /// replica, because it is read again.
+    /// The rest is for the final segment, and for a backup if the chain has no base. That takes
+    /// about twice as long as a copy to another replica, because it is read again.
     Freeze = 33,
     /// The data matter more than the attempts of jobs.
     DropWork = 50,
@@ -130,6 +130,12 @@ impl StopDeadlines {
     /// restarts or replaces it.
     pub(crate) fn crashed_successor_awaited(self) -> Duration {
         self.grace_period / 3
+    }
+
+    /// Returns the longest time for the last put that leaves a margin. The freeze may come after a
+    /// third of the grace period, and a put may have to be repeated.
+    pub(crate) fn saving_time_max(self) -> Duration {
+        (self.grace_period / 3).max(Duration::from_secs(1))
     }
 
     /// Returns how long a replica must have been ready to be *proven*.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_types::Instant;
 
+use crate::archive::lease::Renewal;
 use crate::mailbox::{Arrivals, AskFailure, AskResult, REPLICAS_MAX};
 use crate::readiness::WaitCause;
 use crate::report::verdict::Verdict;
@@ -21,6 +22,8 @@ pub(crate) struct Directory {
     /// The last verdict of a leader, with the time of its arrival.
     verdict: Option<(Instant, Verdict)>,
     dispute: Option<NamedDispute>,
+    /// The newest renewal of the lease that the replica has heard of, or has made.
+    renewal: Option<Renewal>,
 }
 
 /// The second cluster or the diverged replica that a leader has named last. This outlasts the
@@ -109,6 +112,13 @@ impl Directory {
         // The leader of another cluster has no say.
         let has_say = !own.knows_cluster() || own.cluster == report.cluster;
         if let Some(verdict) = verdict.filter(|verdict| has_say && verdict.nonce == own.nonce) {
+            // The leader has stated the age after the request was sent.
+            if let Some(notice) = verdict.renewal {
+                let age = Duration::from_millis(notice.age_ms);
+                let generation = notice.generation;
+                let renewal = Renewal { cluster: report.cluster, generation, known_at: sent, age };
+                self.note_renewal(renewal, now);
+            }
             self.take_verdict(verdict, &report, now);
         }
         self.remember(report, now, |heard| heard.responded = Some(now));
@@ -128,6 +138,18 @@ impl Directory {
             self.dispute = Some(NamedDispute { cause, cluster, leader, until });
         }
         self.verdict = Some((now, verdict));
+    }
+
+    /// Takes a renewal of the lease, unless it knows a later one.
+    pub(crate) fn note_renewal(&mut self, renewal: Renewal, now: Instant) {
+        if self.renewal.is_none_or(|known| renewal.replaces(&known, now)) {
+            self.renewal = Some(renewal);
+        }
+    }
+
+    /// Returns the last renewal of a cluster.
+    pub(crate) fn renewal(&self, cluster: u64) -> Option<Renewal> {
+        self.renewal.filter(|renewal| renewal.cluster == cluster)
     }
 
     /// Keeps a dispute for the `time` in which no leader could have named it again.

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_archive::{BackupName, Catalog, Claim};
-use quorate_kv_api::generation::Generation;
+use quorate_archive::{BackupName, Catalog, Claim, RestorePlan, SegmentHead};
+use quorate_kv_api::generation::{Generation, SHIPPING_VERSION};
 use quorate_kv_api::protocol::Command;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
 use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};
 
+use crate::archive::lease::Renewal;
+use crate::archive::shipping::{Shipment, ShipmentResult};
 use crate::archive::start::Continuation;
 use crate::mailbox::{Arrivals, Publication};
 use crate::note::ReplicaNote;
@@ -81,14 +83,27 @@ pub trait ReplicaHost {
     /// Why the data are of no use for that.
     fn force_new_cluster(&mut self, how: Continuation) -> Result<(), String>;
 
-    /// Begins a task, and abandons the one that runs. A backup needs the open member.
-    fn begin_archive_task(&mut self, task: ArchiveTask);
+    /// Begins a task, and abandons the one that runs. A backup needs the open member. The listing
+    /// after it also reads the last head of `generation`.
+    fn begin_archive_task(&mut self, task: ArchiveTask, generation: u64);
 
     /// Makes the task fail at its next read or write.
     fn cancel_archive_task(&mut self);
 
     /// Returns once how the task has ended.
     fn take_archive_outcome(&mut self) -> Option<ArchiveOutcome>;
+
+    /// Begins to ship the log of the open member, beside the task. No other shipment runs.
+    fn begin_shipment(&mut self, shipment: Shipment);
+
+    /// Returns once how the shipment has ended.
+    fn take_shipment_result(&mut self) -> Option<Result<ShipmentResult, String>>;
+
+    /// Lets the open member keep its log after the last entry that the archive has.
+    fn note_archived(&mut self, last: Option<u64>);
+
+    /// Gives the open member the last renewal of the lease.
+    fn note_renewal(&mut self, renewal: Renewal);
 
     /// Sends a contact request. Its result must reach the mailbox.
     fn ask(&mut self, address: &str, request: Bytes);
@@ -159,6 +174,8 @@ pub struct MemberView {
     pub generation: Generation,
     /// The revision of its state.
     pub revision: i64,
+    /// No later entry that it has applied is a write.
+    pub last_write: u64,
     /// The number of voters that was set at run time.
     pub voters: Option<usize>,
     /// Its consensus.
@@ -240,14 +257,30 @@ pub enum DataFault {
 #[doc(hidden)]
 pub enum ArchiveTask {
     List,
+    /// Writes, reads and deletes an object.
+    Probe,
     Claim(Claim),
+    /// Creates this seal, unless its name is taken.
+    Seal(SegmentHead),
     Backup {
         generation: u64,
-        is_final: bool,
+        kind: BackupKind,
     },
-    Verify(BackupName),
-    /// Fills the empty folder with a cluster of this replica, which is empty without a backup.
-    Restore(Option<BackupName>, Continuation),
+    Verify(RestorePlan),
+    /// Fills the empty folder with a cluster of this replica, which is empty without a plan.
+    Restore(Option<RestorePlan>, Continuation),
+}
+
+/// Why a backup is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum BackupKind {
+    /// Nothing waits for it.
+    Periodic,
+    /// A stop or a lease waits for it as the base of a chain.
+    Awaited,
+    /// It ends a generation of a cluster version without segments.
+    Final,
 }
 
 /// The result of a task, and of the listing after it.
@@ -255,9 +288,11 @@ pub enum ArchiveTask {
 pub struct ArchiveOutcome {
     /// The result of the task.
     pub result: Result<(), ArchiveFault>,
+    /// The backup that it has written, with its last entry, even if it has failed afterwards.
+    pub backup: Option<(BackupName, u64)>,
     /// The result of the listing.
     pub catalog: Result<Catalog, String>,
-    /// Why no key opens the newest backup of the catalog.
+    /// Why no key opens the newest data of the catalog.
     pub key_fault: Option<String>,
 }
 
@@ -266,8 +301,17 @@ pub struct ArchiveOutcome {
 pub struct ArchiveFault {
     /// The cause, for people.
     pub cause: String,
-    /// Whether the store has delivered a backup, and its content is wrong.
-    pub is_damage: bool,
+    /// What is wrong with the objects that the store has delivered.
+    pub damage: Option<Damage>,
+}
+
+/// The part of a plan that cannot be restored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum Damage {
+    Backup,
+    /// The segments after the backup do not lead to the end.
+    Log,
 }
 
 impl MemberView {
@@ -277,6 +321,11 @@ impl MemberView {
 
     pub(crate) fn has_member(&self, id: u64) -> bool {
         self.member(id).is_some()
+    }
+
+    /// Returns whether all members know segments.
+    pub(crate) fn ships_log(&self) -> bool {
+        self.version >= SHIPPING_VERSION
     }
 
     /// Returns whether it has applied an entry of the present term, and so all that are committed.

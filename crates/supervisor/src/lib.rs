@@ -12,7 +12,7 @@
 //! | `deadlines` | all times that follow from the grace period |
 //! | `timing` | how often replicas report, and how long a report counts |
 //! | `roles` | the leader's rules: the next change of a role, who is ready, who may stop |
-//! | `archive` | the rules of generations: backups, freezing, claims, and the start from a backup |
+//! | `archive` | the rules of generations: segments, backups, claims, seals, the lease, the start |
 //! | `report`, `mailbox`, `directory` | what replicas say to each other, and what one has heard |
 //! | `note`, `listing`, `host` | what a replica gets from its folder, its source and its process |
 //! | `supervisor` | one replica: it gathers the facts, asks the rules, and acts |
@@ -40,11 +40,14 @@ pub use readiness::{Readiness, ReplicaRole, WaitCause};
 /// For the crate `quorate`; applications must not use it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::archive::lease::Renewal;
+    pub use crate::archive::shipping::{NewBackup, Shipment, ShipmentResult};
     pub use crate::archive::start::Continuation;
     pub use crate::deadlines::StopDeadlines;
     pub use crate::host::{
-        ArchiveFault, ArchiveOutcome, ArchiveTask, ConsensusView, DataFault, HealthView,
-        MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
+        ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, ConsensusView, Damage, DataFault,
+        HealthView, MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost,
+        StoredMember,
     };
     pub use crate::mailbox::{Arrivals, AskFailure, Mailbox, Publication};
     pub use crate::note::{NotedAddress, ReplicaNote};
@@ -53,6 +56,8 @@ pub mod internal {
     pub use crate::report::admission::{JoinContact, JoinResponse};
     pub use crate::roles::seat::Seat;
     pub use crate::roles::{RoleChange, Wish, next_fixed_change};
-    pub use crate::supervisor::{RouteChoice, StepOutput, Supervisor, SupervisorSettings};
+    pub use crate::supervisor::{
+        ArchiveSettings, RouteChoice, StepOutput, Supervisor, SupervisorSettings,
+    };
     pub use crate::timing::STEP_INTERVAL;
 }

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_types::Instant;
 
-use crate::report::verdict::Verdict;
+use crate::archive::lease::Renewal;
+use crate::report::verdict::{RenewalNotice, Verdict};
 use crate::report::{Report, is_report};
 
 /// Responds to other replicas, and keeps what they say.
@@ -21,6 +23,7 @@ pub struct Publication {
     pub(crate) own: Report,
     /// By the address of the replica that each is meant for.
     pub(crate) verdicts: BTreeMap<String, Verdict>,
+    pub(crate) renewal: Option<Renewal>,
 }
 
 /// What has arrived since the last step of the supervisor.
@@ -61,11 +64,12 @@ impl AskFailure {
 
 impl Mailbox {
     /// Returns the response to a contact request; `None` unless the request comes from a replica.
-    pub fn respond(&mut self, request: &[u8]) -> Option<Result<Bytes, String>> {
-        is_report(request).then(|| self.respond_to_report(request))
+    /// `now` was read after its arrival, on a clock that is not behind that of the steps.
+    pub fn respond(&mut self, request: &[u8], now: Instant) -> Option<Result<Bytes, String>> {
+        is_report(request).then(|| self.respond_to_report(request, now))
     }
 
-    fn respond_to_report(&mut self, request: &[u8]) -> Result<Bytes, String> {
+    fn respond_to_report(&mut self, request: &[u8], now: Instant) -> Result<Bytes, String> {
         let (request, _) = Report::from_bytes(request)?;
         let published = self.published.as_ref().ok_or("the replica is starting")?;
         let verdict = published.verdicts.get(&request.address);
@@ -73,7 +77,12 @@ impl Mailbox {
         if self.arrivals.requests.len() < REPLICAS_MAX {
             self.arrivals.requests.insert(request.address.clone(), request);
         }
-        Ok(published.own.to_bytes(verdict.cloned()))
+        // The age is of this moment, because the last step may be long ago.
+        let renewal = published.renewal.map(|renewal| RenewalNotice {
+            generation: renewal.generation,
+            age_ms: renewal.age_at(now).as_millis() as u64 + 1,
+        });
+        Ok(published.own.to_bytes(verdict.map(|verdict| Verdict { renewal, ..verdict.clone() })))
     }
 
     /// Takes the result of a request to `address`.

@@ -5,24 +5,35 @@
 
 use quorate_types::seed;
 
+// archive/comparison.rs
+seed! { in chain_relation: mutant!(M497, relations.contains(&Some(Relation::Forked)), false) }
+
+// archive/lease.rs
+seed! { in time_to_outwait: mutant!(M498, Duration::from_secs(seconds.into()), Duration::ZERO) }
+
 // archive/phases.rs
+seed! { in step_beside_other_writer:
+    mutant!(M500, self.coverage != Coverage::Contradicted, true)
+}
 seed! { in step_while_claiming:
-    mutant!(M474, Run(self.claim_task(next)),
-        Enter(Generation { number: next, ..self.standing.generation }.in_phase(Phase::Open)))
+    mutant!(M474, Run(ArchiveTask::Claim(Claim { lease_seconds, ..self.new_claim(next) })),
+        Enter(Generation { number: next, ..own }.in_phase(Phase::Open)))
 }
 seed! { in step_while_frozen: mutant!(M476, self.is_archive_complete, true) }
 seed! { in next_step: mutant!(M474, mutant!(M476, self.assert_sound(&step), ()), ()) }
 
+// archive/shipping.rs
+seed! { in next_head: mutant!(M499, previous.last() == after, previous.number > 0) }
+
 // archive/start.rs
 seed! { in revision_gap: mutant!(M475, LOST_REVISIONS_MAX, 0) }
-
-// archive/state.rs
-seed! { in is_complete: mutant!(M473, catalog.ends_with(&last), last.revision > 0) }
+seed! { in of: mutant!(M473, catalog.ends_with(&plan.backup), plan.revision > 0) }
 
 // report.rs
 seed! { in is_of_service: mutant!(M422, other.services.is_empty(), self.cluster == 0) }
 
 // roles/changes.rs
+seed! { in follow_archive: mutant!(M501, seat.is_leader && seat.lacks_archive, seat.id == 0) }
 seed! { in add_voter: self.learners() added! { .take(mutant!(M154, usize::MAX, 1)) } }
 
 // roles/quorum.rs
@@ -56,11 +67,16 @@ seed! { in shrinks_for_stop: mutant!(M472, self.eligible_count() > 0, false) }
 // roles/zones.rs
 seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
+// supervisor/ability.rs
+seed! { in wrong_archive_settings:
+    mutant!(M502, self.own_archive_fault(now), self.read_fault(now))
+}
+
 // supervisor/archiving.rs
 seed! { in is_in_archive:
     mutant!(M493, later.given_up < report.generation.number.max(1),
         later.given_up < report.generation.number.max(1)
-            || self.has_final_backup_of(standing_of(report)))
+            || self.is_complete_for(standing_of(report)))
 }
 
 // supervisor/bootstrap.rs
@@ -74,6 +90,9 @@ seed! { in put_aside: mutant!(M417, disposal == Disposal::Keep, false) }
 
 // supervisor/leading.rs
 seed! { in is_change_stalled: mutant!(M415, !view.counts_recorded_voters(), false) }
+
+// supervisor/leasing.rs
+seed! { in objection_to_seal: mutant!(M503, !has_responded(address), address.is_empty()) }
 
 // supervisor/seats.rs
 seed! { in mark_impaired: mutant!(M419, fastest_ms.is_some_and(is_slower), fastest_ms.is_some()) }

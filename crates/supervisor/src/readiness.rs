@@ -135,11 +135,12 @@ impl fmt::Display for WaitCause {
                 f.write_str(cause)
             }
             Self::NoFinalBackup { loss, order } => {
-                f.write_str("no replica has data, and the archive has no intact final backup; ")?;
+                f.write_str("no replica has data, and the archive may lack the last writes; ")?;
                 write!(f, "only if the former replicas are gone for good, give up {loss}")?;
                 order.iter().try_for_each(|path| {
                     write!(f, ": run `touch {}` on one replica", path.display())
-                })
+                })?;
+                f.write_str("; without damage, `quorate archive continue` does that from outside")
             }
             Self::Bootstrap { missing } => {
                 write!(f, "there is no cluster yet: {}", missing.join("; "))

@@ -34,6 +34,10 @@ pub(crate) struct Report {
     pub(crate) voters: u32,
     /// Whether its folder ends with it.
     pub(crate) is_without_volume: bool,
+    /// The id of its archive; 0 for none.
+    pub(crate) archive_id: u32,
+    /// The lease that it asks for; 0 for none.
+    pub(crate) lease_seconds: u32,
 
     // Its process.
     /// The milliseconds since its start; 0 from release 0.1.2.
@@ -46,6 +50,7 @@ pub(crate) struct Report {
     pub(crate) stop: Option<StopProgress>,
     pub(crate) work: Work,
     pub(crate) restore: RestoreStage,
+    pub(crate) ability: ArchiveAbility,
 
     // What it knows of its cluster.
     /// The cluster whose data it holds, or that it remembers.
@@ -141,6 +146,18 @@ pub(crate) enum RestoreStage {
     /// It will restore, unless a replica with a lower address does.
     Offered,
     Running,
+}
+
+/// Whether a replica could keep the archive of its cluster up to date.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
+#[repr(i32)]
+pub(crate) enum ArchiveAbility {
+    /// It needs no archive, or is of a release that does not say.
+    Unstated = 0,
+    /// It has no result of a probe, or none since the leader began to fail.
+    Untested = 1,
+    Able = 2,
+    Unable = 3,
 }
 
 /// How well a member's disk takes writes.
@@ -377,6 +394,9 @@ impl Report {
             services: self.services,
             order: self.order,
             is_without_volume: self.is_without_volume,
+            archive_id: self.archive_id,
+            lease_seconds: self.lease_seconds,
+            ability: self.ability,
             ready_ms: self.ready_ms,
             is_restarted: self.is_restarted,
             stop: self.stop,

@@ -13,9 +13,13 @@
 //! | `own_report.rs`, `asking.rs`, `hearing.rs` | its report, its requests, its conclusions |
 //! | `leading.rs`, `seats.rs`, `verdicts.rs` | the leader's work, with the rules of `roles` |
 //! | `archiving.rs`, `generations.rs` | the work on the archive, with the rules of `archive` |
+//! | `shipping.rs`, `leasing.rs` | the log's way there, and the lease that it renews |
+//! | `ability.rs`, `archive_health.rs` | whether it can use the archive, and what it says of that |
 //! | `serving.rs`, `waiting.rs` | its route and its readiness, and what it says while it waits |
 //! | `stopping.rs` | when it ends |
 
+mod ability;
+mod archive_health;
 mod archiving;
 mod asking;
 mod bootstrap;
@@ -29,10 +33,12 @@ mod generations;
 mod hearing;
 mod joining;
 mod leading;
+mod leasing;
 mod own_report;
 mod restoring;
 mod seats;
 mod serving;
+mod shipping;
 mod stopping;
 mod verdicts;
 mod waiting;
@@ -41,8 +47,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_archive::Encryption;
 use quorate_types::{ClusterId, Instant};
 
+use self::ability::HeardArchive;
 use self::asking::AskTimers;
 use self::folder_state::{FolderFault, FolderState};
 use self::forks::Lineages;
@@ -78,14 +86,29 @@ pub struct SupervisorSettings {
     pub is_without_volume: bool,
     /// The deadlines that follow from its grace period.
     pub deadlines: StopDeadlines,
-    /// The time between two backups; `None` without an archive.
-    pub archive_interval: Option<Duration>,
+    /// `None` without an archive.
+    pub archive: Option<ArchiveSettings>,
+    /// Whether the lack of an archive is meant, although its cluster has one.
+    pub ends_archive: bool,
     /// Whether it can be a remote client.
     pub has_remote_access: bool,
     /// The election timeout of its member.
     pub election_timeout: Duration,
     /// The file by which the operator asks to continue from this replica.
     pub order: Option<PathBuf>,
+}
+
+/// The settings of a replica's archive.
+#[derive(Clone, Copy, Debug)]
+pub struct ArchiveSettings {
+    /// A number other than 0, which is equal at replicas that name the same archive.
+    pub id: u32,
+    /// The time between two backups.
+    pub interval: Duration,
+    /// The lease that it asks for; 0 for none.
+    pub lease_seconds: u32,
+    /// Whether it encrypts.
+    pub encryption: Encryption,
 }
 
 /// Where the requests of a replica go.
@@ -136,6 +159,7 @@ pub struct Supervisor {
     moved: MovedMembers,
     lineages: Lineages,
     archive: ArchiveState,
+    heard_archive: HeardArchive,
     /// Whether the replica has taken part in the creation of an empty cluster.
     has_created: bool,
 
@@ -188,6 +212,8 @@ impl Supervisor {
             tip: note.tip,
             is_restarted: note.cluster != 0,
             is_without_volume: settings.is_without_volume,
+            archive_id: settings.archive.map_or(0, |archive| archive.id),
+            lease_seconds: settings.archive.map_or(0, |archive| archive.lease_seconds),
             services: settings.services.clone(),
             order: settings.order.as_deref().unwrap_or("".as_ref()).to_string_lossy().into_owned(),
             ..Report::default()
@@ -207,6 +233,7 @@ impl Supervisor {
             moved: MovedMembers::new(),
             lineages: Lineages::default(),
             archive: ArchiveState::new(now),
+            heard_archive: HeardArchive::default(),
             has_created: false,
             launched: now,
             awake_since: now,
@@ -225,6 +252,7 @@ impl Supervisor {
         let arrivals = step.host.take_arrivals();
         self.directory.take(arrivals, &self.own, &self.listing.addresses, now);
         self.take_archive_outcome(step);
+        self.take_shipment_result(step);
 
         // Open, fill or empty the folder, and look at the member.
         let folder_wait = self.tend_folder(step);
@@ -233,6 +261,7 @@ impl Supervisor {
         self.update_own_report(view, now);
         self.learn_generation(view, step);
         self.compare_lineages(view, now);
+        self.judge_ability(now);
         if let Some(view) = view {
             self.prevent_election_of_old_log(view, step);
             self.hasten_start(view, step);
@@ -250,8 +279,10 @@ impl Supervisor {
         }
         if let Some(view) = view {
             self.follow_detachment(view, now);
+            self.inform_member_of_archive(step);
         }
-        step.host.publish(Publication { own: self.own.clone(), verdicts });
+        let renewal = self.directory.renewal(self.own.cluster);
+        step.host.publish(Publication { own: self.own.clone(), verdicts, renewal });
         if self.is_led(now) {
             self.known = KnownCluster { members: self.newest_members(now), led: Some(now) };
         }
@@ -332,7 +363,7 @@ impl Supervisor {
     }
 
     fn has_archive(&self) -> bool {
-        self.settings.archive_interval.is_some()
+        self.settings.archive.is_some()
     }
 
     /// Returns the time within which a quorum elects a leader, even after a split vote.

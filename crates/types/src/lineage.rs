@@ -167,6 +167,22 @@ impl Lineage {
         })
     }
 
+    /// Returns the tip that it had at the entry `index`.
+    pub fn tip_at(&self, index: u64) -> Option<Era> {
+        let era = self.eras().rev().find(|era| era.first <= index)?;
+        Some(Era { last: era.last.min(index), ..era })
+    }
+
+    /// Returns what it was at `end`, which is one of its entries.
+    #[must_use]
+    pub fn up_to(&self, end: LogPosition) -> Self {
+        let index = end.index.get();
+        let mut earlier: Vec<Era> = self.eras().filter(|era| era.first <= index).collect();
+        earlier.pop();
+        let tip = self.tip_at(index);
+        Self { earlier: Arc::new(earlier), tip, complete_from: self.complete_from, end }
+    }
+
     /// Compares the history that ends with `tip`.
     pub fn relation_of(&self, tip: &Era) -> Relation {
         let end = self.end.index.get();
@@ -211,6 +227,13 @@ impl Lineage {
     /// Returns the eras from the oldest.
     pub fn eras(&self) -> impl DoubleEndedIterator<Item = Era> + '_ {
         self.earlier.iter().copied().chain(self.tip)
+    }
+}
+
+impl LineageRecord {
+    /// Returns the index of its last entry.
+    pub fn last(&self) -> u64 {
+        self.index
     }
 }
 

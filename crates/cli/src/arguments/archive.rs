@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate::archive::ReplayEnd;
 
 use super::NewMember;
+use super::running::point;
 
 #[derive(Args)]
 pub(crate) struct ArchiveArguments {
@@ -22,7 +24,7 @@ pub(crate) enum ArchiveAction {
         /// s3://BUCKET/PREFIX, gs://…, az://… or a folder.
         archive: String,
     },
-    /// Check every byte of all backups.
+    /// Check every byte of all backups, and of the log after the newest.
     Verify {
         /// s3://BUCKET/PREFIX, gs://…, az://… or a folder.
         archive: String,
@@ -30,19 +32,38 @@ pub(crate) enum ArchiveAction {
         #[arg(long, value_name = "NAME")]
         backup: Option<String>,
     },
-    /// Create the data folder of a new cluster from the newest backup. The archive is only read.
+    /// Create the data folder of a new cluster from the newest data. The archive is only read.
     Restore {
         /// s3://BUCKET/PREFIX, gs://…, az://… or a folder.
         archive: String,
         /// The folder to create.
         data: PathBuf,
-        /// Take the backup with this name.
-        #[arg(long, value_name = "NAME")]
+        /// Take the backup with this name, and none of the log after it.
+        #[arg(long, value_name = "NAME", conflicts_with = "until")]
         backup: Option<String>,
+        /// Stop at a revision, at a time such as 2027-01-04T09:30:00Z, or at an age such as 10m.
+        #[arg(long, value_name = "POINT", value_parser = replay_end)]
+        until: Option<ReplayEnd>,
         #[command(flatten)]
         member: NewMember,
         /// Raise the revision by this much, so that watchers of the old cluster start again.
         #[arg(long, value_name = "N", default_value_t = 0)]
         bump_revision: u64,
     },
+    /// Give up the cluster of a crashed service, so that new replicas start from the archive.
+    Continue {
+        /// s3://BUCKET/PREFIX, gs://…, az://… or a folder.
+        archive: String,
+        /// Do it. Otherwise only the last sign of life and the loss are printed.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+fn replay_end(text: &str) -> Result<ReplayEnd, &'static str> {
+    let point = point(text)?;
+    Ok(match point.as_i64() {
+        Some(revision) => ReplayEnd::Revision(revision),
+        None => ReplayEnd::Time(point["time"].as_u64().expect("a point is one of the two") / 1_000),
+    })
 }

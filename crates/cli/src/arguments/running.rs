@@ -94,7 +94,7 @@ pub(crate) struct Undo {
 }
 
 /// Reads a point of the history, as the calls of the gateway take it.
-fn point(text: &str) -> Result<Value, &'static str> {
+pub(super) fn point(text: &str) -> Result<Value, &'static str> {
     let text = text.trim();
     if let Ok(revision @ 0..) = text.parse::<i64>() {
         return Ok(revision.max(1).into());

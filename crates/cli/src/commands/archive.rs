@@ -1,7 +1,12 @@
 //! The command `archive`.
 
+mod continuing;
+
+use quorate::archive::{PlanReader, ReplayEnd, RestoreError};
 use quorate::backup::{self, Restore};
-use quorate_archive::{Archive, ArchiveError, BackupName, OpenArchive};
+use quorate_archive::{
+    Archive, ArchiveError, BackupName, Catalog, OpenArchive, RestorePlan, SegmentKind,
+};
 
 use super::backups::{describe, record, time_text};
 use crate::arguments::archive::{ArchiveAction, ArchiveArguments};
@@ -15,17 +20,57 @@ pub(super) fn run(arguments: &ArchiveArguments, out: &mut Output) -> Result<(), 
         ArchiveAction::Verify { archive, backup } => {
             verify(&open(archive, arguments)?, backup.as_deref(), out)
         }
-        ArchiveAction::Restore { archive, data, backup, member, bump_revision } => {
+        ArchiveAction::Restore { archive, data, backup, until, member, bump_revision } => {
             let archive = open(archive, arguments)?;
-            let name = select(&archive, backup.as_deref())?.pop().expect("one is selected");
+            let config = member.config(data);
             let options = Restore { bump_revision: *bump_revision };
             let spinner = progress::spinner("restoring");
-            let info = backup::restore(archive.read(&name)?, &member.config(data), &options)?;
+            let (name, info) = if backup.is_some() {
+                let name = select(&archive, backup.as_deref())?.pop().expect("one is selected");
+                (name, backup::restore(archive.read(&name)?, &config, &options)?)
+            } else {
+                let end = until.unwrap_or_default();
+                let plan = plan_until(&archive, end)?;
+                let reader = PlanReader { archive: &archive, plan, end, go_on: &|| Ok(()) };
+                (plan.backup, reader.restore(&config, &options)?)
+            };
             drop(spinner);
-            let text = format!("{} has been created from {}", data.display(), describe(&info));
+            let mut text = format!("{} has been created from {}", data.display(), describe(&info));
+            if matches!(until, Some(ReplayEnd::Revision(wanted)) if info.revision < *wanted) {
+                text += "\nThe archive has nothing nearer to that revision.";
+            }
             out.say(&text, &record(&info).with("name", name.to_string()))
         }
+        ArchiveAction::Continue { archive, yes } => {
+            continuing::run(&open(archive, arguments)?, *yes, out)
+        }
     }
+}
+
+/// Returns the way to the newest data that are not after `end`.
+fn plan_until(archive: &OpenArchive, end: ReplayEnd) -> Result<RestorePlan, Failure> {
+    select(archive, None)?;
+    let is_before = |backup: &BackupName| match end {
+        ReplayEnd::Never => true,
+        ReplayEnd::Revision(revision) => backup.revision <= revision,
+        ReplayEnd::Time(time) => backup.time <= time,
+    };
+    let Some(plan) = archive.catalog()?.plan(is_before) else {
+        let failure = Failure::new("the archive has no backup from before that point");
+        return Err(failure.advice("`quorate archive list` shows its backups."));
+    };
+    // The log after an older backup may have been deleted. The result says how far it has led.
+    Ok(if matches!(end, ReplayEnd::Never) { plan } else { RestorePlan::of_backup(plan.backup) })
+}
+
+/// Returns whether the archive has all writes of its last generation.
+fn is_complete(catalog: &Catalog) -> bool {
+    catalog.backups.last().is_some_and(|last| catalog.ends_with(last))
+        || catalog.last_head().is_some_and(|head| head.kind() == SegmentKind::Final)
+}
+
+fn is_sealed(catalog: &Catalog) -> bool {
+    catalog.last_head().is_some_and(|head| head.kind() == SegmentKind::Seal)
 }
 
 fn open(location: &str, arguments: &ArchiveArguments) -> Result<OpenArchive, Failure> {
@@ -52,25 +97,46 @@ fn list(archive: &OpenArchive, out: &mut Output) -> Result<(), Failure> {
         out.row(&row.with("name", backup.to_string()))?;
     }
     let generation = catalog.generation();
-    let has_final = catalog.backups.last().is_some_and(|last| catalog.ends_with(last));
-    let text = match has_final {
-        _ if catalog.is_blank() => "The archive is empty.".to_owned(),
-        true => format!("Generation {generation} has a final backup, from which replicas start."),
-        false => format!("Generation {generation} has no final backup: it runs, or has crashed."),
+    let has_final = is_complete(&catalog);
+    let mut text = if catalog.is_blank() {
+        "The archive is empty.".to_owned()
+    } else if has_final {
+        format!("Generation {generation} has a final backup or segment, from which replicas start.")
+    } else if is_sealed(&catalog) {
+        format!("Generation {generation} is given up, and replicas start with what was saved.")
+    } else {
+        format!("Generation {generation} has not ended: it runs, or has crashed.")
     };
-    let summary =
-        Record::default().with("last_generation", generation).with("has_final", has_final);
+    let plan = catalog.plan(|_| true);
+    let saved_at = plan.and_then(|plan| time_text(plan.time));
+    if let Some(damage) = &catalog.damage {
+        text += &format!("\nWARNING: {damage}, so a restore does not reach all writes.");
+    } else if let Some((plan, time)) = plan.zip(saved_at.as_ref()) {
+        text += &format!("\nA restore reaches revision {}, as of {time}.", plan.revision);
+    }
+    let summary = Record::default()
+        .with("last_generation", generation)
+        .with("has_final", has_final)
+        .with("is_sealed", is_sealed(&catalog))
+        .with("revision", plan.map(|plan| plan.revision))
+        .with("saved_at", saved_at);
     out.say(&text, &summary.with("service", catalog.claim.map(|claim| claim.service)))
 }
 
 fn verify(archive: &OpenArchive, only: Option<&str>, out: &mut Output) -> Result<(), Failure> {
+    let catalog = archive.catalog()?;
+    let newest = catalog.plan(|_| true);
     let check = |name: &BackupName| -> Result<_, Failure> {
         let _spinner = progress::spinner("verifying");
+        if let Some(plan) = newest.filter(|plan| plan.backup == *name) {
+            let end = ReplayEnd::Never;
+            return Ok(PlanReader { archive, plan, end, go_on: &|| Ok(()) }.verify()?);
+        }
         let info = backup::verify(archive.read(name)?)?;
-        let is_named = (info.cluster_id.get(), info.revision) == (name.cluster, name.revision);
+        let is_named = name.describes(info.cluster_id.get(), info.revision);
         is_named.then_some(info).ok_or_else(|| Failure::new("it has the content of another backup"))
     };
-    let mut result = Ok(());
+    let mut result = catalog.damage.as_ref().map_or(Ok(()), |damage| Err(Failure::new(damage)));
     for name in select(archive, only)? {
         let row = Record::default().with("name", name.to_string());
         match check(&name) {
@@ -98,6 +164,18 @@ fn select(archive: &OpenArchive, only: Option<&str>) -> Result<Vec<BackupName>, 
         return Err(failure.advice("`quorate archive list` shows its backups."));
     }
     Ok(backups)
+}
+
+impl From<RestoreError> for Failure {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Archive(error) => error.into(),
+            RestoreError::Backup(error) => error.into(),
+            broken @ RestoreError::BrokenLog { .. } => {
+                Self::new(broken).advice("`restore --until 0s` takes what is intact.")
+            }
+        }
+    }
 }
 
 impl From<ArchiveError> for Failure {

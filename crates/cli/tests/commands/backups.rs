@@ -2,9 +2,11 @@
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
+use std::time::Duration;
 
+use quorate::hub::Hub;
 use quorate::settings::Engine;
-use quorate::{Config, Node};
+use quorate::{Archive, Config, Node, Replica, Replicas};
 use serde_json::{Value, json};
 
 use crate::program::{ENGINES, Site, assert_contains, succeeded};
@@ -179,4 +181,37 @@ fn an_archive_is_listed_verified_and_restored() {
     site.text("archive restore archive new");
     let node = Node::open(Config::new(site.path("new"))).unwrap();
     assert_eq!(node.put("k", "v").wait().unwrap().header.revision, 8);
+}
+
+#[test]
+fn the_log_of_an_archive_is_restored_up_to_a_revision_and_given_up_from_outside() {
+    let site = Site::with_member(Engine::Checkpoint);
+    fs::create_dir(site.path("archive")).unwrap();
+    let start = |name: &str| {
+        let replicas = Replicas::list([name]).voters(1).without_volumes();
+        let config = Config::new(site.path(name)).named(name).in_process(&Hub::new());
+        let config = config.engine(Engine::Checkpoint).request_timeout(Duration::from_secs(90));
+        Replica::start(config, replicas.archive(Archive::folder(site.path("archive")))).unwrap()
+    };
+    let crashed = start("first");
+    let revisions = ["a", "b", "c"].map(|value| {
+        let revision = crashed.client().put("k", value).wait().unwrap().header.revision;
+        crashed.on_archived(revision).unwrap().wait().unwrap();
+        revision
+    });
+    crashed.kill();
+    assert_eq!(site.json("archive restore archive all")["revision"], revisions[2]);
+    site.text(&format!("archive restore archive part --until {}", revisions[1]));
+    let node = Node::open(Config::new(site.path("part"))).unwrap();
+    assert_eq!(node.get("k").wait().unwrap().unwrap().value, "b");
+    site.refuses("archive restore archive none --until 2001-01-01T00:00:00Z", 1, &["no backup"]);
+
+    let kept = format!("Kept: revision {}", revisions[2]);
+    let preview = site.text("archive continue archive");
+    assert_contains(&preview, &["last sign of life", &kept, "may still run", "Use --yes"]);
+    assert_contains(&site.text("archive list archive"), &["has not ended"]);
+    assert_contains(&site.text("archive continue archive --yes"), &["Done"]);
+    let next = start("second");
+    let found = next.client().range(quorate::Range::key("k")).wait().unwrap();
+    assert!(found.kvs[0].value == "c" && found.header.revision > 1 << 32, "{found:?}");
 }

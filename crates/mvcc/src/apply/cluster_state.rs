@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_storage::{View, WriteBatch};
 use quorate_types::lineage::Era;
-use quorate_types::{CommittedEntry, LogPosition};
+use quorate_types::{CommittedEntry, LogIndex, LogPosition};
 
 use crate::auth::rows::AuthRows;
 use crate::expiry::ExpiryTable;
@@ -19,7 +19,7 @@ use crate::members::comparison::{COMPARISON_KEY, HashComparison};
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::members::receipts::ReceiptTable;
 use crate::read::shared::SharedState;
-use crate::tables::meta::{self, FORMAT_KEY};
+use crate::tables::meta::{self, FORMAT_KEY, Head};
 use crate::usage::accounts::PrefixAccounts;
 use crate::usage::reserve::{RESERVE_KEY, ReserveTable};
 use crate::{META, StoreError};
@@ -38,6 +38,10 @@ pub(crate) struct ClusterState {
     pub(crate) expiry: ExpiryTable,
     pub(crate) turns: TxnTurnQueue,
     pub(crate) indexes: IndexTable,
+    /// See [`Reader::last_write`](crate::Reader::last_write). It is not stored.
+    pub(crate) last_write: LogIndex,
+    /// The revision at which a replay of the log takes no more writes. It is not stored.
+    pub(crate) replay_end: Option<i64>,
     members: Arc<Members>,
     /// Whether the members may have changed since the last write.
     members_touched: bool,
@@ -51,6 +55,8 @@ impl ClusterState {
             comparison: HashComparison::load(view.get(META, COMPARISON_KEY)?)?,
             members: Arc::new(Members::load(view.get(META, MEMBERS_KEY)?)?),
             members_touched: false,
+            last_write: Head::read(|key| view.get(META, key))?.applied.index,
+            replay_end: None,
             auth: AuthRows::load(view)?,
             timeline: Timeline::load(view)?,
             holds: HoldSet::load(view)?,
@@ -93,6 +99,7 @@ impl ClusterState {
         *shared.limited_prefixes.write() = self.accounts.prefixes.clone();
         shared.has_limits.store(self.accounts.prefixes.count() > 0, Ordering::Release);
         shared.is_frozen.store(!self.members.generation.is_open(), Ordering::Release);
+        shared.lease_seconds.store(self.members.generation.lease_seconds.into(), Ordering::Release);
         shared.has_space_alarm.store(self.alarms.is_full(), Ordering::Relaxed);
         let members = self.members().clone();
         let alarms = self.alarms.list();
@@ -110,6 +117,7 @@ impl ClusterState {
 
     fn publish_for_maintenance(&self, shared: &SharedState) {
         shared.reserve_history_size.store(self.reserve.used.history_size(), Ordering::Relaxed);
+        shared.last_write.store(self.last_write.get(), Ordering::Release);
         *shared.expiry_clock.lock() = self.expiry.clock();
         shared.oldest_receipt.store(self.receipts.oldest_index().unwrap_or(0), Ordering::Relaxed);
     }

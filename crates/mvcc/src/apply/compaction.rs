@@ -55,7 +55,8 @@ fn compact(head: &mut Head, request: &CompactionRequest) -> Result<(), KvError> 
     if requested > current {
         return Err(KvError::FutureRevision { requested, current });
     }
-    head.compact_revision = requested;
+    // The compact revision must be readable, and the end of a gap has the same content.
+    head.compact_revision = head.gaps.end_of(requested).unwrap_or(requested);
     Ok(())
 }
 

@@ -92,6 +92,10 @@ impl Execution<'_, '_> {
         self.reset_changes();
         self.write_deferred(result.is_ok())?;
         self.cluster.indexes.end_command(result.is_ok());
+        let has_other_effect = result.is_ok() && command.is_some_and(writes_without_revision);
+        if self.head.revision != before.revision || has_other_effect {
+            self.cluster.last_write = self.head.applied.index;
+        }
         Ok(result)
     }
 
@@ -153,11 +157,9 @@ impl Execution<'_, '_> {
                 | Command::HashReport(_)
                 | Command::Withdraw(_)
         );
-        if self.cluster.members().generation.is_open() || passes_in_any_phase {
-            Ok(())
-        } else {
-            Err(KvError::Frozen)
-        }
+        let has_replayed = self.cluster.replay_end.is_some_and(|end| self.head.revision >= end);
+        let is_open = self.cluster.members().generation.is_open() && !has_replayed;
+        if is_open || passes_in_any_phase { Ok(()) } else { Err(KvError::Frozen) }
     }
 
     pub(super) fn authorize(
@@ -176,6 +178,21 @@ impl Execution<'_, '_> {
         };
         self.cluster.auth.state.authorize(caller, operation, &first)
     }
+}
+
+/// Returns whether a caller would miss the effect of a command although it makes no revision.
+fn writes_without_revision(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::LeaseGrant(_)
+            | Command::SessionGrant(_)
+            | Command::LeaseRevoke(_)
+            | Command::Auth(_)
+            | Command::V2(_)
+            | Command::SetLimits(_)
+            | Command::HoldHistory(_)
+            | Command::Delivery(_)
+    )
 }
 
 macro_rules! define_execution {

@@ -65,7 +65,7 @@ impl Execute for VersionRequest {
 
 impl Execute for GenerationRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
-        if execution.cluster.members().generation == self.from {
+        if execution.cluster.members().generation == self.from && self.to != self.from {
             execution.cluster.members_mut().generation = self.to;
         }
         Ok(execution.header())

@@ -192,7 +192,7 @@ pub(crate) fn strictest(
     let mut allowed = Vec::new();
     for (key, hold) in holds {
         if let Some(position) = needed(key, hold, source, head)? {
-            let floor = head.revision.saturating_sub_unsigned(hold.revisions_max);
+            let floor = head.gaps.count_back(head.revision, hold.revisions_max);
             // The revision before the position has the previous values of its changes.
             allowed.push((floor.max(position - 1).max(hold.released()), key.clone()));
         }

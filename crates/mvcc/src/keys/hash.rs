@@ -54,6 +54,7 @@ impl Hashing {
         if revision > head.revision {
             return Err(KvError::FutureRevision { requested, current: head.revision }.into());
         }
+        head.gaps.check(revision)?;
         let bump = bump::read(&*source.view)?.filter(|bump| bump.main <= revision);
         // For etcd, that record is a key that exists.
         let search = (bump.is_none() && revision >= 0).then(|| Walk::to_first_key(head, revision));

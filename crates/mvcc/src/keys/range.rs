@@ -263,6 +263,7 @@ fn revision_of(head: &Head, request: &RangeRequest) -> Result<i64, KvError> {
         let compact_revision = head.compact_revision;
         return Err(KvError::Compacted { requested: at, compact_revision });
     }
+    head.gaps.check(at)?;
     Ok(at)
 }
 

@@ -252,6 +252,6 @@ pub(crate) fn check_range(head: &Head, request: &RangeRequest) -> Result<(), KvE
         requested if requested < compact_revision => {
             Err(KvError::Compacted { requested, compact_revision })
         }
-        _ => Ok(()),
+        requested => head.gaps.check(requested),
     }
 }

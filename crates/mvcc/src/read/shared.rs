@@ -58,6 +58,12 @@ pub(crate) struct SharedState {
     pub(crate) has_limits: AtomicBool,
     /// Whether the generation is not open.
     pub(crate) is_frozen: AtomicBool,
+    /// The lease of the generation, in seconds; 0 for none.
+    pub(crate) lease_seconds: AtomicU64,
+    /// See [`Reader::last_write`](crate::Reader::last_write).
+    pub(crate) last_write: AtomicU64,
+    /// The first revision after all gaps; 0 without any.
+    gaps_end: AtomicI64,
     /// The bytes of all changes since the store was opened.
     pub(crate) changes_size: AtomicU64,
     pub(crate) changes_count: AtomicU64,
@@ -102,6 +108,9 @@ impl SharedState {
             limited_prefixes: RwLock::default(),
             has_limits: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
+            lease_seconds: AtomicU64::new(0),
+            last_write: AtomicU64::new(0),
+            gaps_end: AtomicI64::new(head.gaps.last_end()),
             changes_size: AtomicU64::new(0),
             changes_count: AtomicU64::new(0),
             headers: HeadersMemory::default(),
@@ -177,8 +186,13 @@ impl SharedState {
     /// Publishes `head` to readers. Must be called after the write that led to it.
     pub(crate) fn publish(&self, head: &Head) {
         self.compact_revision.store(head.compact_revision, Ordering::SeqCst);
+        self.gaps_end.store(head.gaps.last_end(), Ordering::Release);
         self.published.store(head.revision, Ordering::SeqCst);
         *self.applied.lock() = head.applied;
+    }
+
+    pub(crate) fn gaps_end(&self) -> i64 {
+        self.gaps_end.load(Ordering::Acquire)
     }
 
     /// Publishes the latest incarnation of this member from which a command was applied.

@@ -198,8 +198,12 @@ impl Reader {
         last: i64,
     ) -> Result<WatchBatch, RequestError> {
         let snapshot = Arc::new(self.consistent_view()?);
-        let Head { revision, compact_revision, .. } = snapshot.1;
+        let Head { revision, compact_revision, gaps, .. } = snapshot.1;
         let from = check_compacted(from, compact_revision)?;
+        // A watch that begins with the first revision of a gap has seen none of the lost ones.
+        if from.event > 0 || gaps.end_of(from.revision.saturating_sub(1)).is_some() {
+            gaps.check(from.revision)?;
+        }
         // The view is older only while a snapshot of an older state is being installed. The
         // announcer is notified of it next; until then there is nothing to read.
         let end = WatchPosition::at(last.min(revision).saturating_add(1));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::generation::Generation;
+use quorate_kv_api::generation::{Generation, SHIPPING_VERSION};
 use quorate_kv_api::{Member, prefix_end};
 use quorate_storage::{Direction, Engine, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term};
@@ -78,9 +78,14 @@ impl NewCluster {
         generation: Generation,
     ) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let head = Head::read(|key| Ok(before.get(key).cloned()))?;
-        let head = head.bumped(self.revision_bump)?;
-        let head = Head { applied: Self::start(head.applied), ..head };
         let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
+        let continues_archive = !generation.is_open() && members.version() >= SHIPPING_VERSION;
+        let head = if continues_archive {
+            head.after_gap(self.revision_bump)?
+        } else {
+            head.bumped(self.revision_bump)?
+        };
+        let head = Head { applied: Self::start(head.applied), ..head };
         let mut members = members.succeeded_by(&self.members, head.applied.index.get());
         if !generation.is_open() {
             members.freeze(generation);
@@ -109,14 +114,13 @@ impl NewCluster {
 /// Converts the rows of a snapshot into those of a new cluster.
 pub(crate) struct ClusterRewrite {
     cluster: NewCluster,
-    pub(crate) generation: Generation,
     /// The rows of the table `meta`, which comes last. It is small without the timeline.
     meta: BTreeMap<Bytes, Bytes>,
 }
 
 impl ClusterRewrite {
     pub(crate) fn new(cluster: NewCluster) -> Self {
-        Self { cluster, generation: Generation::default(), meta: BTreeMap::new() }
+        Self { cluster, meta: BTreeMap::new() }
     }
 
     pub(crate) fn put(
@@ -131,16 +135,7 @@ impl ClusterRewrite {
             META if !key.starts_with(STRETCH_PREFIX) => {
                 self.meta.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             }
-            LEASES => {
-                let (_, lease) = decode_lease(key, value)?;
-                let whole = Lease { remaining_ttl: None, ..lease };
-                restore.put(table, key, &whole.encode())?;
-            }
-            NODE_TTLS => {
-                let (_, mut timer) = NodeTimer::decode_row(key, value)?;
-                timer.lease.remaining_ttl = None;
-                restore.put(table, key, &timer.encode())?;
-            }
+            LEASES | NODE_TTLS => restore.put(table, key, &with_full_time(table, key, value)?)?,
             // Watchers of these events would see indexes decrease.
             NODE_EVENTS if self.cluster.revision_bump > 0 => {}
             _ => restore.put(table, key, value)?,
@@ -149,9 +144,37 @@ impl ClusterRewrite {
     }
 
     pub(crate) fn finish(self, restore: &mut dyn Restore) -> Result<(), StoreError> {
-        for (key, value) in self.cluster.meta_rows(&self.meta, self.generation)? {
+        for (key, value) in self.cluster.meta_rows(&self.meta, Generation::default())? {
             restore.put(META, &key, &value)?;
         }
         Ok(())
     }
+}
+
+/// Gives all leases and timers of nodes their full time again.
+pub(crate) fn restart_timers(engine: &dyn Engine) -> Result<(), StoreError> {
+    let view = engine.view()?;
+    let mut batch = WriteBatch::new();
+    for table in [LEASES, NODE_TTLS] {
+        for row in view.scan(table, &KeyRange::all(), Direction::Forward) {
+            let (key, value) = row?;
+            let restarted = with_full_time(table, &key, &value)?;
+            if restarted != value {
+                batch.put(table, key, restarted);
+            }
+        }
+    }
+    drop(view);
+    Ok(engine.write(&batch)?)
+}
+
+/// Returns the row of a lease, or of the timer of a node, without its checkpoint.
+fn with_full_time(table: Table, key: &[u8], value: &[u8]) -> Result<Bytes, StoreError> {
+    if table == LEASES {
+        let (_, lease) = decode_lease(key, value)?;
+        return Ok(Bytes::copy_from_slice(&Lease { remaining_ttl: None, ..lease }.encode()));
+    }
+    let (_, mut timer) = NodeTimer::decode_row(key, value)?;
+    timer.lease.remaining_ttl = None;
+    Ok(Bytes::copy_from_slice(&timer.encode()))
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::generation::Generation;
 use quorate_storage::{Engine, Restore, StorageError, Table};
 use quorate_types::{LogPosition, SnapshotPart};
 
@@ -53,12 +52,6 @@ impl StagedSnapshot {
         cluster: NewCluster,
     ) -> Result<Self, StoreError> {
         Ok(Self::over(engine.restore()?, Some(ClusterRewrite::new(cluster))))
-    }
-
-    /// Sets the generation in which the new cluster begins. Not for applications.
-    #[doc(hidden)]
-    pub fn set_generation(&mut self, generation: Generation) {
-        self.succession.iter_mut().for_each(|it| it.generation = generation);
     }
 
     /// Creates a staged snapshot that checks all blocks and stores nothing.

@@ -8,6 +8,7 @@ use quorate_types::lineage::ERAS_VERSION;
 use quorate_types::{LogIndex, LogPosition, Term};
 
 use crate::tables::codec::{Decoder, Malformed};
+use crate::tables::gaps::RevisionGaps;
 use crate::{META, StoreError};
 
 /// The newest table format that this version supports.
@@ -23,7 +24,7 @@ use crate::{META, StoreError};
 /// | 8 | the timeline, holds and limits by prefix, once all members support them |
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
 /// | 10 | receipts and the results of idempotency keys in protobuf; eras |
-/// | 11 | the use of the reserves; the rules of cluster version 8 |
+/// | 11 | the use of the reserves; gaps between revisions; the rules of cluster version 8 |
 ///
 /// Each cluster version needs a format of its own. An earlier release then refuses a snapshot or a
 /// backup at its head, and does not take the unknown version in its rows for damage.
@@ -76,6 +77,8 @@ pub(crate) const COLLECTED_KEY: &[u8] = b"swept";
 pub(crate) const REVISION_MAX: i64 = 1 << 62;
 
 const HEAD_VERSION: u8 = 1;
+/// The version of a head that has gaps.
+const GAPS_VERSION: u8 = 2;
 const COLLECTED_VERSION: u8 = 1;
 
 /// The position of the store.
@@ -87,6 +90,8 @@ pub(crate) struct Head {
     pub(crate) compact_revision: i64,
     /// The last applied log entry.
     pub(crate) applied: LogPosition,
+    /// The revisions that were skipped after losses.
+    pub(crate) gaps: RevisionGaps,
 }
 
 impl Head {
@@ -95,6 +100,7 @@ impl Head {
         revision: 1,
         compact_revision: -1,
         applied: LogPosition::new(Term::new(0), LogIndex::new(0)),
+        gaps: RevisionGaps::NONE,
     };
 
     /// Panics if no run of commands can lead from `before` to this head.
@@ -118,27 +124,45 @@ impl Head {
         let revision = revision.filter(|revision| *revision < REVISION_MAX);
         let revision =
             revision.ok_or(StoreError::RevisionTooLarge { revision: self.revision, by })?;
-        Ok(Self { revision, compact_revision: revision, ..self })
+        Ok(Self { revision, compact_revision: revision, gaps: RevisionGaps::NONE, ..self })
+    }
+
+    /// Returns a head as [`Self::bumped`] does, but keeps the history before the skipped revisions.
+    pub(crate) fn after_gap(mut self, by: u64) -> Result<Self, StoreError> {
+        let revision = self.bumped(by)?.revision;
+        if revision > self.revision {
+            if let Some(forgotten) = self.gaps.add(self.revision, revision) {
+                self.compact_revision = self.compact_revision.max(forgotten);
+            }
+            self.revision = revision;
+        }
+        Ok(self)
     }
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(33);
-        out.push(HEAD_VERSION);
+        out.push(if self.gaps == RevisionGaps::NONE { HEAD_VERSION } else { GAPS_VERSION });
         out.extend_from_slice(&self.revision.to_be_bytes());
         out.extend_from_slice(&self.compact_revision.to_be_bytes());
         out.extend_from_slice(&self.applied.term.get().to_be_bytes());
         out.extend_from_slice(&self.applied.index.get().to_be_bytes());
+        self.gaps.encode_into(&mut out);
         out.into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut decoder = Decoder::new(bytes);
-        decoder.version(HEAD_VERSION)?;
-        let head = Self {
+        let has_gaps = bytes.first() == Some(&GAPS_VERSION);
+        decoder.version(if has_gaps { GAPS_VERSION } else { HEAD_VERSION })?;
+        let mut head = Self {
             revision: decoder.i64()?,
             compact_revision: decoder.i64()?,
             applied: LogPosition::new(Term::new(decoder.u64()?), LogIndex::new(decoder.u64()?)),
+            gaps: RevisionGaps::NONE,
         };
+        if has_gaps {
+            head.gaps = RevisionGaps::decode(&mut decoder, head.revision)?;
+        }
         decoder.end()?;
         let compacted = -1..=head.revision;
         if !(1..REVISION_MAX).contains(&head.revision)
@@ -248,6 +272,7 @@ mod tests {
             revision: 0x0102,
             compact_revision: -1,
             applied: LogPosition::new(Term::new(3), LogIndex::new(0x0405)),
+            gaps: RevisionGaps::NONE,
         };
         let expected = b"\x01\0\0\0\0\0\0\x01\x02\xff\xff\xff\xff\xff\xff\xff\xff\
             \0\0\0\0\0\0\0\x03\0\0\0\0\0\0\x04\x05";
@@ -255,6 +280,15 @@ mod tests {
         assert_eq!(Head::decode(expected), Ok(head));
         assert!(Head::decode(&expected[..32]).is_err());
         assert!(Head::decode(&[1; 34]).is_err());
+    }
+
+    #[test]
+    fn golden_head_with_a_gap() {
+        let head = Head::FRESH.after_gap(0x0100).unwrap();
+        let expected = b"\x02\0\0\0\0\0\0\x01\x01\xff\xff\xff\xff\xff\xff\xff\xff\
+            \0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\x01\x01";
+        assert_eq!(head.encode(), &expected[..]);
+        assert_eq!(Head::decode(expected), Ok(head));
     }
 
     #[test]

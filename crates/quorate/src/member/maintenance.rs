@@ -244,8 +244,7 @@ impl Maintenance {
             let pause = if has_more { LEASE_BURST_PAUSE } else { LEASE_TICK_INTERVAL };
             self.next_lease_tick = now + pause;
         }
-        let head = (self.reader.revision(), self.reader.compact_revision());
-        let target = self.compactor.look(now, head.0, head.1).filter(|_| leadership.leads);
+        let target = self.compactor.look_at(now, &self.reader)?.filter(|_| leadership.leads);
         commands.extend(compaction_up_to(&self.reader, target)?.map(Command::from));
         if let Some(replacement) = self.replacement.as_mut().filter(|_| has_looked_at_leases) {
             let members = self.reader.members();
@@ -383,7 +382,10 @@ fn work_on_state(
     now: Instant,
 ) -> Result<Instant, StoreError> {
     let driver = &member.driver;
-    let work = maintenance.advance(now, driver.leadership(), driver.probe().survey.as_deref())?;
+    let mut leadership = driver.leadership();
+    // While renewals are refused no lease may expire. They begin again as after an election.
+    leadership.leads &= !member.lacks_lease(&maintenance.reader);
+    let work = maintenance.advance(now, leadership, driver.probe().survey.as_deref())?;
     *member.hashing.lock() = work.hashing;
     for command in work.commands {
         // The response is ignored: a lost command is proposed again.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_client::remote::switch::Route;
 use quorate_kv_api::Member as MemberRecord;
-use quorate_mvcc::{Members, Reader};
+use quorate_mvcc::{Members, Reader, Store};
 use quorate_raft_node::driver::{Driver, DriverConfig, Duty};
 use quorate_runtime::foreign_tasks::ForeignTasks;
 use quorate_transport::tcp::{TcpConfig, TcpTransport};
@@ -26,6 +26,7 @@ use crate::data::given_addresses::GivenAddresses;
 use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
+use crate::member::archived::ArchiveLink;
 use crate::member::client_server::{Acceptor, ClientServer};
 use crate::member::fullness::FullnessNotes;
 use crate::member::leadership::hand_over;
@@ -138,20 +139,19 @@ impl Node {
         let room = Arc::new(DiskSpace::on(disk));
         let memory = MemberMemory::new(&config, quota_default);
         let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
-        let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
-        let machine = machine.with_given_addresses(given.clone()).within(room.clone());
-        let machine = DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine));
-        let audit = machine.audit.clone();
-        let tokens = machine.tokens.clone();
+        let machine = machine_of(store, &identity, &given, &room);
+        let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
         let mut driver_config = driver_config(&config, &identity, data_id, boot_id, &room);
         driver_config.contacts = given.with_own(peers);
         let address = given.own(&config, &identity, &folder, &*transport, tcp.as_deref());
         let inquiries = InquiryState::new(&config, &transport);
+        let lent_log = config.replica.as_ref().map(|_| log.reader());
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
         let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
+        let store = OpenStore::new(reader.clone());
         let member = Arc::new(Member {
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(&own_address(&config, &identity, &reader.members())),
@@ -170,7 +170,8 @@ impl Node {
             tcp,
             acceptor,
             given,
-            store: OpenStore::new(reader),
+            archive: lent_log.map(|log| ArchiveLink::new(&store, log)),
+            store,
             repairs: RepairLog::of_opening(data.repairs),
             inquiries,
             audit,
@@ -498,6 +499,17 @@ fn driver_config(
         seed: boot_id,
         tuning: fit_batches(config.tuning_on(room.disk.as_deref())),
     }
+}
+
+fn machine_of(
+    store: Store,
+    identity: &Identity,
+    given: &Arc<GivenAddresses>,
+    room: &Arc<DiskSpace>,
+) -> StoreMachine {
+    let machine = StoreMachine::new(store).bootstrapping(identity.bootstrap_members());
+    let machine = machine.with_given_addresses(given.clone()).within(room.clone());
+    DEVICES.get().iter().fold(machine, |machine, it| it.of_version(machine))
 }
 
 /// Returns what the member announces to its cluster about itself and the bootstrap members.

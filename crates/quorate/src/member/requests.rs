@@ -153,7 +153,9 @@ impl MemberBackend {
                 Poll::Pending => pause.poll_result(context).map_ok(|()| None),
             });
             match result.await? {
-                Some(Ok(Ok(()))) => return Ok(!self.member.reader()?.is_frozen()),
+                Some(Ok(Ok(()))) => {
+                    return Ok(!self.member.may_be_outdated(&*self.member.reader()?));
+                }
                 Some(Ok(Err(ProposeError::TimedOut))) => return Ok(false),
                 Some(Ok(Err(cause))) => return Err(cause.into()),
                 Some(Err(Abandoned)) => return Err(self.member.stopped()),
@@ -296,8 +298,9 @@ impl MemberBackend {
         timeout: Duration,
         read: impl FnOnce(&Reader) -> Result<Response, RequestError> + Send + 'static,
     ) -> Pending<Response> {
-        let read = move |reader: &Reader| freshness.check(reader).and_then(|()| read(reader));
-        let serve = move |member: &Member| member.serve(read);
+        let serve = move |member: &Member| {
+            member.serve(|reader| freshness.check(member, reader).and_then(|()| read(reader)))
+        };
         match self.ask(freshness, timeout) {
             Some(completion) => self.pending(completion, move |member, ()| serve(member)),
             None if self.member.driver.stop_cause().is_some() => {
@@ -319,6 +322,11 @@ impl MemberBackend {
     /// Reads a range once it is confirmed, or once the state has reached a revision.
     fn range(&self, read: Read, timeout: Duration) -> Pending<Response> {
         let Read { range, at_least, by_clock, is_part } = read;
+        if let Some(revision) = at_least
+            && let Ok(Err(lost)) = self.member.reader().map(|it| it.check_not_lost(revision))
+        {
+            return Pending::ready(Err(self.member.read_error(lost)));
+        }
         let is_ahead =
             |revision| self.member.reader().is_ok_and(|reader| reader.revision() < revision);
         if let Some(revision) = at_least.filter(|revision| is_ahead(*revision)) {
@@ -360,8 +368,9 @@ impl MemberBackend {
         W: FnMut(usize) -> Result<ReadStep, RequestError> + Send + 'static,
     {
         let confirmation = self.ask(freshness, timeout);
+        let member = self.member.clone();
         let begin = Box::new(move |reader: &Reader| {
-            freshness.check(reader)?;
+            freshness.check(&member, reader)?;
             begin(reader).map(|work| Box::new(work) as Work)
         });
         Pending::waiting(Box::new(SteppedRead::new(
@@ -408,9 +417,9 @@ enum Freshness {
 }
 
 impl Freshness {
-    /// Refuses to call the state of a frozen cluster current.
-    fn check(self, reader: &Reader) -> Result<(), RequestError> {
-        let is_unsure = reader.is_frozen() && !matches!(self, Self::Local);
+    /// Refuses to call a state current that another cluster may have continued.
+    fn check(self, member: &Member, reader: &Reader) -> Result<(), RequestError> {
+        let is_unsure = !matches!(self, Self::Local) && member.may_be_outdated(reader);
         if is_unsure { Err(KvError::Frozen.into()) } else { Ok(()) }
     }
 

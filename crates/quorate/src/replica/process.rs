@@ -7,10 +7,13 @@ mod faults;
 #[cfg_attr(not(feature = "durable"), path = "process/without_folder.rs")]
 mod folder;
 mod host;
+mod job;
 mod lister;
 mod members;
+mod readiness_log;
 mod reporters;
 mod routes;
+mod shipment;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ use quorate_supervisor::internal::{
 };
 use quorate_supervisor::{Listing, Readiness, WaitCause};
 use quorate_transport::tcp::TcpTransport;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use self::addresses::AddressKeeper;
 use self::archive::ArchiveWorker;
@@ -37,6 +40,7 @@ use self::backups::BackupSchedule;
 use self::folder::ReplicaFolder;
 use self::host::ProcessHost;
 use self::lister::{Lister, Location};
+use self::readiness_log::ReadinessLog;
 use self::routes::Routes;
 use crate::client::Client;
 use crate::config::{Config, Data, Network};
@@ -46,6 +50,7 @@ use crate::member::audit_log::AuditLog;
 use crate::member::monitoring::problems::{Problem, ReplicaHealth};
 use crate::member::node::Node;
 use crate::member::operator::Operator;
+use crate::replica::archived::SavedRevision;
 use crate::replica::gateway_host::GatewayState;
 use crate::replica::settings::{Replicas, unusable};
 use crate::replica::simulated::{MACHINE, ReplicaControl, move_onto};
@@ -56,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) deadlines: StopDeadlines,
     pub(super) is_without_volume: bool,
+    pub(super) has_archive: bool,
     switch: Arc<Switch>,
     mailbox: Arc<Mutex<Mailbox>>,
     pub(super) audit: Arc<AuditLog>,
@@ -77,6 +83,7 @@ pub(crate) struct SharedState {
     pub(super) waiting_since: Option<quorate_types::Instant>,
     /// A member of the replica reports them among its own.
     pub(super) folder_problems: Vec<Problem>,
+    pub(super) saved: SavedRevision,
     /// The transport that takes the connections which the application has accepted.
     pub(crate) tcp: Option<Arc<TcpTransport>>,
     #[cfg(feature = "axum")]
@@ -143,6 +150,7 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
         gateway: GatewayState::new(&config),
         deadlines: StopDeadlines::new(replicas.grace_period),
         is_without_volume: replicas.is_without_volumes,
+        has_archive: replicas.archive.is_some(),
         state: Mutex::new(state),
         changed: Condvar::new(),
     });
@@ -174,6 +182,7 @@ impl SharedState {
             was_ready: false,
             waiting_since: Some(quorate_types::Instant::ZERO),
             folder_problems: Vec::new(),
+            saved: SavedRevision::default(),
             tcp: None,
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(
@@ -359,6 +368,7 @@ impl Runner {
                 clock.stop_work(clock.now());
             }
             let output = supervisor.step(clock.now(), &mut host);
+            shared.follow_archive(&mut supervisor);
             let awaits_work = clock.has_work() && supervisor.note().generation.is_open();
             if let Some(outcome) = output.outcome.filter(|end| end.is_err() || !awaits_work) {
                 // A closing member would wait for a quorum that has gone.
@@ -406,9 +416,9 @@ impl Runner {
     /// Writes the backups that are due, and returns how they and the archive are.
     fn look_at_backups(&mut self, supervisor: &Supervisor, node: &Node) -> ReplicaHealth {
         let now = self.shared.client.now();
-        let age = supervisor.backup_age_at_leader(now);
+        let age = supervisor.archive_age_at_leader(now);
         let mut health = ReplicaHealth { archive_age: age, problems: Vec::new() };
-        if let Some(cause) = supervisor.archive_fault_at_leader(now) {
+        if let Some(cause) = supervisor.archive_problem(now) {
             health.problems.push(Problem::ArchiveBehind { age, cause });
         }
         if let Some(backups) = &mut self.backups {
@@ -472,7 +482,8 @@ impl Runner {
             may_create: self.replicas.may_create,
             is_without_volume: self.replicas.is_without_volumes,
             deadlines: self.shared.deadlines,
-            archive_interval: self.replicas.archive.as_ref().map(|archive| archive.schedule().0),
+            archive: self.replicas.archive_settings(),
+            ends_archive: self.replicas.ends_archive,
             has_remote_access: self.replicas.credentials.is_some(),
             election_timeout: config.election_timeout,
             order: self.order.clone(),
@@ -520,40 +531,7 @@ fn end_member(host: &mut ProcessHost, is_killed: bool, shared: &Shared) -> Resul
     }
 }
 
-/// Logs the readiness when it changes, and repeats a wait.
-#[derive(Default)]
-struct ReadinessLog {
-    logged: Option<(Readiness, quorate_types::Instant)>,
-    waiting_since: Option<quorate_types::Instant>,
-}
-
-impl ReadinessLog {
-    fn note(&mut self, readiness: &Readiness, now: quorate_types::Instant) {
-        let is_waiting = matches!(readiness, Readiness::Waiting(_));
-        self.waiting_since = self.waiting_since.or(Some(now)).filter(|_| is_waiting);
-        let is_due = match (&self.logged, self.waiting_since) {
-            (_, Some(since)) if now < since + QUIET_TIME => false,
-            (Some((logged, at)), Some(_)) => {
-                now >= *at + if logged == readiness { REPETITION_INTERVAL } else { QUIET_TIME }
-            }
-            (logged, _) => logged.as_ref().is_none_or(|(logged, _)| logged != readiness),
-        };
-        if is_due {
-            self.logged = Some((readiness.clone(), now));
-            if is_waiting {
-                warn!("the replica is {readiness}")
-            } else {
-                info!("the replica is {readiness}")
-            }
-        }
-    }
-}
-
 const THREAD: &str = "quorate-replica";
 
 /// How long a shutdown waits for the writes that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Shorter waits are a part of every start, and are not logged.
-const QUIET_TIME: Duration = Duration::from_secs(3);
-const REPETITION_INTERVAL: Duration = Duration::from_secs(60);

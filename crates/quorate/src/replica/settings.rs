@@ -8,10 +8,10 @@ use std::time::Duration;
 use quorate_archive::{Archive, ArchiveError};
 use quorate_client::ClientCredentials;
 use quorate_kv_api::Limits;
-use quorate_kv_api::generation::GenerationRequest;
+use quorate_kv_api::generation::{GenerationRequest, SHIPPING_VERSION};
 use quorate_kv_api::protocol::CommandRow as _;
 use quorate_supervisor::Listing;
-use quorate_supervisor::internal::Wish;
+use quorate_supervisor::internal::{ArchiveSettings, Wish};
 use quorate_transport::tcp::Security;
 use quorate_types::ByteSize;
 
@@ -40,6 +40,7 @@ pub struct Replicas {
     pub(crate) credentials: Option<ClientCredentials>,
     pub(crate) backups: Option<Archive>,
     pub(crate) archive: Option<Archive>,
+    pub(crate) ends_archive: bool,
     pub(crate) is_without_volumes: bool,
     pub(crate) grace_period: Duration,
 }
@@ -179,7 +180,7 @@ impl Replicas {
     }
 
     /// Lets the leader's replica write a verified backup into `folder` at an `interval` of at least
-    /// a second, and keep the last `count` of its cluster. Default: no backups.
+    /// a second, and keep the last `count` of its data. Default: no backups.
     pub fn backups(mut self, folder: impl Into<PathBuf>, interval: Duration, count: usize) -> Self {
         self.backups = Some(Archive::new_folder(folder.into()).interval(interval).keep(count));
         self
@@ -204,9 +205,10 @@ impl Replicas {
         self
     }
 
-    /// Keeps the data in an archive while no replica runs. The last replicas write a final backup,
-    /// and the next ones restore it by themselves, even a single one. They never start empty beside
-    /// an archive that has data or cannot be read. Default: none.
+    /// Keeps the data in an archive, which gets the writes about once a second. After an orderly
+    /// stop, the next replicas restore it by themselves, even a single one. After the loss of all
+    /// replicas they need an order, or [`Archive::loss_max`]. They never start empty beside an
+    /// archive that has data or cannot be read. Default: none.
     ///
     /// ```
     /// use quorate::{Archive, Replicas};
@@ -216,7 +218,31 @@ impl Replicas {
     /// ```
     pub fn archive(mut self, archive: Archive) -> Self {
         self.archive = Some(archive);
+        self.ends_archive = false;
         self
+    }
+
+    /// Ends the use of an [archive](Self::archive), for one rolling update. Without this, new
+    /// replicas that name no archive do not get ready while the leader has one.
+    ///
+    /// ```
+    /// let replicas = quorate::Replicas::stateful_set("shop-peers:2380").without_archive();
+    /// ```
+    pub fn without_archive(mut self) -> Self {
+        self.archive = None;
+        self.ends_archive = true;
+        self
+    }
+
+    /// Returns what the supervisor needs of the archive.
+    pub(crate) fn archive_settings(&self) -> Option<ArchiveSettings> {
+        let archive = self.archive.as_ref()?;
+        Some(ArchiveSettings {
+            id: archive.id(),
+            interval: archive.schedule().0,
+            lease_seconds: archive.lease().map_or(0, |lease| lease.as_secs() as u32),
+            encryption: archive.encryption(),
+        })
     }
 
     fn of(source: Source) -> Self {
@@ -230,6 +256,7 @@ impl Replicas {
             credentials: None,
             backups: None,
             archive: None,
+            ends_archive: false,
             is_without_volumes: false,
             grace_period: Duration::from_secs(30),
         }
@@ -255,18 +282,7 @@ impl Replicas {
             within("backups (interval)", interval, second, day * 365)?;
             within("backups (count)", count, 1, 10_000)?;
         }
-        if let Some((interval, count)) = self.archive.as_ref().map(Archive::schedule) {
-            within("archive (interval)", interval, second, day * 365)?;
-            within("archive (keep)", count, 1, 10_000)?;
-            if config.cluster_version_max < GenerationRequest::SINCE {
-                let expected = format!("at least {} with an archive", GenerationRequest::SINCE);
-                return Err(wrong(
-                    "hold_cluster_version",
-                    config.cluster_version_max.to_string(),
-                    expected,
-                ));
-            }
-        }
+        self.archive.iter().try_for_each(|archive| validate_archive(archive, config))?;
         #[cfg(feature = "discovery-no-provider")]
         let has_discovery = config.discovery.is_some();
         #[cfg(not(feature = "discovery-no-provider"))]
@@ -352,6 +368,33 @@ impl Replicas {
             self.wish.standbys = Limits::MEMBERS_MAX;
         }
     }
+}
+
+fn validate_archive(archive: &Archive, config: &Config) -> Result<(), ConfigError> {
+    let second = Duration::from_secs(1);
+    let day = second * 86_400;
+    let (interval, count) = archive.schedule();
+    within("archive (interval)", interval, second, day * 365)?;
+    within("archive (keep)", count, 1, 10_000)?;
+    let mut needed = (GenerationRequest::SINCE, "an archive");
+    if let Some(lease) = archive.lease() {
+        // A shorter lease would end between a put and the report that shows it.
+        within("archive (loss_max)", lease, second * 5, day)?;
+        if lease.subsec_nanos() > 0 {
+            return Err(wrong("archive (loss_max)", format!("{lease:?}"), "whole seconds".into()));
+        }
+        needed = (SHIPPING_VERSION, "loss_max");
+    }
+    let (version, setting) = needed;
+    if config.cluster_version_max < version {
+        let found = config.cluster_version_max.to_string();
+        return Err(wrong(
+            "hold_cluster_version",
+            found,
+            format!("at least {version} with {setting}"),
+        ));
+    }
+    Ok(())
 }
 
 pub(crate) fn unusable(error: ArchiveError) -> ConfigError {

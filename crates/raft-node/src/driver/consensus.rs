@@ -180,6 +180,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
             // If the flush thread has ended, the member stops, and dropping the job notifies its
             // caller.
             CoreEvent::Flush(done) => drop(self.jobs.to_flush.send(FlushJob::Asked(done))),
+            CoreEvent::Archived(last) => core.note_archived(last),
             CoreEvent::Lineage(lineage) => core.learn_lineage(lineage),
             CoreEvent::Committed(tip) => core.note_committed(tip, now),
             CoreEvent::DamageFound => self.jobs.to_apply.send(ApplyJob::CheckDamage),

@@ -41,6 +41,8 @@ pub(super) enum CoreEvent<R> {
     TimeOfDay(Duration, Instant),
     /// A caller wants the state to be durable now.
     Flush(Completer<()>),
+    /// The last entry that the archive of the cluster has.
+    Archived(Option<quorate_types::LogIndex>),
     /// The eras of the state.
     Lineage(Lineage),
     /// The tip of a member that this one may not hear.

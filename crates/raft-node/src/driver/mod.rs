@@ -61,7 +61,7 @@ pub use quorate_runtime::timers::{Timer, Timers};
 pub use quorate_runtime::wakers::contain;
 pub use quorate_types::Task;
 use quorate_types::lineage::{Era, Lineage};
-use quorate_types::{ByteSize, Instant, MemberId, Term};
+use quorate_types::{ByteSize, Instant, LogIndex, MemberId, Term};
 
 pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::{Durations, Histogram};
@@ -248,6 +248,12 @@ impl<R: Send + 'static> Driver<R> {
     #[doc(hidden)]
     pub fn note_committed(&self, tip: Era) {
         self.mailbox.send(CoreEvent::Committed(tip));
+    }
+
+    /// Keeps the entries after the last one that an archive has, within the bounds of the log.
+    #[doc(hidden)]
+    pub fn note_archived(&self, last: Option<LogIndex>) {
+        self.mailbox.send(CoreEvent::Archived(last));
     }
 
     /// Returns how long the member has known no leader, counted from its start if it never knew

@@ -1,6 +1,6 @@
 //! Whose archive it is, and whether it has gone on without a cluster.
 
-use quorate_archive::{Catalog, Claim};
+use quorate_archive::{Catalog, Claim, SegmentHead, SegmentKind};
 use quorate_kv_api::generation::{Generation, Phase};
 
 /// A cluster, and the generation in its state.
@@ -68,15 +68,42 @@ impl Standing {
             .as_ref()
             .is_some_and(|claim| claim.generation == last && claim.cluster != self.cluster);
         let newest = catalog.backups.last().filter(|backup| backup.generation == last);
+        let head = catalog.last_head();
         let number = self.generation.number;
         match self.generation.phase() {
+            _ if self.is_sealed_in(catalog) || self.has_lost_seal_in(catalog) => true,
             Phase::Open if last == number.max(1) => {
-                is_claimed_by_other || newest.is_some_and(|backup| backup.is_final)
+                is_claimed_by_other
+                    || newest.is_some_and(|backup| backup.is_final)
+                    || head.is_some_and(|head| !head.is_open())
             }
-            // The next generation has backups only after it was opened.
-            Phase::Claiming if last == number + 1 => is_claimed_by_other || newest.is_some(),
+            // The next generation has backups and segments only after it was opened.
+            Phase::Claiming if last == number + 1 => {
+                is_claimed_by_other || newest.is_some() || head.is_some()
+            }
             _ => last > number,
         }
+    }
+
+    /// Returns whether a seal has ended the life of this cluster. A cluster that has itself given
+    /// the sealed generation up is its successor.
+    pub(crate) fn is_sealed_in(self, catalog: &Catalog) -> bool {
+        let Generation { number, given_up, .. } = self.generation;
+        catalog.last_head().is_some_and(|head| {
+            head.kind() == SegmentKind::Seal
+                && number <= head.generation
+                && given_up < head.generation
+        })
+    }
+
+    /// Returns whether the chain from which this cluster has restored has gone on, because its seal
+    /// was deleted. The former cluster may have reported those writes as archived.
+    fn has_lost_seal_in(self, catalog: &Catalog) -> bool {
+        let Generation { number, seal, .. } = self.generation;
+        let has_gone_on = |head: &SegmentHead| {
+            head.number > seal || (head.number == seal && head.kind() != SegmentKind::Seal)
+        };
+        seal > 0 && catalog.heads.get(&number).is_some_and(has_gone_on)
     }
 
     /// Returns the last archive claim, if this cluster has made it for the generation `number`.
@@ -95,14 +122,16 @@ impl Standing {
             given_up,
             service: service.to_owned(),
             revision,
+            lease_seconds: 0,
         }
     }
 }
 
 /// Returns the generation that an archive claim permits.
 pub(crate) fn opened_by(claim: &Claim) -> Generation {
-    let Claim { generation: number, origin, given_up, .. } = *claim;
-    Generation { number, phase: Phase::Open.into(), origin, given_up }
+    let Claim { generation: number, origin, given_up, lease_seconds, .. } = *claim;
+    let phase = Phase::Open.into();
+    Generation { number, phase, origin, given_up, lease_seconds, is_lease_ending: false, seal: 0 }
 }
 
 #[cfg(test)]
@@ -143,6 +172,13 @@ mod tests {
         for (phase, archive, expected) in [
             (Open, "own 3 backup", false),
             (Open, "own 3 final", true),
+            (Open, "own 3 log=a", false),
+            (Open, "own 3 log=a closed", true),
+            (Open, "own 3 log=a sealed", true),
+            (Frozen, "own 3 log=a closed", false),
+            (Frozen, "own 3 log=a sealed", true),
+            (Claiming, "own 4 log=a", true),
+            (Claiming, "own 4 sealed", true),
             (Open, "other 3", true),
             (Open, "other 4", true),
             (Frozen, "own 3 final", false),

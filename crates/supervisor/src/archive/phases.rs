@@ -5,25 +5,29 @@
 //!   open N ─────────────────────────▶ frozen N ──────────────▶ claiming N ──▶ open N + 1
 //!                                        │                             has the claim
 //!                                        ▼
-//!                              final backup, and all stop
+//!                              final segment, and all stop
 //! ```
 //!
-//! From each phase, an archive that has gone on without the cluster leads to *superseded*.
+//! From each phase, an archive that has gone on without the cluster leads to *superseded*, and one
+//! with the history of a copy to *forked*. Segments are shipped beside these steps.
 
-use quorate_archive::{Catalog, Claim};
+use quorate_archive::{Catalog, Claim, SegmentHead, SegmentKind};
 use quorate_kv_api::generation::{Generation, Phase};
 
 use self::PhaseStep::{EndWork, Enter, ReleaseAll, Run};
+use super::comparison::{ChainRelation, Coverage};
+use super::lease::LeaseFacts;
 use super::ownership::{Standing, opened_by};
 use crate::deadlines::{Milestone, StopProgress};
-use crate::host::ArchiveTask;
+use crate::host::{ArchiveTask, BackupKind};
 use crate::roles::stops::Remainder;
 
 /// What the leader does next.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum PhaseStep {
     Run(ArchiveTask),
-    /// Proposes the command that changes the generation to this one.
+    /// Proposes the command that changes the generation to this one. If that is the present one,
+    /// it only adds an entry to the log.
     Enter(Generation),
     /// Lets the stopping replicas give their jobs back while they still can.
     EndWork,
@@ -40,15 +44,26 @@ pub(crate) struct PhaseFacts<'a> {
     pub(crate) revision: i64,
     /// Whether all members know the command that changes the generation.
     pub(crate) can_freeze: bool,
+    /// Whether all members know segments. Otherwise a final backup ends a generation.
+    pub(crate) ships_log: bool,
     /// Whether a replica has committed entries that the leader lacks.
     pub(crate) knows_of_fork: bool,
 
     /// The archive of this cluster, as the leader has read it in its term.
     pub(crate) catalog: &'a Catalog,
+    pub(crate) relation: ChainRelation,
+    pub(crate) coverage: Coverage,
     /// Whether a start from the archive would lose nothing.
     pub(crate) is_archive_complete: bool,
-    /// Whether the newest backup is older than the interval.
+    /// Whether the newest backup is too old.
     pub(crate) is_backup_due: bool,
+    /// Whether a backup is about to become the base.
+    pub(crate) has_new_backup: bool,
+    /// Whether the next sign of life would have no entry.
+    pub(crate) is_idle: bool,
+    pub(crate) lease: LeaseFacts,
+    /// Whether the lease has passed that the chain of the leader's generation promises.
+    pub(crate) has_outwaited_chain: bool,
     /// Whether the last attempt to write an archive claim has only just failed.
     pub(crate) is_claim_backing_off: bool,
     /// Whether the leader has proposed to claim in its term. The command may still be applied.
@@ -75,15 +90,12 @@ impl PhaseFacts<'_> {
     /// Returns the leader's next step, if one is due.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M474, M476))]
     pub(crate) fn next_step(&self) -> Option<PhaseStep> {
-        let own = self.standing.generation;
-        let step = match own.phase() {
-            Phase::Superseded => None,
-            _ if self.standing.is_outlasted_by(self.catalog) => {
-                Some(Enter(own.in_phase(Phase::Superseded)))
-            }
+        let step = match self.standing.generation.phase() {
+            Phase::Superseded | Phase::Forked => None,
+            _ if self.has_other_writer() => self.step_beside_other_writer(),
             Phase::Open => self.step_while_open(),
             Phase::Frozen => self.step_while_frozen(),
-            Phase::Claiming => Some(self.step_while_claiming()),
+            Phase::Claiming => self.step_while_claiming(),
         }?;
         self.assert_sound(&step);
         Some(step)
@@ -93,12 +105,15 @@ impl PhaseFacts<'_> {
     fn assert_sound(&self, step: &PhaseStep) {
         let own = self.standing.generation;
         let is_sound = match step {
+            Enter(next) if *next == own => true,
             Enter(next) if next.is_open() => self.own_archive_claim(next.number).is_some(),
             Enter(next) => next.number == own.number && next.phase() as i32 > own.phase() as i32,
-            Run(ArchiveTask::Backup { generation, is_final }) => {
-                let may_take_writes = own.phase() == Phase::Open;
-                self.own_archive_claim(*generation).is_some() && *is_final != may_take_writes
+            Run(ArchiveTask::Backup { generation, kind }) => {
+                let may_be_final = !own.is_open() && !self.ships_log;
+                self.own_archive_claim(*generation).is_some()
+                    && (*kind == BackupKind::Final) == may_be_final
             }
+            Run(ArchiveTask::Seal(seal)) => seal.generation == own.given_up,
             Run(ArchiveTask::Claim(claim)) if claim.generation > own.number.max(1) => {
                 own.phase() == Phase::Claiming
             }
@@ -106,6 +121,34 @@ impl PhaseFacts<'_> {
             Run(_) | EndWork => true,
         };
         assert!(is_sound, "{step:?} may lose writes: {self:?}");
+    }
+
+    /// Returns whether the archive has something that this leader's log does not lead to.
+    fn has_other_writer(&self) -> bool {
+        self.standing.is_outlasted_by(self.catalog) || self.relation != ChainRelation::Prefix
+    }
+
+    /// Ends the cluster's writes, and writes nothing to the archive.
+    ///
+    /// The replicas of a superseded cluster give way. So that needs a generation that has ended,
+    /// and no final segment that contradicts their writes.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M500))]
+    fn step_beside_other_writer(&self) -> Option<PhaseStep> {
+        let own = self.standing.generation;
+        let is_forked = self.relation == ChainRelation::Forked;
+        let is_closed = self.own_head().is_some_and(|head| !head.is_open());
+        let has_ended = self.standing.is_outlasted_by(self.catalog) || (is_forked && is_closed);
+        if has_ended && self.coverage != Coverage::Contradicted {
+            return Some(Enter(own.in_phase(Phase::Superseded)));
+        }
+        if !has_ended && !is_forked {
+            // This leader is deposed, or an idle original. One more entry shows which.
+            return Some(Enter(own));
+        }
+        if self.ships_log {
+            return Some(Enter(own.in_phase(Phase::Forked)));
+        }
+        own.is_open().then(|| Enter(own.in_phase(Phase::Frozen)))
     }
 
     fn step_while_open(&self) -> Option<PhaseStep> {
@@ -118,7 +161,7 @@ impl PhaseFacts<'_> {
         if own.number == 0 && self.can_freeze {
             return Some(Enter(opened_by(claim)));
         }
-        // For a stopping leader the final backup is more urgent.
+        // For a stopping leader the end of the generation is more urgent.
         if self.own_stop.is_none()
             && let Some(task) = self.renaming_task()
         {
@@ -136,35 +179,58 @@ impl PhaseFacts<'_> {
                 Enter(own.in_phase(Phase::Frozen))
             });
         }
-        self.is_backup_due
-            .then_some(Run(ArchiveTask::Backup { generation: number, is_final: false }))
+        if let Some(next) = self.lease.next_change(own).filter(|_| self.ships_log) {
+            return Some(Enter(next));
+        }
+        // A copy of the volumes lacks this entry, and so finds a fork instead of an equal tip.
+        if self.is_idle {
+            return Some(Enter(own));
+        }
+        let kind = self.backup_while_open()?;
+        Some(Run(ArchiveTask::Backup { generation: number, kind }))
+    }
+
+    fn backup_while_open(&self) -> Option<BackupKind> {
+        let periodic = self.is_backup_due.then_some(BackupKind::Periodic);
+        if !self.ships_log {
+            return periodic;
+        }
+        // A base must be newer than the start of its chain.
+        let head = self.own_head().filter(|_| !self.has_new_backup)?;
+        if head.is_whole() {
+            return periodic.filter(|_| self.own_stop.is_none());
+        }
+        let is_awaited = self.standing.generation.lease_seconds > 0 || self.own_stop.is_some();
+        Some(if is_awaited { BackupKind::Awaited } else { BackupKind::Periodic })
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M476))]
     fn step_while_frozen(&self) -> Option<PhaseStep> {
         let own = self.standing.generation;
         let claiming = Enter(own.in_phase(Phase::Claiming));
-        // The replicas must not stop while a claim can follow: its generation would have no backup.
+        // The replicas must not stop while a claim can follow: its generation would have no end.
         if self.has_proposed_claiming || self.can_go_on() {
             return Some(claiming);
         }
         if self.is_archive_complete && self.catalog.generation() == own.number {
-            return self.step_after_final_backup();
+            return self.step_after_end();
         }
         // The votes move to the replica that has the data, at the latest when a voter is late. Then
         // the cluster can go on.
         if self.remainder.has_holder {
             return None;
         }
-        if self.own_archive_claim(own.number).is_some() {
-            return Some(Run(ArchiveTask::Backup { generation: own.number, is_final: true }));
+        // These data continue an unfinished generation of another cluster, or their own chain has
+        // lost its base since its end. They need a new generation.
+        let is_closed = self.own_head().is_some_and(|head| !head.is_open());
+        if self.own_archive_claim(own.number).is_none() || is_closed {
+            return Some(claiming);
         }
-        // These data continue an unfinished generation of another cluster. Only the cluster of a
-        // claim writes backups, so this one first needs a generation of its own.
-        Some(claiming)
+        backup_while_frozen(own.number, self.own_head(), self.ships_log, self.has_new_backup)
+            .map(Run)
     }
 
-    fn step_after_final_backup(&self) -> Option<PhaseStep> {
+    fn step_after_end(&self) -> Option<PhaseStep> {
         // Without the new name, the next replicas would take the archive for another service's.
         let is_late = self.own_stop.is_some_and(|stop| stop.has_reached(Milestone::Late));
         if !is_late
@@ -181,11 +247,21 @@ impl PhaseFacts<'_> {
     /// A put may arrive after its caller has given up. So there is no way back from this phase: the
     /// cluster opens the generation, and freezes it again if it has to stop.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M474))]
-    fn step_while_claiming(&self) -> PhaseStep {
-        let next = self.standing.generation.number + 1;
-        match self.own_archive_claim(next) {
-            Some(claim) => Enter(opened_by(claim)),
-            None => Run(self.claim_task(next)),
+    fn step_while_claiming(&self) -> Option<PhaseStep> {
+        let own = self.standing.generation;
+        let next = own.number + 1;
+        let Some(claim) = self.own_archive_claim(next) else {
+            let lease_seconds = self.lease.wanted.filter(|_| self.ships_log).unwrap_or(0);
+            return Some(Run(ArchiveTask::Claim(Claim { lease_seconds, ..self.new_claim(next) })));
+        };
+        // The cluster that was given up may still run. The seal stops it at its next put.
+        let given_up = self.catalog.heads.get(&own.number).filter(|_| own.given_up == own.number);
+        match given_up {
+            Some(head) if head.is_open() => {
+                Some(Run(ArchiveTask::Seal(head.sealed(self.has_outwaited_chain))))
+            }
+            Some(head) if head.kind() == SegmentKind::Seal && !self.has_outwaited_chain => None,
+            _ => Some(Enter(opened_by(claim))),
         }
     }
 
@@ -221,19 +297,46 @@ impl PhaseFacts<'_> {
         self.standing.own_archive_claim(self.catalog, number)
     }
 
-    fn claim_task(&self, number: u64) -> ArchiveTask {
-        ArchiveTask::Claim(self.standing.new_archive_claim(number, self.service, self.revision))
+    /// Returns the last head of the leader's generation, if its cluster has made that chain.
+    fn own_head(&self) -> Option<&SegmentHead> {
+        let head = self.catalog.heads.get(&self.standing.generation.number)?;
+        (head.cluster == self.standing.cluster).then_some(head)
     }
+
+    fn claim_task(&self, number: u64) -> ArchiveTask {
+        ArchiveTask::Claim(self.new_claim(number))
+    }
+
+    fn new_claim(&self, number: u64) -> Claim {
+        self.standing.new_archive_claim(number, self.service, self.revision)
+    }
+}
+
+/// Returns the backup without which a frozen generation cannot end. Mostly there is none: a chain
+/// that is whole ends with one small segment.
+pub(crate) fn backup_while_frozen(
+    generation: u64,
+    head: Option<&SegmentHead>,
+    ships_log: bool,
+    has_new_backup: bool,
+) -> Option<ArchiveTask> {
+    if !ships_log {
+        return Some(ArchiveTask::Backup { generation, kind: BackupKind::Final });
+    }
+    let lacks_base = head.is_some_and(|head| !head.is_whole()) && !has_new_backup;
+    lacks_base.then_some(ArchiveTask::Backup { generation, kind: BackupKind::Awaited })
 }
 
 #[cfg(test)]
 mod tests {
-    use Phase::{Claiming, Frozen, Open, Superseded};
+    use Phase::{Claiming, Forked, Frozen, Open, Superseded};
 
     use super::super::cases::{OWN, catalog, generation};
+    use super::super::start::ArchiveEnd;
     use super::*;
 
-    /// Returns the step in generation `number`, in words. Without `words`, all replicas stay.
+    /// Returns the step in generation `number`, in words. Without `words`, all replicas stay, and
+    /// the cluster version is held unless the archive has a chain.
     fn step(number: u64, phase: Phase, archive: &str, words: &str) -> String {
         let catalog = catalog(archive);
         let has = |word: &str| words.split(", ").any(|given| given == word);
@@ -242,14 +345,27 @@ mod tests {
             .into_iter()
             .find(|(word, _)| has(word))
             .map_or(StopProgress(0), |(_, milestone)| StopProgress(milestone as u32));
+        let given_up = if has("after a loss") { number } else { 0 };
+        let generation = Generation { given_up, ..generation(number, phase) };
+        let relation =
+            if has("chain ahead") { ChainRelation::Ahead } else { ChainRelation::Prefix };
+        let wanted = has("wants lease").then_some(10);
         let facts = PhaseFacts {
-            standing: Standing { cluster: OWN, generation: generation(number, phase) },
+            standing: Standing { cluster: OWN, generation },
+            ships_log: archive.contains("log=") || has("ships"),
+            relation: if has("chain forked") { ChainRelation::Forked } else { relation },
+            coverage: if has("own writes") { Coverage::Contradicted } else { Coverage::Whole },
+            has_new_backup: has("new backup"),
+            is_idle: has("idle"),
+            lease: LeaseFacts { wanted, is_renewed: true, is_generation_shipped: true },
+            has_outwaited_chain: has("waited"),
             service: "shop",
             revision: 100,
             can_freeze: !has("old members"),
             knows_of_fork: has("fork"),
             catalog: &catalog,
-            is_archive_complete: catalog.is_blank() || archive.ends_with("final"),
+            is_archive_complete: !has("own writes")
+                && ArchiveEnd::of(&catalog, catalog.plan(|_| true)) == ArchiveEnd::Complete,
             is_backup_due: has("backup due"),
             is_claim_backing_off: has("put failed"),
             has_proposed_claiming: has("proposed"),
@@ -268,10 +384,17 @@ mod tests {
         };
         match facts.next_step() {
             None => "wait".to_owned(),
+            Some(Enter(next)) if next == generation => "an entry".to_owned(),
+            Some(Enter(next)) if next.lease_seconds > 0 => "lease".to_owned(),
             Some(Enter(next)) => format!("{:?} {}", next.phase(), next.number),
             Some(Run(ArchiveTask::Claim(claim))) => format!("claim {}", claim.generation),
-            Some(Run(ArchiveTask::Backup { is_final: true, .. })) => "final backup".to_owned(),
-            Some(Run(ArchiveTask::Backup { is_final: false, .. })) => "backup".to_owned(),
+            Some(Run(ArchiveTask::Seal(seal))) => format!("seal for {} s", seal.lease_seconds),
+            Some(Run(ArchiveTask::Backup { kind: BackupKind::Periodic, .. })) => {
+                "backup".to_owned()
+            }
+            Some(Run(ArchiveTask::Backup { kind, .. })) => {
+                format!("{kind:?} backup").to_lowercase()
+            }
             Some(step) => format!("{step:?}"),
         }
     }
@@ -288,6 +411,14 @@ mod tests {
             (3, "own 3", "backup due, fork", "wait"),
             (3, "renamed 3", "backup due", "claim 3"),
             (3, "other 4", "", "Superseded 3"),
+            (3, "own 3", "ships, backup due", "wait"),
+            (3, "own 3 log=a broken", "", "backup"),
+            (3, "own 3 log=a broken", "new backup", "wait"),
+            (3, "own 3 log=a", "", "wait"),
+            (3, "own 3 log=a", "backup due", "backup"),
+            (3, "own 3 log=a", "idle", "an entry"),
+            (3, "own 3 log=a", "wants lease", "lease"),
+            (3, "own 3", "wants lease", "wait"),
         ] {
             assert_eq!(step(number, Open, archive, words), expected, "{archive}; {words}");
         }
@@ -328,6 +459,11 @@ mod tests {
             ("other 3 final", "released", "wait"),
             ("other 3 final", "all stop", "ReleaseAll"),
             ("other 3 backup", "all stop", "Claiming 3"),
+            // The final segment is shipped beside these steps.
+            ("own 3 log=a", "all stop", "wait"),
+            ("own 3 log=a broken", "all stop", "awaited backup"),
+            ("own 3 log=a closed", "all stop", "ReleaseAll"),
+            ("own 3 final", "all stop, own writes", "final backup"),
         ] {
             assert_eq!(step(3, Frozen, archive, words), expected, "{archive}; {words}");
         }
@@ -347,7 +483,43 @@ mod tests {
     }
 
     #[test]
-    fn a_superseded_cluster_does_nothing() {
-        assert_eq!(step(3, Superseded, "own 3", "backup due"), "wait");
+    fn a_successor_seals_the_chain_that_it_gives_up_and_waits_for_its_lease() {
+        for (archive, words, expected) in [
+            ("other 3 log=a leased", "after a loss", "claim 4"),
+            ("other 3 log=a leased own 4", "after a loss", "seal for 10 s"),
+            ("other 3 log=a leased own 4", "after a loss, waited", "seal for 0 s"),
+            ("other 3 log=a leased sealed own 4", "after a loss", "wait"),
+            ("other 3 log=a leased sealed own 4", "after a loss, waited", "Open 4"),
+            ("other 3 log=a leased closed own 4", "after a loss", "Open 4"),
+            ("own 3 log=a leased own 4", "", "Open 4"),
+        ] {
+            assert_eq!(step(3, Claiming, archive, words), expected, "{archive}; {words}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_gives_way_to_a_copy_only_if_that_has_ended_with_all_its_writes() {
+        for (phase, archive, words, expected) in [
+            (Open, "own 3 log=a", "chain ahead, backup due", "an entry"),
+            (Open, "own 3 log=a", "chain forked, backup due", "Forked 3"),
+            (Open, "own 3 log=a closed", "chain forked", "Superseded 3"),
+            (Open, "own 3 log=a closed", "chain forked, own writes", "Forked 3"),
+            (Open, "own 3 log=a closed other 4", "chain forked, own writes", "Forked 3"),
+            (Frozen, "own 3 log=a closed", "chain forked", "Superseded 3"),
+            (Open, "own 3 log=a sealed", "", "Superseded 3"),
+            // With a held cluster version, the original goes on in the next generation.
+            (Open, "own 3 final", "own writes", "Frozen 3"),
+            (Frozen, "own 3 final", "own writes", "Claiming 3"),
+            (Frozen, "own 3 final other 4", "own writes", "wait"),
+        ] {
+            assert_eq!(step(3, phase, archive, words), expected, "{archive}; {words}");
+        }
+    }
+
+    #[test]
+    fn a_superseded_or_forked_cluster_does_nothing() {
+        for phase in [Superseded, Forked] {
+            assert_eq!(step(3, phase, "own 3", "backup due"), "wait");
+        }
     }
 }

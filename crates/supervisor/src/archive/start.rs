@@ -1,7 +1,7 @@
 //! How a new cluster continues an archive.
 
-use quorate_archive::Catalog;
-use quorate_kv_api::generation::{Generation, Phase};
+use quorate_archive::{Catalog, RestorePlan, SegmentKind};
+use quorate_kv_api::generation::{Generation, LOST_REVISIONS_MAX, Phase};
 
 use super::ownership::opened_by;
 
@@ -14,17 +14,54 @@ pub struct Continuation {
     lost_after: Option<i64>,
 }
 
+/// Whether empty replicas may start from an archive by themselves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ArchiveEnd {
+    /// It is empty, or has all writes of its last generation.
+    Complete,
+    /// The writes that it lacks are given up.
+    Sealed,
+    /// Its cluster may still run, or a restore would not reach all that it has saved.
+    Open,
+}
+
+impl ArchiveEnd {
+    /// Judges an archive, in which `plan` is the best way past all known damage.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M473))]
+    pub(crate) fn of(catalog: &Catalog, plan: Option<RestorePlan>) -> Self {
+        let is_of_last = plan.is_some_and(|plan| plan.backup.generation == catalog.generation());
+        match catalog.last_head().map(|head| head.kind()) {
+            _ if catalog.is_blank() => Self::Complete,
+            _ if plan.is_some_and(|plan| catalog.ends_with(&plan.backup)) => Self::Complete,
+            Some(SegmentKind::Final) if is_of_last => Self::Complete,
+            Some(SegmentKind::Seal) if reaches_all_saved(catalog, plan) => Self::Sealed,
+            _ => Self::Open,
+        }
+    }
+}
+
+/// Returns whether a restore by `plan` gets all that the archive has ever been said to have. Only
+/// the operator may fall back to less.
+pub(crate) fn reaches_all_saved(catalog: &Catalog, plan: Option<RestorePlan>) -> bool {
+    let Some(plan) = plan else {
+        // The first cluster has ended before its first backup, and before any write.
+        return catalog.backups.is_empty() && catalog.revision() <= 1;
+    };
+    let saved = catalog.heads.values().map(|head| head.saved_revision);
+    saved.chain(catalog.plan(|_| true).map(|best| best.revision)).all(|it| it <= plan.revision)
+}
+
 impl Continuation {
     /// Continues an archive that has all writes of its last generation.
     ///
     /// The cluster begins frozen, so it takes no write before it has claimed the next generation.
     pub(crate) fn without_loss(catalog: &Catalog) -> Self {
         let last = catalog.claim.as_ref().map(opened_by).unwrap_or_default();
-        let generation = Generation { number: catalog.generation(), ..last };
+        let generation = Generation { number: catalog.generation(), ..last.without_lease() };
         Self { generation: generation.in_phase(Phase::Frozen), lost_after: None }
     }
 
-    /// Continues an archive whose last generation the operator has given up.
+    /// Continues an archive whose last generation is given up, by a seal or by the operator.
     ///
     /// Each later archive claim names that generation, and replicas never delete data of it.
     pub(crate) fn with_loss(catalog: &Catalog) -> Self {
@@ -33,6 +70,19 @@ impl Continuation {
             generation: Generation { given_up: generation.number, ..generation },
             lost_after: Some(catalog.revision()),
         }
+    }
+
+    /// Continues a sealed archive. The cluster remembers the seal, because that may be deleted.
+    pub(crate) fn after_seal(catalog: &Catalog) -> Self {
+        let mut how = Self::with_loss(catalog);
+        let seal = catalog.last_head().filter(|seal| seal.last() > 0);
+        how.generation.seal = seal.map_or(0, |seal| seal.number);
+        how
+    }
+
+    /// Returns whether the last generation has had no orderly end.
+    pub fn gives_up_writes(&self) -> bool {
+        self.lost_after.is_some()
     }
 
     /// Returns by how much the revision of the data is raised.
@@ -45,9 +95,6 @@ impl Continuation {
     }
 }
 
-/// Five days of 10,000 writes a second.
-const LOST_REVISIONS_MAX: u64 = 1 << 32;
-
 #[cfg(test)]
 mod tests {
     use super::super::cases::{catalog, generation};
@@ -59,6 +106,29 @@ mod tests {
             let how = Continuation::without_loss(&catalog(archive));
             assert_eq!(how.generation, generation(number, Phase::Frozen));
             assert_eq!(how.revision_gap(100), 0);
+        }
+    }
+
+    #[test]
+    fn replicas_start_only_from_an_archive_that_has_ended_and_is_intact() {
+        use ArchiveEnd::{Complete, Open, Sealed};
+        // The backups of one generation are damaged.
+        for (archive, damaged, expected) in [
+            ("", 0, Complete),
+            ("own 3 final", 0, Complete),
+            ("own 3 log=a closed", 0, Complete),
+            ("own 2 log=a closed own 3 log=a closed", 3, Open),
+            ("own 3 log=a", 0, Open),
+            ("own 3 log=a closed own 4", 0, Open),
+            ("own 3 log=a sealed", 0, Sealed),
+            ("own 3 backup sealed", 0, Sealed),
+            ("own 3 log=a closed own 4 sealed", 0, Sealed),
+            ("own 3 log=a sealed", 3, Open),
+            ("own 1 sealed", 0, Sealed),
+        ] {
+            let catalog = catalog(archive);
+            let plan = catalog.plan(|backup| backup.generation != damaged);
+            assert_eq!(ArchiveEnd::of(&catalog, plan), expected, "{archive}, {damaged}");
         }
     }
 

@@ -1,16 +1,20 @@
-//! What a replica has read of its archive, and the one task that it runs there.
+//! What a replica has read of its archive, and the one task that it runs there beside shipments.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_archive::{BackupName, Catalog};
+use quorate_archive::{BackupName, Catalog, RestorePlan, SegmentHead};
 use quorate_kv_api::generation::Generation;
 use quorate_types::{Backoff, Instant};
 use tracing::warn;
 
-use crate::host::{ArchiveFault, ArchiveOutcome, ArchiveTask, ReplicaHost};
+use super::lanes::{Failures, ProbeResults, ShippingLane};
+use super::lease::time_to_outwait;
+use super::start::ArchiveEnd;
+use crate::host::{ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Damage, ReplicaHost};
 
 /// What a replica knows of its archive.
+#[derive(Default)]
 pub(crate) struct ArchiveState {
     /// The last catalog that was read. [`Self::catalog`] says whether it still counts.
     pub(crate) last_catalog: Option<Catalog>,
@@ -20,25 +24,67 @@ pub(crate) struct ArchiveState {
     pub(crate) listed_at: Instant,
     /// Why the last listing has failed.
     pub(crate) list_fault: Option<String>,
-    /// Why the replica's keys do not open the newest backup.
+    /// Why the replica's keys do not open the newest data.
     pub(crate) key_fault: Option<String>,
+    /// The last head by generation, and when a listing first showed it.
+    quiet_since: BTreeMap<u64, (SegmentHead, Instant)>,
+    /// The head that the last shipment has found or made, and when that ended.
+    pub(crate) shipped: Option<(SegmentHead, Instant)>,
+    /// When the next backup is counted from.
+    backup_clock: Option<BackupClock>,
+
     /// The running task, and its start.
     pub(crate) task: Option<(ArchiveTask, Instant)>,
     /// When the last task ended.
     pub(crate) task_ended: Instant,
     failure: Option<TaskFailure>,
+    pub(crate) shipping: ShippingLane,
+    pub(crate) probes: ProbeResults,
+    /// Whether the replica has logged, as the leader, that the archive is behind.
+    pub(crate) is_fault_logged: bool,
+    /// The last backup of this replica.
+    pub(crate) own_backup: Option<OwnBackup>,
+    /// The last segment when the replica last began a backup; `None` without a chain.
+    pub(crate) segment_before_backup: Option<u64>,
+
     /// The backups that were found damaged, and when.
     damaged: BTreeMap<BackupName, Instant>,
-    /// The backup that this replica has last read to its end.
-    verified: Option<BackupName>,
+    /// The plan whose segments did not lead to its end, and when.
+    broken: Option<(RestorePlan, Instant)>,
+    /// The plan that this replica has last read to its end.
+    verified: Option<RestorePlan>,
     /// Since when the replica has offered to restore.
     pub(crate) offered_since: Option<Instant>,
     /// Whether it has done so in this step.
     pub(crate) is_offering: bool,
+
     /// The generation that it has last proposed, and when.
     pub(crate) proposed: Option<(Generation, Instant)>,
+    /// The number of the replica's generation, whose last head each listing reads.
+    pub(crate) own_generation: u64,
     /// The revision of its member when that last ran.
     pub(crate) revision: i64,
+    /// The last write of its member then.
+    pub(crate) last_write: u64,
+}
+
+/// A backup that the replica has written.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnBackup {
+    pub(crate) name: BackupName,
+    /// The last entry that it has.
+    pub(crate) index: u64,
+    pub(crate) took: Duration,
+}
+
+/// The age of the backup with which a restore begins. The time of day is asked only once for each
+/// backup, so that a jump of it delays no further one.
+#[derive(Clone, Copy)]
+struct BackupClock {
+    backup: BackupName,
+    seen: Instant,
+    /// Its age when it was seen; `None` if it is dated in the future.
+    age: Option<Duration>,
 }
 
 /// A task that has failed, and has not succeeded since.
@@ -49,24 +95,10 @@ struct TaskFailure {
     backoff: Duration,
 }
 
+/// What the archive has.
 impl ArchiveState {
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            last_catalog: None,
-            listed_from: now,
-            listed_at: now,
-            list_fault: None,
-            key_fault: None,
-            task: None,
-            task_ended: now,
-            failure: None,
-            damaged: BTreeMap::new(),
-            verified: None,
-            offered_since: None,
-            is_offering: false,
-            proposed: None,
-            revision: 0,
-        }
+        Self { listed_from: now, listed_at: now, task_ended: now, ..Self::default() }
     }
 
     /// Returns the catalog, unless a listing has failed since it was read.
@@ -74,24 +106,116 @@ impl ArchiveState {
         self.last_catalog.as_ref().filter(|_| self.list_fault.is_none())
     }
 
-    /// Returns the newest backup that is not known to be damaged.
-    pub(crate) fn newest_intact(&self) -> Option<BackupName> {
-        self.catalog()?.backups.iter().rfind(|backup| !self.damaged.contains_key(backup)).copied()
+    /// Returns the way to the newest data, past the backups that are known to be damaged.
+    pub(crate) fn plan(&self) -> Option<RestorePlan> {
+        self.catalog()?.plan(|backup| !self.damaged.contains_key(backup))
     }
 
-    /// Returns whether this replica has read that backup to its end, or there is none.
-    pub(crate) fn is_newest_verified(&self) -> bool {
-        self.verified == self.newest_intact()
+    /// Returns whether this replica has read that to its end, or there is nothing to read.
+    pub(crate) fn is_plan_verified(&self) -> bool {
+        self.verified == self.plan()
     }
 
-    /// Returns whether a start from the archive loses nothing: it is empty, or its last generation
-    /// has an intact final backup.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M473))]
+    /// Returns whether empty replicas may start from the archive by themselves.
+    pub(crate) fn end(&self) -> ArchiveEnd {
+        match self.catalog() {
+            Some(catalog) if !self.is_plan_broken() => ArchiveEnd::of(catalog, self.plan()),
+            _ => ArchiveEnd::Open,
+        }
+    }
+
+    /// Returns whether the segments of the plan have turned out not to lead to its end.
+    pub(crate) fn is_plan_broken(&self) -> bool {
+        self.broken.is_some_and(|(known, _)| Some(known) == self.plan())
+    }
+
+    /// Returns whether a start from the archive loses nothing.
     pub(crate) fn is_complete(&self) -> bool {
-        let Some(catalog) = self.catalog() else { return false };
-        catalog.is_blank() || self.newest_intact().is_some_and(|last| catalog.ends_with(&last))
+        self.end() == ArchiveEnd::Complete
     }
 
+    /// Returns whether the lease that a head promises has passed since a listing first showed it.
+    /// Its put began before that.
+    pub(crate) fn has_outwaited(&self, head: &SegmentHead, now: Instant) -> bool {
+        let wait = time_to_outwait(head.lease_seconds);
+        head.lease_seconds == 0 || self.quiet_since(head).is_some_and(|since| now >= since + wait)
+    }
+
+    /// Returns since when a head is known to be the last one of its chain.
+    pub(crate) fn quiet_since(&self, head: &SegmentHead) -> Option<Instant> {
+        let (known, since) = self.quiet_since.get(&head.generation)?;
+        is_same_end(known, head).then_some(*since)
+    }
+
+    /// Returns the age of the newest backup; `None` if there is none, or its age is unknown.
+    pub(crate) fn backup_age(&self, now: Instant) -> Option<Duration> {
+        let clock = self.backup_clock?;
+        Some(clock.age? + now.saturating_since(clock.seen))
+    }
+
+    /// Lets old findings of damage expire.
+    pub(crate) fn forget_old_damage(&mut self, now: Instant) {
+        self.damaged.retain(|_, found| now < *found + DAMAGE_MEMORY);
+        self.broken.take_if(|(_, found)| now >= *found + DAMAGE_MEMORY);
+    }
+
+    /// Takes the listing that has followed a task, which was `begun` then.
+    pub(crate) fn note_listing(&mut self, outcome: &ArchiveOutcome, begun: Instant, now: Instant) {
+        self.task_ended = now;
+        self.key_fault.clone_from(&outcome.key_fault);
+        let mut catalog = match &outcome.catalog {
+            Ok(catalog) => catalog.clone(),
+            Err(cause) => {
+                let cause = shortened(cause);
+                if self.list_fault.is_none() {
+                    warn!(cause, "cannot read the archive");
+                }
+                self.list_fault = Some(cause);
+                return;
+            }
+        };
+        if let Some((head, _)) = self.shipped.as_ref().filter(|(_, ended)| *ended >= begun) {
+            catalog.note_head(head);
+        }
+        let ends = catalog.heads.values().cloned().chain(catalog.chain_end());
+        let since = |end: SegmentHead| {
+            let since = self.quiet_since(&end).unwrap_or(now);
+            (end.generation, (end, since))
+        };
+        self.quiet_since = ends.map(since).collect();
+        let backup = catalog.plan(|_| true).map(|plan| plan.backup);
+        if backup != self.backup_clock.map(|clock| clock.backup) {
+            let clock = |backup: BackupName| BackupClock {
+                backup,
+                seen: now,
+                age: catalog.age_of(backup.time),
+            };
+            self.backup_clock = backup.map(clock);
+        }
+        self.list_fault = None;
+        self.last_catalog = Some(catalog);
+        self.listed_from = begun;
+        self.listed_at = now;
+    }
+
+    /// Takes a backup that the replica has just written, after its listing.
+    pub(crate) fn note_backup(&mut self, backup: OwnBackup, now: Instant) {
+        self.own_backup = Some(backup);
+        let known = self.backup_clock.map_or(backup.name, |clock| clock.backup);
+        self.backup_clock = Some(BackupClock { backup: known, seen: now, age: Some(backup.took) });
+    }
+
+    /// Takes the head that a shipment has found or made.
+    pub(crate) fn note_head(&mut self, head: SegmentHead, now: Instant) {
+        if let Some(catalog) = &mut self.last_catalog {
+            catalog.note_head(&head);
+        }
+        self.shipped = Some((head, now));
+    }
+}
+
+/// The task.
+impl ArchiveState {
     pub(crate) fn is_restoring(&self) -> bool {
         matches!(self.task, Some((ArchiveTask::Restore(..), _)))
     }
@@ -101,15 +225,25 @@ impl ArchiveState {
         self.list_fault.clone().or_else(|| Some(self.failure.as_ref()?.cause.clone()))
     }
 
-    /// Forgets a failed task, because the leader now does the work.
-    pub(crate) fn forget_failure(&mut self) {
+    /// Returns when a task other than a listing or a probe has last failed, unless one has
+    /// succeeded since.
+    pub(crate) fn failed_at(&self) -> Option<Instant> {
+        self.failure.as_ref().map(|failure| failure.at)
+    }
+
+    /// Forgets failed tasks and shipments, because the leader now does the work.
+    pub(crate) fn forget_failures(&mut self) {
         self.failure = None;
+        self.shipping.failure = None;
     }
 
     /// Returns whether this task has failed too recently for another attempt.
     pub(crate) fn backs_off(&self, task: &ArchiveTask, now: Instant) -> bool {
         match task {
             ArchiveTask::Claim(_) => self.is_claim_backing_off(now),
+            ArchiveTask::Probe => {
+                self.probes.failure.as_ref().is_some_and(|it| now < it.next_attempt)
+            }
             _ => self.recent_failure(now) == Some(task),
         }
     }
@@ -125,76 +259,61 @@ impl ArchiveState {
         (now < failure.at + failure.backoff).then_some(&failure.task)
     }
 
-    /// Begins a task unless it has to back off, or another one runs. A final backup and an archive
-    /// claim interrupt a listing or a periodic backup, because a stop or a start waits for them.
-    pub(crate) fn offer(&mut self, task: ArchiveTask, host: &mut dyn ReplicaHost, now: Instant) {
-        let is_free = match &self.task {
-            None => true,
-            Some((ArchiveTask::Backup { is_final: false, .. } | ArchiveTask::List, _)) => {
-                matches!(task, ArchiveTask::Backup { is_final: true, .. } | ArchiveTask::Claim(_))
-            }
-            Some(_) => false,
-        };
-        if is_free && !self.backs_off(&task, now) {
+    /// Begins a task unless it has to back off, or another one runs that it does not interrupt.
+    /// Returns whether it has begun.
+    pub(crate) fn offer(
+        &mut self,
+        task: ArchiveTask,
+        host: &mut dyn ReplicaHost,
+        now: Instant,
+    ) -> bool {
+        let is_free = self.task.as_ref().is_none_or(|(running, _)| interrupts(&task, running));
+        let begins = is_free && !self.backs_off(&task, now);
+        if begins {
             self.begin(task, host, now);
         }
+        begins
     }
 
     /// Begins a task, and abandons the one that runs.
     pub(crate) fn begin(&mut self, task: ArchiveTask, host: &mut dyn ReplicaHost, now: Instant) {
         self.task = Some((task.clone(), now));
-        host.begin_archive_task(task);
+        host.begin_archive_task(task, self.own_generation);
     }
 
-    /// Lets old findings of damage expire.
-    pub(crate) fn forget_old_damage(&mut self, now: Instant) {
-        self.damaged.retain(|_, found| now < *found + DAMAGE_MEMORY);
-    }
-
-    /// Takes the listing that has followed a task, which was `begun` then.
-    pub(crate) fn note_listing(&mut self, outcome: &ArchiveOutcome, begun: Instant, now: Instant) {
-        self.task_ended = now;
-        self.key_fault.clone_from(&outcome.key_fault);
-        match &outcome.catalog {
-            Ok(catalog) => {
-                self.list_fault = None;
-                self.last_catalog = Some(catalog.clone());
-                self.listed_from = begun;
-                self.listed_at = now;
-            }
-            Err(cause) => {
-                let cause = shortened(cause);
-                if self.list_fault.is_none() {
-                    warn!(cause, "cannot read the archive");
-                }
-                self.list_fault = Some(cause);
-            }
-        }
-    }
-
-    /// Takes the result of a task, after its listing.
+    /// Takes the result of a task that was `begun` then, after its listing.
     pub(crate) fn note_result(
         &mut self,
-        task: ArchiveTask,
+        (task, begun): (ArchiveTask, Instant),
         result: Result<(), ArchiveFault>,
         now: Instant,
     ) {
-        if let ArchiveTask::Verify(backup) | ArchiveTask::Restore(Some(backup), _) = task {
-            self.verified = result.is_ok().then_some(backup);
-            if result.as_ref().is_err_and(|fault| fault.is_damage) {
-                self.damaged.insert(backup, now);
+        if let ArchiveTask::Verify(plan) | ArchiveTask::Restore(Some(plan), _) = task {
+            self.verified = result.is_ok().then_some(plan);
+            match result.as_ref().err().and_then(|fault| fault.damage) {
+                Some(Damage::Backup) => _ = self.damaged.insert(plan.backup, now),
+                Some(Damage::Log) => self.broken = Some((plan, now)),
+                None => {}
             }
         }
-        if task != ArchiveTask::List {
-            match result {
-                Ok(()) => self.failure = None,
-                Err(fault) => self.note_failure(task, &fault.cause, now),
+        match (task, result) {
+            (ArchiveTask::List, _) => {}
+            (ArchiveTask::Probe, Ok(())) => {
+                self.probes = ProbeResults { passed: Some(begun), failure: None };
             }
+            (ArchiveTask::Probe, Err(fault)) => {
+                Failures::note(&mut self.probes.failure, shortened(&fault.cause), begun, now);
+            }
+            (_, Ok(())) => self.failure = None,
+            (task, Err(fault)) => self.note_failure(task, &fault.cause, now),
         }
-        // An archive claim may arrive although its put has failed, and is then not repeated.
-        let last = self.last_catalog.as_ref().and_then(|catalog| catalog.claim.as_ref());
+        // A claim or a seal may arrive although its put has failed, and is then not repeated.
+        let Some(catalog) = &self.last_catalog else { return };
         self.failure.take_if(|failure| match &failure.task {
-            ArchiveTask::Claim(claim) => Some(claim) == last,
+            ArchiveTask::Claim(claim) => Some(claim) == catalog.claim.as_ref(),
+            ArchiveTask::Seal(seal) => {
+                catalog.heads.get(&seal.generation).is_some_and(|head| head.number >= seal.number)
+            }
             _ => false,
         });
     }
@@ -202,7 +321,7 @@ impl ArchiveState {
     fn note_failure(&mut self, task: ArchiveTask, cause: &str, now: Instant) {
         warn!(cause, "a task on the archive has failed");
         let backoff_max = match task {
-            ArchiveTask::Backup { is_final: false, .. } => BACKUP_BACKOFF_MAX,
+            ArchiveTask::Backup { kind: BackupKind::Periodic, .. } => BACKUP_BACKOFF_MAX,
             ArchiveTask::Restore(..) | ArchiveTask::Verify(_) => READ_BACKOFF_MAX,
             _ => URGENT_BACKOFF_MAX,
         };
@@ -215,14 +334,34 @@ impl ArchiveState {
     }
 }
 
+/// Returns whether two heads of a chain are one. A segment may take the name of a deleted seal.
+pub(super) fn is_same_end(one: &SegmentHead, other: &SegmentHead) -> bool {
+    (one.number, one.kind) == (other.number, other.kind)
+}
+
+/// Returns whether a task is more urgent than the `running` one, because a stop or a start waits.
+fn interrupts(task: &ArchiveTask, running: &ArchiveTask) -> bool {
+    use ArchiveTask::{Backup, Claim, List, Probe};
+    match running {
+        List | Probe => {
+            matches!(task, Claim(_) | Backup { kind: BackupKind::Awaited | BackupKind::Final, .. })
+        }
+        // It is as good a base as a new one.
+        Backup { kind: BackupKind::Periodic, .. } => {
+            matches!(task, Claim(_) | Backup { kind: BackupKind::Final, .. })
+        }
+        _ => false,
+    }
+}
+
 /// An error of the store may have a whole page, and travels in reports.
-fn shortened(cause: &str) -> String {
+pub(crate) fn shortened(cause: &str) -> String {
     cause.chars().take(1_000).collect()
 }
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 
-/// A stop or a start waits for a final backup and for an archive claim.
+/// A stop or a start waits for a claim, for a seal, and for some backups.
 const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Each attempt reads a whole backup.
@@ -231,5 +370,5 @@ const READ_BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// Nothing waits for a periodic backup.
 const BACKUP_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// A damaged backup is read again after this time, because the operator may have replaced it.
+/// A damaged object is read again after this time, because the operator may have replaced it.
 const DAMAGE_MEMORY: Duration = Duration::from_secs(300);

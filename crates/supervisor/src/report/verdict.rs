@@ -59,12 +59,25 @@ pub(crate) struct Verdict {
     /// Whether the cluster is about to freeze, so that a stopping replica gives its jobs back.
     #[prost(bool, tag = "17")]
     pub(crate) ends_work: bool,
+    /// The mailbox adds it to each response.
+    #[prost(message, optional, tag = "18")]
+    pub(crate) renewal: Option<RenewalNotice>,
+}
+
+/// The last renewal of the lease that the leader knows.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct RenewalNotice {
+    #[prost(uint64, tag = "1")]
+    pub(crate) generation: u64,
+    /// The milliseconds from the start of its put to a moment after the arrival of the request.
+    #[prost(uint64, tag = "2")]
+    pub(crate) age_ms: u64,
 }
 
 /// What the leader knows of the archive.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ArchiveHealth {
-    /// The seconds since the newest backup.
+    /// The seconds since the archive was last brought up to date.
     #[prost(uint64, optional, tag = "1")]
     pub(crate) age_seconds: Option<u64>,
     /// What is wrong, for people.
@@ -73,6 +86,28 @@ pub(crate) struct ArchiveHealth {
     /// Whether the leader can read the archive and its backups, whatever else fails.
     #[prost(bool, tag = "3")]
     pub(crate) is_readable: bool,
+    /// Whether it can also write and delete objects. Release 0.1.3 does not say.
+    #[prost(bool, optional, tag = "4")]
+    pub(crate) is_writable: Option<bool>,
+    /// Whether the data must not be written in the clear.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_encrypted: bool,
+    /// A restore would reach this revision; 0 if that is unknown.
+    #[prost(int64, tag = "6")]
+    pub(crate) saved_revision: i64,
+    /// The last entry in the chain of the present generation.
+    #[prost(uint64, optional, tag = "7")]
+    pub(crate) shipped_index: Option<u64>,
+    /// Whether the leader refuses requests because its lease is not renewed.
+    #[prost(bool, tag = "8")]
+    pub(crate) lacks_lease: bool,
+}
+
+impl ArchiveHealth {
+    /// Returns whether the leader can do all that a probe does.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.is_readable && self.is_writable.unwrap_or(self.fault.is_none())
+    }
 }
 
 impl Verdict {

@@ -10,8 +10,8 @@ use quorate_types::lineage::Era;
 
 use super::verdict::Verdict;
 use super::{
-    DataState, DiskHealth, KnownMember, LeaderContact, MemberActivity, NewerReplica, Report,
-    RestoreStage, Work,
+    ArchiveAbility, DataState, DiskHealth, KnownMember, LeaderContact, MemberActivity,
+    NewerReplica, Report, RestoreStage, Work,
 };
 use crate::deadlines::StopProgress;
 use crate::note::NotedAddress;
@@ -98,6 +98,12 @@ struct ReportMessage {
     has_work: bool,
     #[prost(bool, tag = "43")]
     is_finishing: bool,
+    #[prost(enumeration = "ArchiveAbility", tag = "44")]
+    ability: i32,
+    #[prost(fixed32, tag = "45")]
+    archive_id: u32,
+    #[prost(uint32, tag = "46")]
+    lease_seconds: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -159,6 +165,9 @@ fn message_of(report: Report, verdict: Option<Verdict>) -> ReportMessage {
         is_restoring: report.is_restoring(),
         is_impaired: report.disk.is_impaired(),
         write_ms: report.disk.write_ms(),
+        ability: report.ability.into(),
+        archive_id: report.archive_id,
+        lease_seconds: report.lease_seconds,
         nonce: report.nonce,
         name: report.name,
         address: report.address,
@@ -195,6 +204,9 @@ fn report_of(message: ReportMessage) -> Report {
         work: message.work(),
         restore: message.restore_stage(),
         disk: message.disk_health(),
+        ability: message.ability(),
+        archive_id: message.archive_id,
+        lease_seconds: message.lease_seconds,
         nonce: message.nonce,
         name: message.name,
         address: message.address,
@@ -298,7 +310,7 @@ mod tests {
     #[test]
     fn each_state_has_the_documented_fields() {
         type Row = (fn(&mut Report), &'static [u8], &'static [u8]);
-        let rows: [Row; 14] = [
+        let rows: [Row; 17] = [
             (|report| report.state = DataState::Closed, b"\x40\x01", b""),
             (|report| report.state = DataState::Rejected { newer: None }, b"\x40\x03", b""),
             // An old copy at a replica of release 0.1.2.
@@ -334,6 +346,9 @@ mod tests {
             ),
             (|report| report.restore = RestoreStage::Offered, b"", b"\xc0\x02\x01"),
             (|report| report.restore = RestoreStage::Running, b"", b"\xc8\x02\x01"),
+            (|report| report.ability = ArchiveAbility::Unable, b"", b"\xe0\x02\x03"),
+            (|report| report.archive_id = 9, b"", b"\xed\x02\x09\0\0\0"),
+            (|report| report.lease_seconds = 9, b"", b"\xf0\x02\x09"),
             (|report| report.work = Work::Claimed, b"", b"\xd0\x02\x01"),
             (|report| report.work = Work::Finishing, b"", b"\xd0\x02\x01\xd8\x02\x01"),
         ];

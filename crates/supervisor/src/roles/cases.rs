@@ -18,6 +18,7 @@
 //! | `absent`, `silent`, `long-absent` | is absent: since just now; for 1 s; for a minute |
 //! | `wiped` | is absent, and its replica has come back without data |
 //! | `full`, `long-full` | has a full disk: since just now; for a minute |
+//! | `unable` | cannot use the archive |
 //! | `unconfirmed` | has not reported to the new leader yet |
 //! | `detached`, `moved` | sends its requests elsewhere; has a new address |
 
@@ -180,6 +181,7 @@ fn apply_word(seat: &mut Seat, word: &str) {
             seat.has_reported = false;
             seat.zone = None;
         }
+        "unable" => seat.lacks_archive = true,
         "detached" => seat.is_detached = true,
         "moved" => seat.has_moved = true,
         _ => panic!("{word} is no word of a case"),

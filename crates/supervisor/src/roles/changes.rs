@@ -19,6 +19,7 @@ impl Situation<'_> {
     pub(super) fn wanted_changes(&self) -> impl Iterator<Item = Decision> {
         let rules = [
             Self::relieve_leader,
+            Self::follow_archive,
             Self::follow_move,
             Self::reduce_voters,
             Self::add_voter,
@@ -68,6 +69,20 @@ impl Situation<'_> {
             "the leader's disk is full or stuck"
         };
         Some(RoleChange::Transfer(self.best_leader()?.id).because(reason))
+    }
+
+    /// Brings the leadership to a member that can use the archive, because the leader ships the
+    /// log. A learner first gets a vote for that.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M501))]
+    fn follow_archive(&self) -> Option<Decision> {
+        self.voters().find(|seat| seat.is_leader && seat.lacks_archive)?;
+        let reason = "the leader cannot use the archive";
+        if let Some(next_leader) = self.best_leader() {
+            return Some(RoleChange::Transfer(next_leader.id).because(reason));
+        }
+        let able = self.learners().filter(|seat| seat.is_eligible() && !seat.lacks_archive);
+        let learner = able.min_by_key(|seat| self.learner_cost(seat))?;
+        Some(RoleChange::Promote(learner.id).because(reason))
     }
 
     /// Records the new address of a member.
@@ -243,6 +258,19 @@ mod tests {
         ] {
             let change = Case::with_volumes(replicas).voters(voters).next_change();
             assert_eq!(change, expected, "{voters} voters: {replicas}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_can_use_the_archive_leads() {
+        for (replicas, expected) in [
+            ("leader unable, voter unable, voter", Some(Transfer(3))),
+            ("leader unable, voter unable, voter unable, standby", Some(Promote(4))),
+            ("leader stopping, voter unable, voter", Some(Transfer(3))),
+            ("leader stopping, voter unable, voter unable", None),
+            ("leader, voter unable, voter, standby", None),
+        ] {
+            assert_eq!(Case::with_volumes(replicas).next_change(), expected, "{replicas}");
         }
     }
 

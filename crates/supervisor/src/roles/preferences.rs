@@ -50,7 +50,7 @@ impl Situation<'_> {
     /// Returns the voter that should lead in place of the leader, if any is eligible.
     pub(super) fn best_leader(&self) -> Option<&Seat> {
         let eligible = self.voters().filter(|seat| seat.is_eligible() && !seat.is_leader);
-        eligible.min_by_key(|seat| {
+        eligible.filter(|seat| !seat.lacks_archive).min_by_key(|seat| {
             let is_in_other_zone = seat.zone != self.wish.leader_zone;
             (self.crash_risk(seat), is_in_other_zone, self.voter_cost(seat))
         })

@@ -49,6 +49,9 @@ pub struct Seat {
     pub(crate) is_slow: bool,
     /// For how long its disk has been full or stuck, while that of another member works.
     pub(crate) impaired: Option<Duration>,
+    /// Whether it cannot use the archive, while another member can. It may vote, but it must not
+    /// lead, nor be left alone with the data.
+    pub(crate) lacks_archive: bool,
     /// `None` unless its replica is stopping.
     pub(crate) stop: Option<StopProgress>,
     pub(crate) tenure: Tenure,
@@ -63,7 +66,7 @@ pub(crate) struct Candidate {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) zone: String,
-    /// Whether a member still has its address.
+    /// Whether a member still has its address, or it has yet to show that it can use the archive.
     pub(crate) is_blocked: bool,
     pub(crate) tenure: Tenure,
 }

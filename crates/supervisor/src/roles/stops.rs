@@ -10,7 +10,7 @@ use super::{RoleChange, Situation};
 pub(crate) struct Remainder {
     /// Whether any replica stays.
     pub(crate) has_replica: bool,
-    /// Whether a replica stays that has the data.
+    /// Whether a replica stays that has the data, and can take them to the archive.
     pub(crate) has_holder: bool,
     /// Whether a quorum of the voters stays, and no further replica is about to vote.
     pub(crate) is_complete: bool,
@@ -76,10 +76,11 @@ impl Situation<'_> {
         let staying = || self.seats.iter().filter(|seat| seat.is_staying());
         // A slow copy may never end, so it is not awaited.
         let awaits_voter = self.are_voters_improving() && !self.learners().any(|seat| seat.is_slow);
+        let has_holder = staying().any(|seat| seat.is_caught_up && !seat.lacks_archive);
         Remainder {
             has_replica: staying().next().is_some() || !self.candidates.is_empty(),
-            has_holder: staying().any(|seat| seat.is_caught_up),
-            is_complete: self.quorum_stays() && !awaits_voter,
+            has_holder,
+            is_complete: has_holder && self.quorum_stays() && !awaits_voter,
         }
     }
 
@@ -199,6 +200,7 @@ mod tests {
             ("leader, standby slow", true, true, true),
             ("leader stopping, voter stopping, voter", true, true, false),
             ("leader stopping, standby fetching", true, false, false),
+            ("leader stopping, voter unable, voter unable", true, false, false),
             ("leader stopping, candidate", true, false, false),
             ("leader stopping, voter stopping, voter long-absent", false, false, false),
         ] {

@@ -64,8 +64,9 @@ impl Situation<'_> {
         Some(RoleChange::Admit(best.id).because("it has to take a vote"))
     }
 
-    /// Gives the youngest learner the vote of the voter that will probably end first. Among equal
-    /// ones that is one in the learner's zone, and not the leader.
+    /// Gives the youngest learner the vote of an older voter: one that has restarted, or else one
+    /// that would share its zone. Among equal ones it is the one that will probably end first, and
+    /// not the leader.
     ///
     /// The platform stops any old replica once the learner is ready, and the signal may not arrive.
     /// So the vote has to move before that.
@@ -75,7 +76,13 @@ impl Situation<'_> {
         }
         let pairs = self.learners().filter(|seat| seat.is_eligible()).filter_map(|learner| {
             let voter = self.displaced_by(&learner.tenure).max_by_key(|voter| {
-                (self.stop_order(voter), voter.zone == learner.zone, !voter.is_leader)
+                let sharing = self.voters().chain([learner]).filter(|seat| seat.zone == voter.zone);
+                (
+                    voter.tenure.is_restarted,
+                    sharing.count(),
+                    self.stop_order(voter),
+                    !voter.is_leader,
+                )
             })?;
             self.may_take_vote(learner, voter).then_some((learner, voter))
         });
@@ -192,6 +199,13 @@ mod tests {
             ("leader, voter, voter, standby starting", swap(3)),
             ("leader, voter, voter proven, standby starting", swap(2)),
             ("leader, voter proven, voter proven, standby starting", Some(Transfer(2))),
+            // No two votes are left in one zone.
+            ("leader zone=1, voter zone=2, voter proven, standby starting", swap(3)),
+            ("leader zone=1, voter zone=2, voter proven zone=3, standby starting", swap(2)),
+            (
+                "leader zone=1, voter proven zone=1, voter zone=2, standby starting",
+                Some(Transfer(2)),
+            ),
             // A former voter takes its vote back.
             ("leader, voter, voter ready restarted, standby", swap(3)),
             ("leader, voter, voter, standby", None),

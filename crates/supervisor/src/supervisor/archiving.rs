@@ -7,11 +7,13 @@ use quorate_kv_api::generation::{Generation, Phase};
 use quorate_types::Instant;
 
 use super::{Step, Supervisor};
+use crate::archive::comparison::{Coverage, OwnHistory};
 use crate::archive::ownership::{Standing, opened_by};
+use crate::archive::shipping::NewBackup;
+use crate::archive::state::OwnBackup;
 use crate::host::{ArchiveTask, MemberView};
 use crate::note::ReplicaNote;
 use crate::report::Report;
-use crate::report::verdict::ArchiveHealth;
 use crate::timing::FRESH;
 
 impl Supervisor {
@@ -22,65 +24,108 @@ impl Supervisor {
         let Some(outcome) = step.host.take_archive_outcome() else { return };
         let Some((task, begun)) = self.archive.task.take() else { return };
         self.archive.note_listing(&outcome, begun, now);
+        if let Some((name, index)) = outcome.backup {
+            let took = now.saturating_since(begun);
+            self.archive.note_backup(OwnBackup { name, index, took }, now);
+            let segment = self.archive.segment_before_backup;
+            self.archive.shipping.new_backup =
+                segment.map(|segment| NewBackup { name, index, segment });
+        }
         if matches!(task, ArchiveTask::Restore(..)) {
             self.end_restore(outcome.result.is_ok(), step);
         }
-        self.archive.note_result(task, outcome.result, now);
+        self.archive.note_result((task, begun), outcome.result, now);
     }
 
     /// Learns the generation of its cluster from its member, its note and the other replicas.
     pub(super) fn learn_generation(&mut self, view: Option<&MemberView>, step: &mut Step<'_>) {
-        let is_superseded = |generation: &Generation| generation.phase() == Phase::Superseded;
+        let has_ended = |it: &Generation| matches!(it.phase(), Phase::Superseded | Phase::Forked);
+        // Copies of volumes have ended, and have the id of the cluster.
+        let counts = |other: &&Report| match other.generation.phase() {
+            Phase::Superseded => false,
+            Phase::Forked => other.leads() && !self.own.has_member(),
+            Phase::Open | Phase::Frozen | Phase::Claiming => true,
+        };
         let others =
             self.directory.fresh(step.now).filter(|other| other.cluster == self.own.cluster);
-        // Old copies of volumes are superseded, and have the id of the cluster.
-        let heard = others.map(|other| other.generation).filter(|heard| !is_superseded(heard));
+        let heard = others.filter(counts).map(|other| other.generation);
         let noted = self.own.is_witness.then_some(self.note.generation);
         let all = heard.chain(noted).chain(view.map(|view| view.generation));
-        let latest = all.max_by_key(|each| (is_superseded(each), each.number, each.phase));
+        let latest = all.max_by_key(|each| (has_ended(each), each.number, each.phase));
         let generation = latest.filter(|_| self.own.knows_cluster()).unwrap_or_default();
         self.own.generation = generation;
+        self.archive.own_generation = generation.number;
         if let Some(view) = view {
             self.archive.revision = view.revision;
+            self.archive.last_write = view.last_write;
         }
         if noted.is_some_and(|noted| noted != generation) && self.fault.is_none() {
             self.record(ReplicaNote { generation, ..self.note.clone() }, step);
         }
     }
 
-    /// Begins the task that is due. While a cluster runs, only its leader calls the store.
+    /// Begins what is due. While a cluster runs, only its leader writes data to the store.
     pub(super) fn tend_archive(&mut self, view: Option<&MemberView>, step: &mut Step<'_>) {
-        let Some(interval) = self.settings.archive_interval else { return };
+        let Some(settings) = self.settings.archive else { return };
         let now = step.now;
         let leads_since = self.state.leadership().map(|leadership| leadership.since);
-        if let Some(view) = view {
-            if leads_since.is_some_and(|since| since <= self.archive.listed_from) {
-                self.lead_generation(view, interval, step);
-            } else if !self.own.hears_leader() {
+        match view {
+            Some(view) if leads_since.is_some_and(|since| since <= self.archive.listed_from) => {
+                self.ship_as_leader(view, step);
+                self.lead_generation(view, settings.interval, step);
+            }
+            Some(view) if !self.own.hears_leader() || self.saves_for_leader(now) => {
                 self.save_without_leader(view, step);
             }
+            Some(_) => {}
+            None => self.seal_after_lease(step),
+        }
+        if let Some(view) = view.filter(|_| leads_since.is_some()) {
+            self.log_archive_health(view, now);
         }
         let pause = if let Some(since) = leads_since {
-            self.listing_pause_of_leader(since, interval, now)
+            Some(self.listing_pause_of_leader(since, settings.interval, now))
         } else if self.is_cut_off(now) {
-            self.listing_pause_without_leader(now)
+            Some(self.listing_pause_without_leader(now))
         } else if self.archive.catalog().is_some_and(Catalog::is_blank) {
-            return self.reserve_archive(step);
-        } else if let Some(pause) = self.listing_pause_of_follower() {
-            pause
+            self.reserve_archive(step);
+            Some(FRESH)
         } else {
-            return self.archive.forget_failure();
+            self.archive.forget_failures();
+            self.listing_pause_of_follower(now)
         };
-        if now >= self.archive.task_ended + pause {
+        // A new leader reads before it writes anything.
+        if leads_since.is_none_or(|since| since <= self.archive.listed_from) {
+            self.probe_if_due(step);
+        }
+        if pause.is_some_and(|pause| now >= self.archive.task_ended + pause) {
             self.archive.offer(ArchiveTask::List, step.host, now);
         }
+    }
+
+    /// Offers a task that may write data. A backup remembers how far its chain had come before.
+    pub(super) fn offer_task(&mut self, task: ArchiveTask, step: &mut Step<'_>) {
+        let is_backup = matches!(task, ArchiveTask::Backup { .. });
+        if is_backup && self.would_write_in_clear() {
+            return;
+        }
+        let segment = self.own_head().map(|head| head.number);
+        if self.archive.offer(task, step.host, step.now) && is_backup {
+            self.archive.segment_before_backup = segment;
+        }
+    }
+
+    /// Returns whether the replica is stopping, and its leader cannot save its writes.
+    fn saves_for_leader(&self, now: Instant) -> bool {
+        self.own.is_stopping()
+            && self.archive_at_other_leader(now).is_some_and(|health| !health.is_usable())
     }
 
     /// Returns whether the replica cannot leave the archive to a leader.
     fn is_cut_off(&self, now: Instant) -> bool {
         let stops_without_leader =
             self.own.is_running() && !self.own.hears_leader() && self.own.is_stopping();
-        !self.is_led(now) || stops_without_leader
+        !self.is_led(now) || stops_without_leader || self.saves_for_leader(now)
     }
 
     /// Returns the time between two listings of a leader, which has led `since` then.
@@ -96,6 +141,16 @@ impl Supervisor {
         if self.archive.last_catalog.is_none() || since > self.archive.listed_from {
             return Duration::ZERO;
         }
+        // A failed shipment may have met a later claim.
+        if self
+            .archive
+            .shipping
+            .failure
+            .as_ref()
+            .is_some_and(|it| it.ended > self.archive.listed_from)
+        {
+            return Duration::ZERO;
+        }
         if self.waits_for_archive() {
             return EAGER_INTERVAL;
         }
@@ -108,19 +163,14 @@ impl Supervisor {
 
     /// Returns the time between two listings of a replica that has a leader; `None` once it has
     /// seen that its settings work.
-    fn listing_pause_of_follower(&self) -> Option<Duration> {
-        if self.is_stalled_by_key() {
-            return Some(FRESH);
+    fn listing_pause_of_follower(&self, now: Instant) -> Option<Duration> {
+        if self.archive.list_fault.is_some() {
+            return Some(self.listing_pause_after_fault());
         }
-        if self.archive.list_fault.is_none() {
-            return self.archive.last_catalog.is_none().then_some(Duration::ZERO);
+        if self.archive.last_catalog.is_none() {
+            return Some(Duration::ZERO);
         }
-        // Only its first readiness waits for the archive.
-        Some(if self.own.has_been_ready() {
-            LIST_INTERVAL_MAX
-        } else {
-            self.listing_pause_after_fault()
-        })
+        self.read_fault(now).map(|_| FRESH)
     }
 
     /// Returns the time between two listings of a replica that waits for a leader or a backup.
@@ -143,7 +193,8 @@ impl Supervisor {
     }
 
     fn waits_for_archive(&self) -> bool {
-        self.own.is_stopping() || !self.own.generation.is_open()
+        let has_returned = self.own.is_restarted && !self.own.has_been_ready();
+        self.own.is_stopping() || !self.own.generation.is_open() || has_returned
     }
 
     fn is_stalled_by_key(&self) -> bool {
@@ -166,13 +217,49 @@ impl Supervisor {
         !self.own.generation.is_open() && self.own.has_usable_data() && lacks_archive
     }
 
+    /// Returns the committed entries of its member, as of when that last ran.
+    pub(super) fn own_history(&self) -> OwnHistory<'_> {
+        OwnHistory {
+            standing: standing_of(&self.own),
+            lineage: &self.lineages.own,
+            last_write: self.archive.last_write,
+            revision: self.archive.revision,
+        }
+    }
+
+    /// Returns whether the archive has the replica's writes.
+    pub(super) fn own_coverage(&self) -> Coverage {
+        match self.archive.catalog() {
+            _ if !self.own.has_usable_data() => Coverage::Whole,
+            Some(catalog) => self.own_history().coverage_by(catalog),
+            // The cluster has been frozen since these data were made or last written.
+            None if !self.own.generation.is_open() => Coverage::Whole,
+            None => Coverage::Unproven,
+        }
+    }
+
+    /// Returns whether a copy has written another history into the archive. The replica then keeps
+    /// its data until the operator has chosen.
+    pub(super) fn is_forked_from_archive(&self) -> bool {
+        let is_outlasted = |catalog| standing_of(&self.own).is_outlasted_by(catalog);
+        self.own.generation.phase() == Phase::Forked
+            || (self.own_coverage() == Coverage::Contradicted
+                && self.archive.catalog().is_some_and(is_outlasted))
+    }
+
     /// Returns the generation in which another cluster has continued the data of `report`. The last
     /// archive claim shows that, or a cluster that runs.
     pub(super) fn successor_generation(&self, report: &Report, now: Instant) -> Option<Generation> {
         let standing = standing_of(report);
+        let is_forked = if report.address == self.own.address {
+            self.is_forked_from_archive()
+        } else {
+            report.generation.phase() == Phase::Forked
+        };
+        // In a fork, the claim is that of the other side.
         let claim = self.archive.catalog().and_then(|catalog| catalog.claim.as_ref());
         let claimed = claim
-            .filter(|_| self.archive_conflict(standing).is_none())
+            .filter(|_| !is_forked && self.archive_conflict(standing).is_none())
             .map(|claim| Standing { cluster: claim.cluster, generation: opened_by(claim) });
         let running = self.led_reports(now).filter(|other| other.generation.is_open());
         let successor = claimed.into_iter().chain(running.map(standing_of)).find(|other| {
@@ -183,25 +270,41 @@ impl Supervisor {
         Some(successor.generation)
     }
 
-    /// Returns whether the cluster of `report` will never take a write again.
+    /// Returns whether the cluster of `report` will never take a write again, and has to give way.
     pub(super) fn is_replaced(&self, report: &Report, now: Instant) -> bool {
         report.generation.phase() == Phase::Superseded
             || self.successor_generation(report, now).is_some()
+            || self.is_sealed(report)
+    }
+
+    fn is_sealed(&self, report: &Report) -> bool {
+        let standing = standing_of(report);
+        report.knows_cluster()
+            && report.generation.phase() != Phase::Forked
+            && self.archive.catalog().is_some_and(|catalog| standing.is_sealed_in(catalog))
+            && self.archive_conflict(standing).is_none()
     }
 
     /// Returns whether all writes of the cluster of `report` are known to be elsewhere: in a
-    /// cluster that has continued without giving them up, or else in a final backup.
+    /// cluster that has continued without giving them up, or else in a complete archive. Of its own
+    /// data, the replica demands that the lineages prove it.
     ///
-    /// The final backup of a later generation says nothing about writes that were given up before.
+    /// The end of a later generation says nothing about writes that were given up before.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M493))]
     pub(super) fn is_in_archive(&self, report: &Report, now: Instant) -> bool {
+        let is_own = report.address == self.own.address;
+        if report.generation.phase() == Phase::Forked
+            || (is_own && self.own_coverage() != Coverage::Whole)
+        {
+            return false;
+        }
         match self.successor_generation(report, now) {
             Some(later) => later.given_up < report.generation.number.max(1),
-            None => self.has_final_backup_of(standing_of(report)),
+            None => self.is_complete_for(standing_of(report)),
         }
     }
 
-    fn has_final_backup_of(&self, standing: Standing) -> bool {
+    fn is_complete_for(&self, standing: Standing) -> bool {
         let Some(catalog) = self.archive.catalog() else { return false };
         // An empty archive has all data only of a cluster that has never taken a write.
         let covers_generation = catalog.generation() >= standing.generation.number
@@ -214,45 +317,6 @@ impl Supervisor {
             && is_listing_current
             && self.archive_conflict(standing).is_none()
     }
-
-    /// Returns the age of the newest backup that a start would use.
-    pub(super) fn backup_age(&self, now: Instant) -> Option<Duration> {
-        let catalog = self.archive.last_catalog.as_ref()?;
-        let age = catalog.age(|backup| backup.generation > self.own.generation.given_up)?;
-        Some(age.saturating_add(now.saturating_since(self.archive.listed_at)))
-    }
-
-    /// Returns what the leader reports about the archive.
-    pub(super) fn archive_health(&self, now: Instant) -> Option<ArchiveHealth> {
-        let age_max = self.settings.archive_interval? * 2 + LIST_INTERVAL_MAX;
-        let archive = &self.archive;
-        let conflict = self.own_archive_conflict();
-        let age = self.backup_age(now).filter(|_| conflict.is_none());
-        // A new leader has an old catalog, or none.
-        let is_listing =
-            matches!(archive.task, Some((ArchiveTask::List, begun)) if now < begun + FRESH);
-        let is_overdue =
-            !is_listing && now > self.launched + age_max && age.is_none_or(|age| age > age_max);
-        let overdue =
-            is_overdue.then(|| format!("it has had no backup for over {} s", age_max.as_secs()));
-        Some(ArchiveHealth {
-            age_seconds: age.map(|age| age.as_secs()),
-            is_readable: archive.list_fault.is_none()
-                && archive.key_fault.is_none()
-                && conflict.is_none(),
-            fault: conflict.or(archive.fault()).or(archive.key_fault.clone()).or(overdue),
-        })
-    }
-
-    /// Returns what is wrong with the archive, as the leader says.
-    pub fn archive_fault_at_leader(&self, now: Instant) -> Option<String> {
-        self.verdict(now)?.archive.as_ref()?.fault.clone()
-    }
-
-    /// Returns the age of the newest backup, as the leader says.
-    pub fn backup_age_at_leader(&self, now: Instant) -> Option<Duration> {
-        self.verdict(now)?.archive.as_ref()?.age_seconds.map(Duration::from_secs)
-    }
 }
 
 pub(super) fn standing_of(report: &Report) -> Standing {
@@ -262,5 +326,6 @@ pub(super) fn standing_of(report: &Report) -> Standing {
 /// The time between two listings while a replica waits for the archive.
 const EAGER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A leader notices within this time that the archive has gone on without its cluster.
+/// A leader notices within this time that its archive has lost objects. Without segments, it also
+/// notices only then that the archive has gone on without its cluster.
 const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60);

@@ -36,7 +36,7 @@ impl Supervisor {
         let is_catching_up = self.own.is_behind() && !self.own.disk.is_impaired();
         let is_detaching = self.verdict(now).is_some_and(|verdict| verdict.must_detach);
         if !is_ready || is_catching_up || is_detaching {
-            self.asking.busy_until = now + EAGER_INTERVAL * 3;
+            self.hurry(now);
         }
         let leader = self.leader_address(now).filter(|leader| *leader != self.own.address);
         let is_searching = self.is_searching(leader.as_deref(), now);
@@ -69,6 +69,11 @@ impl Supervisor {
                 step.host.ask(&address, self.own.to_bytes(None));
             }
         }
+    }
+
+    /// Lets the replica report often for a moment, so that it learns soon of the end of a wait.
+    pub fn hurry(&mut self, now: Instant) {
+        self.asking.busy_until = now + EAGER_INTERVAL * 3;
     }
 
     /// Returns whether the replica lacks a leader that both it and its member reach.

@@ -7,20 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_archive::{BackupName, Catalog};
-use quorate_kv_api::generation::{Generation, Phase};
+use quorate_archive::{BackupName, Catalog, Encryption};
+use quorate_kv_api::generation::{Generation, LogPoint, Phase, SHIPPING_VERSION};
 use quorate_kv_api::protocol::Command;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
 use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
 
-use super::{StepOutput, Supervisor, SupervisorSettings};
-use crate::archive::cases::{OWN, catalog, generation};
+use super::{ArchiveSettings, StepOutput, Supervisor, SupervisorSettings};
+use crate::archive::cases::{OWN, backup, catalog, generation, lineage};
+use crate::archive::lease::Renewal;
+use crate::archive::shipping::{Shipment, ShipmentResult};
 use crate::archive::start::Continuation;
 use crate::deadlines::StopDeadlines;
 use crate::host::{
-    ArchiveOutcome, ArchiveTask, ConsensusView, DataFault, HealthView, MemberView, MovedMembers,
-    NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
+    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, ConsensusView, DataFault, HealthView,
+    MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
 };
 use crate::listing::Listing;
 use crate::mailbox::{Arrivals, AskFailure, Mailbox, Publication};
@@ -45,7 +47,10 @@ pub(super) struct TestHost {
     generation: Generation,
     /// `None` if no request to the archive ever ends.
     archive: Option<Result<Catalog, String>>,
+    is_read_only: bool,
+    is_held: bool,
     task: Option<ArchiveTask>,
+    shipped: Option<ShipmentResult>,
     mailbox: Mailbox,
     actions: Vec<String>,
 }
@@ -74,7 +79,8 @@ impl TestReplica {
             may_create: true,
             is_without_volume: true,
             deadlines: StopDeadlines::new(GRACE_PERIOD),
-            archive_interval: None,
+            archive: None,
+            ends_archive: false,
             has_remote_access: true,
             election_timeout: Duration::from_secs(1),
             order: None,
@@ -101,14 +107,33 @@ impl TestReplica {
         self
     }
 
-    /// Gives it an archive that `fails`, that `hangs`, or that has what the text describes.
+    /// Holds its cluster at a version without segments.
+    pub(super) fn held(mut self) -> Self {
+        self.host.is_held = true;
+        self
+    }
+
+    /// Gives it an archive that `fails`, that `hangs`, that is `read-only`, or that has what the
+    /// text describes. With `none` it has none, and with `ended` its settings say so.
     pub(super) fn archive(mut self, text: &str) -> Self {
-        self.supervisor.settings.archive_interval = Some(Duration::from_secs(900));
+        let interval = Duration::from_secs(900);
+        let encryption = Encryption::Unstated;
+        let settings = ArchiveSettings { id: 1, interval, lease_seconds: 0, encryption };
+        self.supervisor.settings.archive = (!matches!(text, "none" | "ended")).then_some(settings);
+        self.supervisor.settings.ends_archive = text == "ended";
+        self.host.is_read_only = text == "read-only";
         self.host.archive = match text {
-            "hangs" => None,
+            "hangs" | "none" | "ended" => None,
             "fails" => Some(Err("the bucket is down".to_owned())),
+            "read-only" => Some(Ok(catalog("own 3"))),
             _ => Some(Ok(catalog(text))),
         };
+        self
+    }
+
+    /// Lets its settings ask for a lease of 10 s.
+    pub(super) fn leased(mut self) -> Self {
+        self.supervisor.own.lease_seconds = 10;
         self
     }
 
@@ -181,7 +206,7 @@ impl ReplicaHost for TestHost {
 
     fn view(&mut self) -> Result<MemberView, DataFault> {
         let last = LogIndex::new(9);
-        let term = Term::new(2);
+        let term = Term::new(1);
         let record = |known| RecordedMember { known, replaces: 0, is_caught_up: self.has_leader };
         let report =
             HealthReport { taken: Instant::ZERO, last, known_change: Some(last), members: vec![] };
@@ -191,9 +216,10 @@ impl ReplicaHost for TestHost {
             removed: Vec::new(),
             bootstrap_ids: vec![1, 2, 3],
             changed: 1,
-            version: quorate_kv_api::COMMANDS_VERSION,
+            version: SHIPPING_VERSION - u32::from(self.is_held),
             generation: self.generation,
             revision: 100,
+            last_write: last.get(),
             voters: None,
             consensus: ConsensusView {
                 term,
@@ -210,7 +236,7 @@ impl ReplicaHost for TestHost {
     }
 
     fn lineage(&self) -> Lineage {
-        Lineage::default()
+        lineage("aaaaaaaaa")
     }
 
     fn note_committed(&mut self, _: Era) {}
@@ -239,25 +265,21 @@ impl ReplicaHost for TestHost {
         unreachable!("no case has an order")
     }
 
-    fn begin_archive_task(&mut self, task: ArchiveTask) {
+    fn begin_archive_task(&mut self, task: ArchiveTask, _: u64) {
         self.task = Some(task.clone());
         let Some(Ok(catalog)) = &mut self.archive else { return };
         let action = match task {
-            ArchiveTask::List => return,
+            ArchiveTask::List | ArchiveTask::Probe => return,
             ArchiveTask::Claim(claim) => {
                 format!("claim {}", catalog.claim.insert(claim).generation)
             }
-            ArchiveTask::Backup { generation, is_final } => {
-                let is_encrypted = false;
-                let backup = BackupName {
-                    generation,
-                    is_final,
-                    revision: 100,
-                    time: 0,
-                    cluster: OWN,
-                    is_encrypted,
-                };
-                catalog.backups.push(backup);
+            ArchiveTask::Seal(seal) => {
+                catalog.note_head(&seal);
+                "seal".to_owned()
+            }
+            ArchiveTask::Backup { generation, kind } => {
+                let is_final = kind == BackupKind::Final;
+                catalog.backups.push(BackupName { is_final, ..backup(generation, OWN) });
                 if is_final { "final backup" } else { "backup" }.to_owned()
             }
             ArchiveTask::Verify(_) => "verify".to_owned(),
@@ -272,9 +294,40 @@ impl ReplicaHost for TestHost {
     /// A case ends with its restore, so that never does.
     fn take_archive_outcome(&mut self) -> Option<ArchiveOutcome> {
         let catalog = self.archive.clone()?;
-        self.task.take_if(|task| !matches!(task, ArchiveTask::Restore(..)))?;
-        Some(ArchiveOutcome { result: Ok(()), catalog, key_fault: None })
+        let task = self.task.take_if(|task| !matches!(task, ArchiveTask::Restore(..)))?;
+        let mut outcome = ArchiveOutcome { result: Ok(()), backup: None, catalog, key_fault: None };
+        match task {
+            ArchiveTask::Backup { generation, .. } => {
+                outcome.backup = Some((backup(generation, OWN), 9));
+            }
+            ArchiveTask::Probe if self.is_read_only => {
+                outcome.result = Err(ArchiveFault { cause: "no permission".into(), damage: None });
+            }
+            _ => {}
+        }
+        Some(outcome)
     }
+
+    fn begin_shipment(&mut self, shipment: Shipment) {
+        let point =
+            LogPoint { lineage: self.lineage(), revision: 100, generation: self.generation };
+        let previous = shipment.last.as_ref();
+        let entries = (previous.map_or(9, |head| head.last()), point.lineage.end());
+        let last = shipment.next_head(previous, entries, &point, 0);
+        self.actions.push(if last.is_open() { "segment" } else { "final segment" }.to_owned());
+        if let Some(Ok(catalog)) = &mut self.archive {
+            catalog.note_head(&last);
+        }
+        self.shipped = Some(ShipmentResult { last, is_current: shipment.renews });
+    }
+
+    fn take_shipment_result(&mut self) -> Option<Result<ShipmentResult, String>> {
+        self.shipped.take().map(Ok)
+    }
+
+    fn note_archived(&mut self, _: Option<u64>) {}
+
+    fn note_renewal(&mut self, _: Renewal) {}
 
     fn ask(&mut self, address: &str, request: Bytes) {
         if !self.has_leader || address != "b" {

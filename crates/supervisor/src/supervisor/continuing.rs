@@ -1,11 +1,12 @@
 //! The operator's order to continue from one replica, after the loss of the quorum or in a fork.
 
-use quorate_archive::Catalog;
+use quorate_archive::{Catalog, RestorePlan};
 use quorate_types::Instant;
 use tracing::{error, warn};
 
 use super::folder_state::{Disposal, FolderState};
 use super::{KnownCluster, Step, Supervisor};
+use crate::archive::comparison::Coverage;
 use crate::archive::start::Continuation;
 use crate::host::NewMember;
 use crate::note::ReplicaNote;
@@ -14,7 +15,7 @@ use crate::report::{DataState, RestoreStage};
 /// The data from which a replica continues.
 enum ContinuedData {
     Own(Continuation),
-    /// The newest intact backup, because the replica has no data, or older ones.
+    /// What is intact of the archive, because the replica has no data, or older ones.
     Archived(Continuation),
 }
 
@@ -25,9 +26,13 @@ impl Supervisor {
             Ok(ContinuedData::Own(how)) => self.force_new_cluster(how, step),
             Ok(ContinuedData::Archived(how)) => {
                 warn!("continuing from the archive, and giving up what it lacks");
-                let backup = self.archive.newest_intact();
+                // After a loss, the log is replayed as far as it goes.
+                let is_complete = self.archive.is_complete();
+                let plan = self.archive.plan();
+                let plan =
+                    plan.map(|it| if is_complete { it } else { RestorePlan { index: 0, ..it } });
                 if self.forget_cluster(Disposal::Keep, step) {
-                    self.begin_restore(backup, how, step);
+                    self.begin_restore(plan, how, step);
                 }
             }
             Err(cause) => error!(cause, "refusing to continue from this replica"),
@@ -40,7 +45,10 @@ impl Supervisor {
         if self.own.state == DataState::Diverged {
             return Ok(());
         }
-        if self.is_led(now) && !self.has_lost_archive() {
+        let has_lost_lease = self.lacks_lease(now)
+            && (!self.has_archive() || self.archive_fault_at_leader(now).is_some());
+        let is_stuck = self.has_lost_archive() || self.is_forked_from_archive() || has_lost_lease;
+        if self.is_led(now) && !is_stuck {
             return Err("the cluster has a leader".to_owned());
         }
         if let Some(survivor) = self.survivor(now)
@@ -72,12 +80,12 @@ impl Supervisor {
             return Ok(ContinuedData::Own(Continuation::default()));
         }
         let catalog = self.usable_catalog()?;
-        let is_backup_newer = self.state.is_running()
-            && self
-                .archive
-                .newest_intact()
-                .is_some_and(|last| last.revision > self.archive.revision);
-        if has_data && !is_backup_newer {
+        let is_archive_newer = self.state.is_running()
+            && self.archive.plan().is_some_and(|plan| plan.revision > self.archive.revision);
+        // In a fork, the order chooses this side, unless that has no writes of its own.
+        let has_own_writes =
+            self.is_forked_from_archive() && self.own_coverage() != Coverage::Whole;
+        if has_data && (has_own_writes || !is_archive_newer) {
             return Ok(ContinuedData::Own(Continuation::with_loss(catalog)));
         }
         if self.archive.is_complete() {

@@ -66,7 +66,7 @@ pub(super) enum Disposal {
     Prefix,
     /// They have no tip that could be compared, and a quorum works without them.
     Damaged,
-    /// A final backup has all that they have, or a cluster that has continued from one.
+    /// The archive has all their writes, or a cluster that has continued from it.
     Archived,
     /// They may have acknowledged writes that exist nowhere else.
     Keep,
@@ -133,7 +133,8 @@ impl Supervisor {
         if was_running {
             self.read_lineage(step);
             // Closing takes a while, and the others must not count on the member meanwhile.
-            step.host.publish(Publication { own: self.own.clone(), verdicts: BTreeMap::new() });
+            let own = self.own.clone();
+            step.host.publish(Publication { own, verdicts: BTreeMap::new(), renewal: None });
             step.host.close();
         }
     }

@@ -9,10 +9,12 @@ use tracing::{error, info};
 
 use super::archiving::standing_of;
 use super::{Step, Supervisor};
+use crate::archive::comparison::{ChainRelation, Coverage};
 use crate::archive::ownership::Standing;
-use crate::archive::phases::{PhaseFacts, PhaseStep};
+use crate::archive::phases::{PhaseFacts, PhaseStep, backup_while_frozen};
+use crate::archive::start::ArchiveEnd;
 use crate::deadlines::{Milestone, StopProgress};
-use crate::host::{ArchiveTask, MemberView};
+use crate::host::{ArchiveTask, BackupKind, MemberView};
 use crate::report::{Report, Work};
 use crate::timing::{FRESH, REPORTS_WITHIN};
 
@@ -35,7 +37,7 @@ impl Supervisor {
             leadership.all_released_since.take_if(|since| now >= *since + FRESH);
         }
         match next {
-            Some(PhaseStep::Run(task)) => self.archive.offer(task, step.host, now),
+            Some(PhaseStep::Run(task)) => self.offer_task(task, step),
             Some(PhaseStep::Enter(generation)) => self.propose_generation(generation, view, step),
             Some(PhaseStep::EndWork | PhaseStep::ReleaseAll) | None => {}
         }
@@ -50,6 +52,11 @@ impl Supervisor {
         }
         let from = view.generation;
         match to.phase() {
+            _ if to == from => {}
+            _ if (to.number, to.phase) == (from.number, from.phase) => {
+                info!(seconds = to.promised_lease_seconds(), "changing the lease on the archive")
+            }
+            Phase::Forked => error!("a copy of this cluster has written to the archive"),
             Phase::Superseded if from.is_open() => {
                 error!("the archive has gone on without this cluster")
             }
@@ -78,15 +85,25 @@ impl Supervisor {
         }
         let claiming = view.generation.in_phase(Phase::Claiming);
         let replicas = || self.of_cluster(FRESH, now);
+        let catalog = self.archive.catalog()?;
+        let coverage = self.own_coverage();
+        let chain = catalog.heads.get(&view.generation.number);
         Some(PhaseFacts {
             standing,
             service: self.service(),
             revision: self.archive.revision,
             can_freeze: view.version >= GenerationRequest::SINCE,
+            ships_log: view.ships_log(),
             knows_of_fork: self.knows_of_fork(now),
-            catalog: self.archive.catalog()?,
-            is_archive_complete: self.archive.is_complete(),
-            is_backup_due: self.backup_age(now).is_none_or(|age| age >= interval),
+            catalog,
+            relation: self.own_history().relation_to(catalog),
+            coverage,
+            is_archive_complete: self.archive.is_complete() && coverage != Coverage::Contradicted,
+            is_backup_due: self.is_backup_due(view, interval, now),
+            has_new_backup: self.new_backup().is_some(),
+            is_idle: view.ships_log() && leadership.shipping.is_idle(now),
+            lease: self.lease_facts(view, now),
+            has_outwaited_chain: chain.is_some_and(|head| self.archive.has_outwaited(head, now)),
             is_claim_backing_off: self.archive.is_claim_backing_off(now),
             has_proposed_claiming: self
                 .archive
@@ -102,6 +119,23 @@ impl Supervisor {
             expects_reports: self.expects_reports(leadership.since, now),
             expects_voters: self.expects_voters(view, leadership.since, now),
         })
+    }
+
+    /// Returns whether the newest backup is too old, or of no use to this replica.
+    fn is_backup_due(&self, view: &MemberView, interval: Duration, now: Instant) -> bool {
+        let is_old = self.archive.backup_age(now).is_none_or(|age| age >= interval);
+        let Some(head) = self.own_head() else {
+            let newest = self.archive.plan().map(|plan| plan.backup);
+            return is_old || newest.is_none_or(|it| it.generation <= view.generation.given_up);
+        };
+        let is_unchanged = self
+            .archive
+            .own_backup
+            .is_some_and(|own| head.base() == Some(own.name) && own.index >= view.last_write);
+        let has_other_key = self.archive.key_fault.is_some() && self.archive.own_backup.is_none();
+        (is_old && !is_unchanged)
+            || has_other_key
+            || head.number >= head.base_segment + REPLAYED_MAX
     }
 
     fn furthest_stop_of_voters(&self, now: Instant) -> StopProgress {
@@ -140,7 +174,9 @@ impl Supervisor {
                 && self.directory.at(address).is_none()
         };
         let unasked = self.listing.addresses.iter().filter(is_unasked).count();
-        let staying = self.directory.fresh(now).filter(|other| !other.is_stopping()).count();
+        let may_vote =
+            |other: &&Report| !other.is_stopping() && !self.is_barred(other, leads_since, now);
+        let staying = self.directory.fresh(now).filter(may_vote).count();
         let possible = super::largest_odd_up_to(1 + staying + unasked);
         let wanted = self.leader_wish(view.voters, now).voters.min(possible);
         let lacks_voters = self.own.known_voters().count() < wanted;
@@ -167,8 +203,8 @@ impl Supervisor {
             && self.own.leads()
             && self.own.known_voters().count() == 1
             && self.archive.proposed.is_none()
-            && self.archive.is_complete()
-            && self.archive.is_newest_verified()
+            && self.archive.end() != ArchiveEnd::Open
+            && self.archive.is_plan_verified()
             && self.own_archive_conflict().is_none()
             && self.directory.fresh(now).any(is_further)
     }
@@ -198,51 +234,64 @@ impl Supervisor {
     ///
     /// Its cluster would acknowledge writes that no later one has. So the replica reads the archive
     /// before it serves. It waits only for a moment, because no request may depend on the archive.
-    fn may_be_old_copy(&self, now: Instant) -> bool {
+    pub(super) fn may_be_old_copy(&self, now: Instant) -> bool {
         if !self.has_archive() || !self.own.is_restarted || self.own.has_been_ready() {
             return false;
         }
         let Some(catalog) = self.archive.catalog() else {
-            return self.archive.list_fault.is_none() && now < self.launched + FRESH;
+            return now < self.launched + FRESH;
         };
+        // A member that merely lags is no longer behind the chain once it has caught up.
+        let lacks_entries = self.own.has_usable_data()
+            && self.own_history().relation_to(catalog) != ChainRelation::Prefix;
         self.own.knows_cluster()
-            && standing_of(&self.own).is_outlasted_by(catalog)
+            && (lacks_entries || standing_of(&self.own).is_outlasted_by(catalog))
             && self.own_archive_conflict().is_none()
     }
 
-    /// Writes a backup without a leader, if the cluster has the archive claim of its generation.
+    /// Saves the data without a leader, if the cluster has the archive claim of its generation.
     ///
-    /// Any member with the frozen state has all writes, so its backup is the final one. In an open
-    /// generation, the stopping member with the newest data saves those if the archive lacks them.
+    /// Any member with the frozen state has all writes, so it ends the generation. In an open one,
+    /// a stopping member saves what the archive lacks, and only the newest writes a backup.
     pub(super) fn save_without_leader(&mut self, view: &MemberView, step: &mut Step<'_>) {
         let now = step.now;
         let own = view.generation;
         let standing = Standing { cluster: self.own.cluster, generation: own };
         let led = self.state.running().expect("a member with a view runs").led;
         let Some(catalog) = self.archive.catalog() else { return };
-        // The last leader may have written a backup after an older listing, or be replaced soon.
-        if self.archive.listed_from <= led || now < led + self.election_time() / 2 {
-            return;
-        }
-        let is_due = match own.phase() {
-            Phase::Open => {
-                let is_newest =
-                    self.survivor(now).is_some_and(|best| best.address == self.own.address);
-                self.own.is_stopping() && is_newest && catalog.revision() < view.revision
-            }
+        // The last leader may have written more after an older listing, or be replaced soon.
+        let is_early = self.archive.listed_from <= led || now < led + self.election_time() / 2;
+        let is_needed = match own.phase() {
+            Phase::Open => self.own.is_stopping(),
             Phase::Frozen | Phase::Claiming => true,
-            Phase::Superseded => false,
+            Phase::Superseded | Phase::Forked => false,
         };
-        if is_due
-            && !self.archive.is_complete()
+        let may_save = !self.archive.is_complete()
             && standing.own_archive_claim(catalog, own.number).is_some()
             && self.archive_conflict(standing).is_none()
-        {
-            let backup = ArchiveTask::Backup { generation: own.number, is_final: !own.is_open() };
-            self.archive.offer(backup, step.host, now);
+            && (!view.ships_log() || self.may_ship(view, now));
+        if (is_early && !self.own.hears_leader()) || !is_needed || !may_save {
+            return;
         }
+        let has_new_backup = self.new_backup().is_some();
+        let backup = if own.is_open() {
+            let is_newest = self.survivor(now).is_some_and(|best| best.address == self.own.address);
+            let lacks_base = !view.ships_log() || self.own_head().is_some_and(|it| !it.is_whole());
+            let is_saved = self.archive.plan().is_some_and(|plan| plan.revision >= view.revision);
+            let backup = ArchiveTask::Backup { generation: own.number, kind: BackupKind::Awaited };
+            (is_newest && lacks_base && !is_saved && !has_new_backup).then_some(backup)
+        } else {
+            backup_while_frozen(own.number, self.own_head(), view.ships_log(), has_new_backup)
+        };
+        if let Some(backup) = backup {
+            self.offer_task(backup, step);
+        }
+        self.ship_without_leader(view, step);
     }
 }
+
+/// After so many segments a backup is due, however long the interval is, to bound a restore.
+const REPLAYED_MAX: u64 = 2_000;
 
 /// The time within which the leader of a restored cluster hears of the other replicas that run.
 const OTHERS_HEARD_WITHIN: Duration = Duration::from_millis(300);
@@ -266,9 +315,26 @@ mod tests {
             (Open, "own 3", ""),
             (Superseded, "own 3", "keep aside"),
         ] {
-            let mut replica = TestReplica::voter(phase).archive(archive);
+            let mut replica = TestReplica::voter(phase).held().archive(archive);
             replica.run_for(3);
             assert_eq!(replica.actions(), actions, "{phase:?}, {archive}");
+        }
+    }
+
+    /// The log of the member is `aaaaaaaaa`.
+    #[test]
+    fn a_frozen_member_ends_a_chain_that_its_log_continues() {
+        for (archive, actions) in [
+            ("own 3 log=aaa", "final segment"),
+            ("own 3", "segment, backup, final segment"),
+            ("own 3 log=aaa broken", "backup, final segment"),
+            ("own 3 log=aab", ""),
+            ("own 3 log=aaaaaaaaaa", ""),
+            ("other 3 log=aaa", ""),
+        ] {
+            let mut replica = TestReplica::voter(Frozen).archive(archive);
+            replica.run_for(3);
+            assert_eq!(replica.actions(), actions, "{archive}");
         }
     }
 
@@ -277,7 +343,11 @@ mod tests {
         for (archive, seconds, serves) in [
             ("own 3", 2, true),
             ("own 3 final", 2, false),
-            ("fails", 2, true),
+            ("own 3 log=aaa", 2, true),
+            ("own 3 log=aab", 2, false),
+            ("own 3 log=aaaaaaaaaa", 2, false),
+            ("fails", 2, false),
+            ("fails", 4, true),
             ("hangs", 2, false),
             ("hangs", 4, true),
         ] {

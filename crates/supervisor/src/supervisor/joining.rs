@@ -1,5 +1,6 @@
 //! How an empty replica finds its cluster, and how any replica follows a continued one.
 
+use quorate_kv_api::generation::Phase;
 use quorate_types::Instant;
 use tracing::{info, warn};
 
@@ -95,10 +96,13 @@ impl Supervisor {
     /// A restored cluster may be a test system, so one that works does not give way to that.
     pub(super) fn follow_successor_cluster(&mut self, step: &mut Step<'_>) {
         let is_stuck = self.is_stuck(step.now);
+        // A forked cluster never serves again, and its successor waits for further voters.
+        let is_forked = self.own.generation.phase() == Phase::Forked;
         let successor = self.led_reports(step.now).find(|other| {
             let is_continued = other.predecessors.contains(&self.own.cluster);
             let is_restored = other.origin == self.own.cluster;
-            other.generation.is_open() && (is_continued || (is_restored && is_stuck))
+            let is_serving = other.generation.is_open();
+            (is_continued && (is_serving || is_forked)) || (is_restored && is_serving && is_stuck)
         });
         let Some(successor) = successor.cloned() else { return };
         if !self.own.is_empty() {

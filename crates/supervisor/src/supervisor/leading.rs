@@ -8,6 +8,7 @@ use quorate_types::{Instant, MemberId, addresses};
 use tracing::{info, warn};
 
 use super::seats::SeatTimers;
+use super::shipping::ShippingNotes;
 use super::{Step, Supervisor};
 use crate::deadlines::Milestone;
 use crate::host::MemberView;
@@ -42,7 +43,8 @@ pub(super) struct Leadership {
     pub(super) remainder: Option<Remainder>,
     /// Since when all replicas may stop, because the archive has their data.
     pub(super) all_released_since: Option<Instant>,
-    /// Whether the final backup waits until the replicas have given their jobs back.
+    pub(super) shipping: ShippingNotes,
+    /// Whether the freeze waits until the replicas have given their jobs back.
     pub(super) ends_work: bool,
     has_warned_of_volumes: bool,
 }
@@ -58,6 +60,7 @@ impl Supervisor {
         let mut leadership = self.take_leadership(view, now);
         leadership.awaited_change.take_if(|(after, until)| *after != view.changed || now >= *until);
         leadership.remainder = None;
+        leadership.shipping.observe(view, now);
         let knows_members =
             !view.members.is_empty() && view.health.as_ref().is_some_and(|health| health.is_fresh);
         let verdicts = if knows_members {
@@ -107,7 +110,7 @@ impl Supervisor {
         leadership.stop_waiting_since = is_stop_waiting.then_some(stop_since);
         let by_settings = Situation {
             seats: &seats,
-            candidates: &self.candidates(now),
+            candidates: &self.candidates(leadership.since, now),
             wish: &self.leader_wish(view.voters, now),
             is_informed: self.is_informed(leadership.since, stop_since, now),
             awaits_reports: now < stop_since.max(leadership.since) + REPORT_INTERVAL,
@@ -153,7 +156,7 @@ impl Supervisor {
         let may_state_lower_count =
             self.listing.wanted.is_some() && now < stop_since + LISTING_WITHIN;
         now >= leads_since + REPORTS_WITHIN
-            && !self.expects_candidate(now)
+            && !self.expects_candidate(leads_since, now)
             && !may_state_lower_count
     }
 
@@ -168,7 +171,7 @@ impl Supervisor {
         let is_last_change_over = leadership.awaited_change.is_none()
             && (view.is_settled() || is_change_stalled(view, seats));
         // If all pods stop, a vote must not move to a high ordinal, which may never return. With an
-        // archive, all of them should rather write the final backup.
+        // archive, all of them should rather end the generation.
         let may_all_stop = self.listing.has_ordinals || self.has_archive();
         let awaits_signals = may_all_stop
             && leadership.stop_waiting_since.is_some_and(|since| now < since + SIGNALS_WITHIN);
@@ -190,6 +193,11 @@ impl Supervisor {
                     info!(member = situation.name_of(id), reason, "detaching a stand-by");
                 }
                 leadership.detaching = Some(id);
+            }
+            Some(Decision { change: RoleChange::Transfer(_), .. })
+                if self.awaits_shipment(view, step.now) =>
+            {
+                return;
             }
             Some(decision) => {
                 // The member stays detached until its removal has taken effect.
@@ -223,7 +231,7 @@ impl Supervisor {
             return false;
         }
         let is_needed = if seat.is_voter {
-            // The last voters stay for the final backup, and are then released together.
+            // The last voters stay for the final segment, and are then released together.
             self.has_archive() && !situation.remainder().has_holder
         } else {
             // A change that seems stalled may yet take effect, and needs the former voters for

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_archive::{BackupName, Catalog};
+use quorate_archive::{Catalog, RestorePlan};
 use quorate_kv_api::generation::{Generation, Phase};
 use quorate_types::Instant;
 use tracing::info;
@@ -10,7 +10,7 @@ use tracing::info;
 use super::folder_state::{Disposal, FolderState};
 use super::{KnownCluster, Step, Supervisor};
 use crate::archive::ownership::Standing;
-use crate::archive::start::Continuation;
+use crate::archive::start::{ArchiveEnd, Continuation};
 use crate::host::ArchiveTask;
 use crate::note::ReplicaNote;
 use crate::readiness::WaitCause;
@@ -19,7 +19,7 @@ use crate::report::{Report, RestoreStage};
 impl Supervisor {
     /// Takes a step towards a cluster. The replica is empty, and knows of none.
     ///
-    /// It starts only from an archive that is empty or has a final backup. Without one, the former
+    /// It starts only from an archive that is empty, complete or sealed. Otherwise the former
     /// cluster may merely be cut off, and have newer writes.
     pub(super) fn start_from_archive(&mut self, step: &mut Step<'_>) -> WaitCause {
         let now = step.now;
@@ -28,21 +28,22 @@ impl Supervisor {
             Ok(catalog) => catalog,
             Err(cause) => return WaitCause::Archive { cause },
         };
-        if !self.archive.is_complete() {
-            return self.advice_without_final_backup(now);
-        }
+        let how = match self.archive.end() {
+            ArchiveEnd::Complete => Continuation::without_loss(catalog),
+            ArchiveEnd::Sealed => Continuation::after_seal(catalog),
+            ArchiveEnd::Open => return self.advice_beside_open_archive(now),
+        };
         if catalog.is_blank()
             && let Some(cause) = self.objection_to_creation()
         {
             return cause;
         }
-        let backup = self.archive.newest_intact();
-        let how = Continuation::without_loss(catalog);
-        if !self.archive.backs_off(&ArchiveTask::Restore(backup, how), now) {
+        let plan = self.archive.plan();
+        if !self.archive.backs_off(&ArchiveTask::Restore(plan, how), now) {
             self.archive.is_offering = true;
             self.archive.offered_since = Some(offered_since);
-            if self.restores_first(offered_since, backup.is_some(), now) {
-                self.begin_restore(backup, how, step);
+            if self.restores_first(offered_since, plan.is_some(), now) {
+                self.begin_restore(plan, how, step);
             }
         }
         self.restore_wait()
@@ -86,7 +87,7 @@ impl Supervisor {
         self.change_state(FolderState::Closed, step);
     }
 
-    /// Becomes an empty replica if its cluster is replaced, or has no quorum and a final backup.
+    /// Becomes an empty replica if its cluster is replaced, or has no quorum and is archived.
     pub(super) fn leave_ended_generation(&mut self, step: &mut Step<'_>) {
         let now = step.now;
         // The leader of an open generation first stops the writes of all, by superseding it.
@@ -99,22 +100,22 @@ impl Supervisor {
             info!(generation = self.own.generation.number, "leaving a cluster that has ended");
             self.forget_cluster(disposal, step);
         } else if self.is_stranded(now)
-            && let Some(backup) = self.archive.newest_intact()
+            && let Some(plan) = self.archive.plan()
         {
-            self.archive.offer(ArchiveTask::Verify(backup), step.host, now);
+            self.archive.offer(ArchiveTask::Verify(plan), step.host, now);
         }
     }
 
     /// Returns what becomes of the replica's data if its cluster has ended; else `None`.
     ///
     /// It has ended if another cluster has replaced it. Without a quorum it has also ended once
-    /// this replica has read its final backup to the end. The data are kept for good unless all
+    /// this replica has read the archive to its end. The data are kept for good unless all
     /// their writes are known to be elsewhere.
     pub(super) fn disposal_after_end(&self, now: Instant) -> Option<Disposal> {
         if self.gives_way_to_other_restore(now) {
             return Some(Disposal::Archived);
         }
-        let trusts_backup = !self.own.has_usable_data() || self.archive.is_newest_verified();
+        let trusts_backup = !self.own.has_usable_data() || self.archive.is_plan_verified();
         let has_ended =
             self.is_replaced(&self.own, now) || (self.is_stranded(now) && trusts_backup);
         if !has_ended {
@@ -157,10 +158,10 @@ impl Supervisor {
         true
     }
 
-    /// Begins to fill the folder from a backup, or with an empty cluster.
+    /// Begins to fill the folder from the archive, or with an empty cluster.
     pub(super) fn begin_restore(
         &mut self,
-        backup: Option<BackupName>,
+        plan: Option<RestorePlan>,
         how: Continuation,
         step: &mut Step<'_>,
     ) {
@@ -169,12 +170,12 @@ impl Supervisor {
         if !self.record(ReplicaNote { is_restoring: true, ..ReplicaNote::default() }, step) {
             return;
         }
-        self.has_created = backup.is_none();
-        match backup {
-            Some(backup) => info!(%backup, "restoring from the archive"),
+        self.has_created = plan.is_none();
+        match plan {
+            Some(plan) => info!(backup = %plan.backup, plan.revision, "restoring from the archive"),
             None => info!("creating the cluster"),
         }
-        self.archive.begin(ArchiveTask::Restore(backup, how), step.host, step.now);
+        self.archive.begin(ArchiveTask::Restore(plan, how), step.host, step.now);
     }
 
     fn restore_wait(&self) -> WaitCause {
@@ -222,7 +223,7 @@ impl Supervisor {
         })
     }
 
-    fn is_listed(&self) -> bool {
+    pub(super) fn is_listed(&self) -> bool {
         self.listing.addresses.iter().any(|address| self.is_own(address))
     }
 }
@@ -238,16 +239,19 @@ const CLAIM_ARRIVES_WITHIN: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
 mod tests {
-    use Phase::{Claiming, Frozen, Open};
+    use Phase::{Claiming, Forked, Frozen, Open};
 
     use super::super::cases::TestReplica;
     use super::*;
 
     #[test]
-    fn an_empty_replica_starts_only_from_an_empty_archive_or_a_final_backup() {
+    fn an_empty_replica_starts_only_from_an_archive_that_is_empty_complete_or_sealed() {
         for (archive, actions, readiness) in [
             ("", "create", "starting from the archive"),
             ("own 3 final", "restore", "starting from the archive"),
+            ("own 3 log=a closed", "restore", "starting from the archive"),
+            ("own 3 log=a sealed", "restore", "starting from the archive"),
+            ("own 3 log=a", "", "give up all writes after revision 100"),
             ("own 3 backup", "", "give up all writes after revision 100"),
             ("own 3 final other 4", "", "give up all writes after revision 100"),
             ("own 3", "", "give up all data"),
@@ -285,6 +289,12 @@ mod tests {
             (Open, "other 4", 1, "put aside"),
             (Open, "forced 4", 1, "keep aside"),
             (Open, "foreign 4", 60, ""),
+            // Its log is `aaaaaaaaa`.
+            (Open, "own 3 log=aaaaaaaaaa closed", 10, "verify, put aside, restore"),
+            (Open, "own 3 log=aaa sealed", 5, "keep aside, restore"),
+            (Open, "own 3 log=aaab closed", 60, ""),
+            (Open, "own 3 log=aaab closed other 4", 60, ""),
+            (Forked, "own 3 log=aaab closed other 4", 60, ""),
             (Frozen, "fails", 60, ""),
         ] {
             let mut replica = TestReplica::voter(phase).archive(archive);

@@ -7,10 +7,11 @@ use std::time::Duration;
 use quorate_types::{Instant, MemberId};
 
 use super::Supervisor;
+use super::ability::FAULT_LASTS_AFTER;
 use super::leading::Leadership;
 use crate::directory::HeardReport;
 use crate::host::{MemberView, RecordedMember};
-use crate::report::{DataState, KnownMember, Report};
+use crate::report::{ArchiveAbility, DataState, KnownMember, Report};
 use crate::roles::seat::{Candidate, Seat};
 use crate::roles::tenure::Tenure;
 use crate::timing::{FRESH, MEMORY};
@@ -24,6 +25,8 @@ pub(super) struct SeatTimers {
     absent: StateTimer,
     /// Its disk is full or stuck.
     impaired: StateTimer,
+    /// It cannot use the archive, while another member can.
+    unable: StateTimer,
 }
 
 /// Since when one state has held, by member.
@@ -55,8 +58,8 @@ impl Supervisor {
         leadership: &mut Leadership,
         now: Instant,
     ) -> Vec<Seat> {
-        let SeatTimers { behind, absent, impaired } = &mut leadership.timers;
-        for timer in [behind, absent, impaired] {
+        let SeatTimers { behind, absent, impaired, unable } = &mut leadership.timers;
+        for timer in [behind, absent, impaired, unable] {
             timer.0.retain(|id, _| view.has_member(*id));
         }
         // A release ends with the process that has got it.
@@ -69,6 +72,7 @@ impl Supervisor {
             seats.push(self.seat_of(member, view, leadership, now));
         }
         self.mark_impaired(&mut seats, &mut leadership.timers, now);
+        self.mark_unable(&mut seats, &mut leadership.timers, now);
         seats
     }
 
@@ -122,6 +126,7 @@ impl Supervisor {
             is_caught_up,
             is_slow: behind >= self.settings.wish.replace_after,
             impaired: None,
+            lacks_archive: false,
             stop: report.and_then(|report| report.stop),
             tenure: report.map(|report| self.tenure(report, now)).unwrap_or_default(),
             is_detached: report
@@ -176,6 +181,35 @@ impl Supervisor {
         }
     }
 
+    /// Marks the members that cannot use the archive, if another one can.
+    fn mark_unable(&self, seats: &mut [Seat], timers: &mut SeatTimers, now: Instant) {
+        use ArchiveAbility::{Able, Unable, Untested};
+        let leader_works = self.is_archive_usable(now);
+        let is_able = |seat: &Seat| {
+            seat.is_eligible() && self.report_of(seat.id, now).is_some_and(|it| it.ability == Able)
+        };
+        let is_any_able = leader_works || seats.iter().any(is_able);
+        for seat in seats {
+            let Some(report) = self.report_of(seat.id, now) else { continue };
+            // While the leader fails, the others have to show that they do better.
+            let fails = match report.ability {
+                Unable if seat.is_leader => !leader_works,
+                Untested => !leader_works && !seat.is_leader,
+                ability => ability == Unable,
+            };
+            let is_worse = fails && is_any_able;
+            let time = timers.unable.observe(seat.id, is_worse, now);
+            // The settings of a replica that has never been ready are probably wrong.
+            let is_new = !report.has_been_ready() && !seat.is_leader;
+            // Only this leader can end the lease that its archive has been promised.
+            let would_leave_promise = leader_works
+                && self.own.generation.lease_seconds > 0
+                && report.archive_id != self.own.archive_id;
+            seat.lacks_archive =
+                (is_worse && (is_new || time >= FAULT_LASTS_AFTER)) || would_leave_promise;
+        }
+    }
+
     /// Returns whether `other` is the replica of `member`, and is empty or another member by now.
     fn has_taken_over(&self, other: &Report, member: &KnownMember) -> bool {
         let is_another_member = other.member != member.id && self.own.knows_member(other.member);
@@ -192,30 +226,34 @@ impl Supervisor {
     }
 
     /// Describes the replicas of the cluster that could become members.
-    pub(super) fn candidates(&self, now: Instant) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, leads_since: Instant, now: Instant) -> Vec<Candidate> {
         let is_free = |other: &&Report| {
             other.is_empty()
                 && !other.is_stopping()
                 && other.pact.is_empty()
                 && other.cluster == self.own.cluster
                 && !self.own.knows_member(other.nonce)
+                && !self.is_barred(other, leads_since, now)
         };
         let candidate = |other: &Report| Candidate {
             id: other.nonce,
             name: other.name.clone(),
             zone: other.zone.clone(),
             tenure: self.tenure(other, now),
-            is_blocked: self.own.members.iter().any(|member| member.address == other.address),
+            is_blocked: self.own.members.iter().any(|member| member.address == other.address)
+                || self.awaits_probe_of(other, now),
         };
         self.directory.askers(FRESH, now).filter(is_free).map(candidate).collect()
     }
 
     /// Returns whether an empty replica has responded, which is or will soon be a candidate.
-    pub(super) fn expects_candidate(&self, now: Instant) -> bool {
-        self.directory.fresh(now).any(|other| {
-            let may_join = !other.knows_cluster() || other.cluster == self.own.cluster;
-            may_join && other.is_empty() && !other.is_stopping()
-        })
+    pub(super) fn expects_candidate(&self, leads_since: Instant, now: Instant) -> bool {
+        self.directory.fresh(now).filter(|other| !self.is_barred(other, leads_since, now)).any(
+            |other| {
+                let may_join = !other.knows_cluster() || other.cluster == self.own.cluster;
+                may_join && other.is_empty() && !other.is_stopping()
+            },
+        )
     }
 
     /// Returns how long the replica of a report has run by now.

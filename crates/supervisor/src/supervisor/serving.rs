@@ -123,7 +123,7 @@ impl Supervisor {
 
     /// Returns where requests go.
     pub(super) fn route(&self, now: Instant) -> RouteChoice {
-        if self.is_disputed(now) || !self.is_generation_open(now) {
+        if self.is_disputed(now) || !self.is_generation_open(now) || self.awaits_first_lease(now) {
             return RouteChoice::Nowhere;
         }
         if self.settings.has_remote_access

@@ -76,7 +76,9 @@ impl Supervisor {
         }
         Some(match self.archive_fault_at_leader(now) {
             Some(fault) => format!("no replica has taken its vote, and the archive fails: {fault}"),
-            None if !self.own.generation.is_open() => "the final backup has not ended".to_owned(),
+            None if !self.own.generation.is_open() => {
+                "the archive has not got all writes".to_owned()
+            }
             None => "no replica has taken its vote".to_owned(),
         })
     }
@@ -110,7 +112,9 @@ impl Supervisor {
         let has_lost_claim =
             !self.own.generation.is_open() && self.successor_generation(&self.own, now).is_some();
         let by_archive = !self.own.hears_leader() && self.is_in_archive(&self.own, now);
-        by_leader || has_lost_claim || by_archive
+        // The cluster serves nothing until the operator has chosen, and the volume keeps its side.
+        let waits_on_volume = self.is_forked_from_archive() && !self.settings.is_without_volume;
+        by_leader || has_lost_claim || by_archive || waits_on_volume
     }
 
     fn may_end_without_member(&self, since: Instant, now: Instant) -> bool {
@@ -144,8 +148,8 @@ impl Supervisor {
     }
 
     fn is_saving_without_leader(&self) -> bool {
-        !self.own.hears_leader()
-            && matches!(self.archive.task, Some((ArchiveTask::Backup { .. }, _)))
+        let is_backing_up = matches!(self.archive.task, Some((ArchiveTask::Backup { .. }, _)));
+        !self.own.hears_leader() && (is_backing_up || self.archive.shipping.running.is_some())
     }
 }
 
@@ -173,10 +177,12 @@ mod tests {
             // The other voters are down, so it could elect no leader.
             (voter(Open).with_volume(), "0 s", ""),
             (voter(Frozen).archive("own 3 final"), "0 s", ""),
-            (voter(Frozen).archive("own 3"), "1 s", "final backup"),
+            (voter(Frozen).held().archive("own 3"), "1 s", "final backup"),
+            (voter(Frozen).archive("own 3 log=aaa"), "1 s", "final segment"),
             (voter(Frozen).archive("fails"), no_leader, ""),
-            // That backup is not final, because the leader may have had more.
-            (voter(Open).archive("own 3"), no_leader, "backup"),
+            // These are not final, because the leader may have had more.
+            (voter(Open).held().archive("own 3"), no_leader, "backup"),
+            (voter(Open).archive("own 3 log=aaa"), no_leader, "segment"),
             (TestReplica::empty().led(), "0 s", ""),
         ] {
             replica.run_for(1);

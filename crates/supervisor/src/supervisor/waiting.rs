@@ -1,11 +1,11 @@
 //! What keeps a replica from serving, in the words that its readiness shows.
 
-use std::time::Duration;
-
+use quorate_kv_api::generation::Phase;
 use quorate_types::Instant;
 
 use super::Supervisor;
 use super::serving::Stage;
+use crate::archive::start::ArchiveEnd;
 use crate::mailbox::AskFailure;
 use crate::readiness::WaitCause;
 use crate::report::{KnownMember, path_of};
@@ -24,6 +24,7 @@ impl Supervisor {
             .or_else(|| self.frozen_obstacle(now))
             .or_else(|| self.wrong_archive_settings(now))
             .or_else(|| self.lack_of_leader(now))
+            .or_else(|| self.lease_obstacle(now))
             .or_else(|| self.lack_of_remote_access(now))
     }
 
@@ -50,11 +51,16 @@ impl Supervisor {
             return None;
         }
         let fault = self.archive_fault_at_leader(now).or_else(|| self.archive.fault());
+        let fault = fault.or_else(|| self.own_archive_fault(now));
         let may_have_leader = now < self.leaderless_since() + self.election_time() * 2;
-        let cause = if self.has_lost_archive() {
+        let cause = if self.is_forked_from_archive() {
+            self.advice_in_fork()
+        } else if self.has_lost_archive() {
             self.advice_without_archive(fault)
         } else if let Some(fault) = fault {
             format!("cannot use the archive: {fault}")
+        } else if self.own.generation.phase() == Phase::Claiming && self.awaits_former_lease(now) {
+            "waiting until the lease of the former cluster has passed".to_owned()
         } else if may_have_leader || self.archive.is_complete() {
             "the data are on their way to or from the archive".to_owned()
         } else {
@@ -75,27 +81,17 @@ impl Supervisor {
         text
     }
 
-    /// Stalls an update whose settings of the archive fail, while those of the leader work.
-    ///
-    /// Otherwise the mistake would show only at the last stop, when it costs the data.
-    fn wrong_archive_settings(&self, now: Instant) -> Option<WaitCause> {
-        let at_leader = self.verdict(now)?.archive.as_ref()?;
-        if !at_leader.is_readable || self.own.has_been_ready() {
-            return None;
+    /// Says how the operator chooses between the replica's data and those in the archive.
+    pub(super) fn advice_in_fork(&self) -> String {
+        let mut text = "the archive has another history of these data, as after a start on copies \
+                        of the volumes, and both are kept; to take that of the archive, start the \
+                        replicas with empty folders"
+            .to_owned();
+        if let Some(order) = &self.settings.order {
+            text += "; to give it up, and stop any cluster that still writes it, ";
+            text += &format!("run `touch {}` on one replica with data", order.display());
         }
-        let archive = &self.archive;
-        let is_unread = archive.last_catalog.is_none() && archive.list_fault.is_none();
-        if is_unread && self.has_archive() && now < self.launched + FIRST_LISTING_WITHIN {
-            return Some(WaitCause::Joining);
-        }
-        let fault = archive
-            .list_fault
-            .clone()
-            .or(self.own_archive_conflict())
-            .or(archive.key_fault.clone())?;
-        Some(WaitCause::Archive {
-            cause: format!("cannot use the archive, unlike the leader: {fault}"),
-        })
+        text
     }
 
     fn lack_of_leader(&self, now: Instant) -> Option<WaitCause> {
@@ -166,7 +162,7 @@ impl Supervisor {
             return WaitCause::Unreachable { cause: format!("no leader is reached: {cause}") };
         }
         if survivor.is_none() && self.has_archive() {
-            return self.advice_without_final_backup(now);
+            return self.advice_beside_open_archive(now);
         }
         let order = match survivor {
             Some(survivor) => path_of(&survivor.order),
@@ -182,30 +178,49 @@ impl Supervisor {
     }
 
     /// Says what a start from the archive would lose.
-    pub(super) fn advice_without_final_backup(&self, now: Instant) -> WaitCause {
+    pub(super) fn advice_beside_open_archive(&self, now: Instant) -> WaitCause {
         let catalog = match self.usable_catalog() {
             Ok(catalog) => catalog,
             Err(cause) => return WaitCause::Archive { cause },
         };
         let is_early = now < self.awake_since + self.election_time();
         let is_being_restored = self.directory.fresh(now).any(|other| other.is_restoring());
-        let has_final_backup = self.archive.is_complete() && !catalog.is_blank();
-        if is_early || is_being_restored || has_final_backup {
+        let has_ended = self.archive.end() != ArchiveEnd::Open && !catalog.is_blank();
+        if is_early || is_being_restored || has_ended {
             return WaitCause::Joining;
         }
         if let Some(cause) = self.reason_to_doubt_absence(&self.first_addresses()) {
             return WaitCause::Unreachable { cause: format!("no leader is reached: {cause}") };
         }
-        let mut loss = match self.archive.newest_intact() {
-            Some(backup) => {
-                let minutes = catalog.time.saturating_sub(backup.time) / 60;
-                let revision = backup.revision;
+        let mut doubt = self.archive.fault().or_else(|| catalog.damage.clone());
+        if let Some(last) = self.chain_to_outwait(now) {
+            // Each sign of life asks for new reports, so only the end shows who is silent.
+            let has_waited = self.archive.has_outwaited(&last, now);
+            let objection = || self.objection_to_seal(&last, now).filter(|_| has_waited);
+            let Some(objection) = doubt.or_else(objection) else {
+                let cause = format!(
+                    "no replica has data; waiting until the former cluster's lease of {} s has \
+                     passed without a sign of life",
+                    last.lease_seconds
+                );
+                return WaitCause::Archive { cause };
+            };
+            doubt = Some(format!("the replicas would do that by themselves, but {objection}"));
+        }
+        let mut loss = match self.archive.plan() {
+            Some(plan) if self.archive.is_plan_broken() || catalog.damage.is_some() => {
+                let revision = plan.backup.revision;
+                format!("the writes after the damage, at worst all after revision {revision}")
+            }
+            Some(plan) => {
+                let minutes = catalog.time.saturating_sub(plan.time) / 60;
+                let revision = plan.revision;
                 format!("all writes after revision {revision}, which was saved {minutes} min ago")
             }
             None => "all data".to_owned(),
         };
-        if let Some(fault) = self.archive.fault() {
-            loss += &format!(" ({fault})");
+        if let Some(doubt) = doubt {
+            loss += &format!(" ({doubt})");
         }
         WaitCause::NoFinalBackup { loss, order: self.settings.order.clone() }
     }
@@ -225,34 +240,11 @@ impl Supervisor {
     }
 }
 
-/// A new replica waits so long to learn whether its settings of the archive work.
-const FIRST_LISTING_WITHIN: Duration = Duration::from_secs(10);
-
 #[cfg(test)]
 mod tests {
     use quorate_kv_api::generation::Phase;
 
     use super::super::cases::TestReplica;
-    use crate::report::verdict::ArchiveHealth;
-
-    #[test]
-    fn a_new_replica_waits_if_only_its_own_settings_of_the_archive_fail() {
-        for (archive, is_readable, is_ready) in [
-            ("own 3", true, true),
-            ("fails", true, false),
-            ("foreign 1", true, false),
-            ("fails", false, true),
-        ] {
-            let mut replica = TestReplica::voter(Phase::Open).led().archive(archive);
-            replica.host.verdict.archive =
-                Some(ArchiveHealth { is_readable, ..Default::default() });
-            assert_eq!(
-                replica.run_for(5).readiness.is_ready(),
-                is_ready,
-                "{archive}, {is_readable}"
-            );
-        }
-    }
 
     #[test]
     fn advice_is_given_only_after_an_election_could_have_ended() {

@@ -40,7 +40,8 @@ pub fn episode(name: &str) -> Option<usize> {
 pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
         M161, M163, M411, M412, M413, M414, M415, M416, M417, M418, M419, M420, M421, M422, M470,
-        M471, M472, M473, M474, M475, M476, M477, M493, M494, M495, M496,
+        M471, M472, M473, M474, M475, M476, M477, M493, M494, M495, M496, M497, M498, M499, M500,
+        M501, M502, M503, M504, M505, M506,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
@@ -53,7 +54,10 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
         M422 => "meet another service",
         M419 => "slow all down",
         M470 | M471 | M472 | M474 | M476 | M477 => "deploy without volumes",
-        M473 | M475 | M493 => "recover without volumes",
+        M506 => "deploy without volumes",
+        M473 | M475 | M493 | M497 | M498 | M499 | M500 | M501 | M502 | M503 | M504 | M505 => {
+            "recover without volumes"
+        }
         M494 | M495 | M496 => "fill the store",
         _ => return None,
     })

@@ -1,10 +1,12 @@
 //! The names of all seeded bugs.
 
 mod declare;
+mod of_shipping;
 
 use self::declare::mutants;
+use self::of_shipping::with_bugs_of_shipping;
 
-mutants! {
+with_bugs_of_shipping! {
     /// The applied position is written before the data that it covers.
     M01,
     /// The applied position is written after the data that it covers.

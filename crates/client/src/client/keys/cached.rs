@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::generation::may_be_lost;
 use quorate_types::{Backoff, Instant};
 
 pub use self::view::CachedView;
@@ -17,6 +18,7 @@ use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::keys::confirmation::Confirmations;
 use crate::client::keys::mirror::{Mirror, ValueParser, parser};
+use crate::client::keys::request::Range;
 use crate::client::keys::watch::follower::{
     KeyFollower, KeyUpdate, ProgressDemand, ProgressTracker,
 };
@@ -133,7 +135,8 @@ impl<T: Send + Sync + 'static> Cached<T> {
     /// # Errors
     ///
     /// [`Error::TimedOut`] after the [timeout](Client::timeout) of the handle; the
-    /// [failure](Self::failure) of the updates.
+    /// [failure](Self::failure) of the updates; the error of [`Range::at_least`] for a revision
+    /// that was lost.
     pub fn at_least(&self, revision: i64) -> LazyRequest<Arc<CachedView<T>>> {
         let Self { views, demand, .. } = self.clone();
         LazyRequest::new(views.client.runtime(), async move {
@@ -144,6 +147,10 @@ impl<T: Send + Sync + 'static> Cached<T> {
                 let pause = backoff.next_pause();
                 let reached = views.until(|view| view.revision >= revision);
                 match before(client, deadline.min(client.now() + pause), reached).await? {
+                    Some(Ok(view)) if may_be_lost(revision, view.revision) => {
+                        client.range(Range::header_only().at_least(revision)).await?;
+                        return Ok(view);
+                    }
                     Some(result) => return result,
                     None if client.now() >= deadline => return Err(Error::TimedOut),
                     // The revision may be that of another key.

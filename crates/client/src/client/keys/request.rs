@@ -250,7 +250,8 @@ impl Range {
     /// Reads from this member's own state as soon as it has reached `revision`: as fast as
     /// [`Self::local`] while the member keeps up, and never older than what the caller has seen
     /// elsewhere. The read fails with [`Error::TimedOut`](crate::Error::TimedOut) if the member
-    /// does not reach the revision within the request timeout.
+    /// does not reach the revision within the request timeout, and as compacted if the cluster has
+    /// continued from its archive without that revision.
     ///
     /// ```
     /// # use quorate::Range;

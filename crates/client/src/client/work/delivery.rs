@@ -16,6 +16,7 @@ use quorate_kv_api::delivery::{
     self, CONSUMER, DeliveryRequest, DeliveryState, DeliveryStep, FAILED, POSITION, Position,
     is_delivered,
 };
+use quorate_kv_api::generation::may_be_lost;
 use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
 use quorate_kv_api::{Event, KvError};
 use quorate_types::Backoff;
@@ -169,8 +170,14 @@ impl Delivery {
                 return Err(KvError::FutureRevision { requested: revision, current }.into());
             }
             // A compaction that passes this read is reported by the consumer.
-            let first = Range::key(delivery.key(POSITION)).revision(next.min(current));
-            delivery.client.range(first.count_only()).await?;
+            let at = |revision| Range::key(delivery.key(POSITION)).revision(revision).count_only();
+            match delivery.client.range(at(next.min(current))).await {
+                // The revision may be the last one before those that were skipped after a loss.
+                Err(Error::Refused(KvError::Compacted { .. })) if may_be_lost(next, current) => {
+                    delivery.client.range(at(next - 1)).await?
+                }
+                read => read?,
+            };
             match delivery.client.features().await?.has(Feature::GuardedHistory) {
                 true => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
                 false => version_5::seek(&delivery, next).await,

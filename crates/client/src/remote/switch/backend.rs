@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_kv_api::generation::may_be_lost;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, RangeRequest, Read};
 use quorate_types::Instant;
@@ -38,7 +39,12 @@ impl SwitchBackend {
     fn start_query(&self, mut query: Query, timeout: Duration) -> Pending<Response> {
         let seen = self.switch.revision_seen.load(Ordering::Relaxed);
         let mut timeout = timeout;
+        let mut needs_barrier = seen > 0 && matches!(query, Query::View(_) | Query::Auth(_));
         match &mut query {
+            // The member has to judge the caller's own revision.
+            Query::Range(Read { at_least: Some(own), .. }) if may_be_lost(*own, seen) => {
+                needs_barrier = true;
+            }
             Query::Range(read) if read.range.serializable && seen > 0 => {
                 read.at_least = read.at_least.max(Some(seen));
             }
@@ -48,7 +54,7 @@ impl SwitchBackend {
         let backend = self.clone();
         self.switch.send(RequestOrder::Any, timeout, move |route, left| {
             let own = backend.on(route);
-            if seen == 0 || !matches!(query, Query::View(_) | Query::Auth(_)) {
+            if !needs_barrier {
                 return own.query(query, left);
             }
             // These read the member's own state, and the route may have changed since their quorum

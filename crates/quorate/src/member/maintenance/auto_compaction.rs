@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use quorate_mvcc::{Reader, StoreError};
 use quorate_types::Instant;
 
 use crate::config::maintenance::AutoCompaction;
@@ -39,6 +40,21 @@ impl Compactor {
     pub(super) fn keeping(period: Duration) -> Self {
         let periodic = Self::new(AutoCompaction::Periodic(period), REVISIONS_INTERVAL);
         Self { sample_interval: period / SAMPLE_PARTS, ..periodic }
+    }
+
+    /// Checks a store. Revisions that were skipped after a loss do not count as kept ones.
+    pub(crate) fn look_at(
+        &mut self,
+        now: Instant,
+        reader: &Reader,
+    ) -> Result<Option<i64>, StoreError> {
+        let (revision, compact_revision) = (reader.revision(), reader.compact_revision());
+        let target = self.look(now, revision, compact_revision);
+        let (Some(_), AutoCompaction::Revisions(keep)) = (target, self.mode) else {
+            return Ok(target);
+        };
+        let target = reader.count_back(revision, keep.unsigned_abs())?;
+        Ok((target > compact_revision.max(1)).then_some(target))
     }
 
     /// Checks the revision of the store. Returns the one to compact to, if a compaction is due.

@@ -182,8 +182,9 @@ impl HistoryMaintenance {
         };
         let size = room.map_or(HELD_SIZE_MAX, share);
         let overhead = if self.cost == KeyHistoryCost::Memory { 0 } else { REVISION_OVERHEAD };
+        let count_up_to = self.reader.revision_counter()?;
         let space = |mark: &TimeMark| {
-            mark.size.saturating_add(mark.revision.unsigned_abs().saturating_mul(overhead))
+            mark.size.saturating_add(count_up_to(mark.revision).saturating_mul(overhead))
         };
         if space(last) <= size || self.reader.members().version() < GUARDED_VERSION {
             return Ok(None);

@@ -66,7 +66,7 @@ pub struct Metrics {
     pub scrubbed_size: u64,
     /// The time since it last did, also before a restart; `None` without scrubbing.
     pub scrub_age: Option<Duration>,
-    /// The age of the newest backup in the [archive](crate::Replicas::archive), if it is known.
+    /// The time since the [archive](crate::Replicas::archive) was last up to date, if known.
     pub archive_age: Option<Duration>,
     /// The [memory budget](crate::Config::memory) in bytes.
     pub memory_budget: u64,

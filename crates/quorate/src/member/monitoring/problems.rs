@@ -104,10 +104,11 @@ pub enum Problem {
         /// The first index that may differ.
         first: quorate_types::LogIndex,
     },
-    /// The [archive](crate::Replicas::archive) cannot be used, or its newest backup is overdue.
+    /// The [archive](crate::Replicas::archive) cannot be used, or is overdue, or is too slow for a
+    /// last stop.
     #[non_exhaustive]
     ArchiveBehind {
-        /// The age of that backup, if it is known.
+        /// The time since it was last brought up to date, if that is known.
         age: Option<Duration>,
         /// The cause, for people.
         cause: String,

@@ -29,6 +29,9 @@ impl MemberBackend {
         let mut rated = None;
         let mut full = None;
         if !matches!(command, Command::Withdraw(_)) {
+            if lacks_lease(&self.member) {
+                return Err(KvError::Frozen.into());
+            }
             let counted = self.counted_write(&mut command)?;
             // The state machine does not judge what a command only counts as.
             let is_judged = counted.is_none();
@@ -163,5 +166,13 @@ impl MemberBackend {
 }
 
 fn respond(member: &Member, response: CommandResult) -> Result<Response, Error> {
+    // The lease has ended since the proposal, so a successor may lack this write.
+    if !matches!(response, Err(KvError::Frozen)) && lacks_lease(member) {
+        return Err(Error::OutcomeUnknown);
+    }
     Ok(member.signed(response?.into()))
+}
+
+fn lacks_lease(member: &Member) -> bool {
+    member.is_of_replica && member.reader().is_ok_and(|reader| member.lacks_lease(&reader))
 }

@@ -1,168 +1,212 @@
-//! Runs the tasks on an archive, each on a thread of its own, because the store may hang.
+//! Carries out the tasks on an archive, and the shipments beside them.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-use quorate_archive::{ArchiveError, BackupName, ObjectContent, OpenArchive};
+use quorate_archive::{ArchiveError, BackupName, Catalog, ObjectContent, OpenArchive, RestorePlan};
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
-use quorate_raft_node::driver::contain;
-use quorate_runtime::threads;
 use quorate_storage::memory::MemoryEngine;
-use quorate_supervisor::internal::{ArchiveFault, ArchiveOutcome, ArchiveTask, Continuation};
+use quorate_supervisor::internal::{
+    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Continuation, Damage, Shipment,
+    ShipmentResult,
+};
 use tracing::info;
 
+use super::job::{GoOn, JobSlot};
+use super::shipment::ship;
 use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::ids::draw_number;
 use crate::member::node::Node;
+use crate::tools::archive::{
+    Cancellable, PlanReader, ReplayEnd, RestoreError, Succession, is_damage, open_backup,
+    restore_and,
+};
 use crate::tools::backup::reading::BackupReader;
-use crate::tools::backup::restoring::restore_as;
 use crate::tools::backup::writing::{BackupView, write_stopped};
-use crate::tools::backup::{BackupError, BackupInfo, Options, Restore, Source};
+use crate::tools::backup::{BackupError, BackupInfo, Options, Source};
 
-/// Dropping it cancels its task.
+/// Dropping it cancels its work.
 pub(super) struct ArchiveWorker {
     archive: Arc<OpenArchive>,
-    running: Option<Arc<RunningTask>>,
-    /// Whether one of its keys has opened a newest backup.
+    task: JobSlot<ArchiveOutcome>,
+    shipment: JobSlot<Result<ShipmentResult, String>>,
+    /// Whether its keys have opened the newest data once.
     has_key: Arc<AtomicBool>,
 }
 
-struct RunningTask {
-    archive: Arc<OpenArchive>,
-    is_cancelled: AtomicBool,
-    outcome: Mutex<Option<ArchiveOutcome>>,
+/// A task on its thread.
+struct RunningTask<'a> {
+    archive: &'a OpenArchive,
+    config: &'a Config,
+    go_on: GoOn<'a>,
+    /// The backup that it has written, and the last entry of that.
+    backup: Option<(BackupName, u64)>,
 }
 
 impl ArchiveWorker {
     pub(super) fn new(archive: OpenArchive) -> Self {
-        Self { archive: Arc::new(archive), running: None, has_key: Arc::default() }
+        let archive = Arc::new(archive);
+        Self { archive, task: JobSlot::new(), shipment: JobSlot::new(), has_key: Arc::default() }
     }
 
-    pub(super) fn begin(&mut self, task: ArchiveTask, config: &Config, node: Option<&Node>) {
-        self.cancel();
+    /// Begins a task. The listing after it also reads the last head of `generation`.
+    pub(super) fn begin(
+        &mut self,
+        task: ArchiveTask,
+        generation: u64,
+        config: &Config,
+        node: Option<&Node>,
+    ) {
         let archive = self.archive.clone();
-        let own = self.running.insert(Arc::new(RunningTask {
-            archive,
-            is_cancelled: false.into(),
-            outcome: None.into(),
-        }));
-        let running = own.clone();
         let has_key = self.has_key.clone();
         let config = config.clone();
         let source = node.map(Node::backup_source);
-        let started = threads::spawn("quorate-archive", move || {
-            let outcome = contain(|| {
-                let result = running.carry_out(task, &config, source).map_err(ArchiveFault::from);
-                let catalog = running.archive.catalog().map_err(|error| error.to_string());
-                let newest = catalog.as_ref().ok().and_then(|catalog| catalog.backups.last());
-                let key_fault = newest.and_then(|name| running.key_fault(name, &has_key));
-                ArchiveOutcome { result, catalog, key_fault }
-            });
-            *running.outcome.lock() =
-                Some(outcome.unwrap_or_else(|| failed("its thread has panicked")));
+        self.task.begin("quorate-archive", move |go_on| {
+            let mut running =
+                RunningTask { archive: &archive, config: &config, go_on, backup: None };
+            let result = running.carry_out(task, source);
+            let catalog = archive.catalog_with(generation).map_err(|error| error.to_string());
+            let key_fault = catalog.as_ref().ok().and_then(|it| key_fault(&archive, it, &has_key));
+            ArchiveOutcome { result, backup: running.backup, catalog, key_fault }
         });
-        if let Err(error) = started {
-            *own.outcome.lock() = Some(failed(&error.to_string()));
-        }
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.running.as_ref().is_some_and(|task| task.outcome.lock().is_none())
+        self.task.is_busy()
     }
 
     pub(super) fn cancel(&self) {
-        if let Some(task) = &self.running {
-            task.is_cancelled.store(true, Ordering::Relaxed);
-        }
+        self.task.cancel();
     }
 
     pub(super) fn take_outcome(&mut self) -> Option<ArchiveOutcome> {
-        let outcome = self.running.as_ref()?.outcome.lock().take()?;
-        self.running = None;
-        Some(outcome)
+        Some(self.task.take()?.unwrap_or_else(|cause| {
+            let result = Err(ArchiveFault { cause: cause.clone(), damage: None });
+            ArchiveOutcome { result, backup: None, catalog: Err(cause), key_fault: None }
+        }))
+    }
+
+    pub(super) fn begin_shipment(&mut self, shipment: Shipment, node: &Node) {
+        let archive = self.archive.clone();
+        let member = node.member().clone();
+        self.shipment.begin("quorate-shipment", move |go_on| {
+            ship(&shipment, &member, &archive, go_on).map_err(|error| error.to_string())
+        });
+    }
+
+    pub(super) fn take_shipment_result(&mut self) -> Option<Result<ShipmentResult, String>> {
+        Some(self.shipment.take()?.and_then(|result| result))
     }
 }
 
-impl Drop for ArchiveWorker {
-    fn drop(&mut self) {
-        self.cancel();
-    }
-}
-
-impl RunningTask {
-    fn carry_out(
-        &self,
-        task: ArchiveTask,
-        config: &Config,
-        source: Option<Source>,
-    ) -> Result<(), TaskFault> {
-        let named = |name: BackupName| {
-            move |error: BackupError| {
-                let TaskFault { cause, is_damage } = error.into();
-                let state = if is_damage { " is damaged" } else { "" };
-                TaskFault { cause: format!("{name}{state}: {cause}"), is_damage }
-            }
-        };
-        match task {
+impl RunningTask<'_> {
+    fn carry_out(&mut self, task: ArchiveTask, source: Option<Source>) -> Result<(), ArchiveFault> {
+        let archive = self.archive;
+        let result = match task {
             ArchiveTask::List => Ok(()),
-            ArchiveTask::Claim(claim) => Ok(self.archive.claim(&claim)?),
-            ArchiveTask::Backup { generation, is_final } => {
-                self.back_up(source.expect("the member is open"), generation, is_final)
+            ArchiveTask::Probe => archive.probe(draw_number()).map_err(Into::into),
+            ArchiveTask::Claim(claim) => archive.claim(&claim, draw_number()).map_err(Into::into),
+            ArchiveTask::Seal(seal) => archive.append(seal, &[]).map(drop).map_err(Into::into),
+            ArchiveTask::Backup { generation, kind } => {
+                self.back_up(source.expect("the member is open"), generation, kind)
             }
-            ArchiveTask::Verify(name) => verify(self.read(&name)?, &name).map_err(named(name)),
-            ArchiveTask::Restore(Some(name), how) => open(self.read(&name)?, &name)
-                .and_then(|file| restore(file, config, how))
-                .map_err(named(name)),
-            ArchiveTask::Restore(None, how) => {
-                Ok(restore(BackupReader::begin(&empty_backup()?[..])?, config, how)?)
-            }
-        }
+            ArchiveTask::Verify(plan) => return self.read(plan, |reader| reader.verify()),
+            ArchiveTask::Restore(plan, how) => match (self.prepare_restore(how), plan) {
+                (Err(error), _) => Err(error.into()),
+                (Ok(()), None) => self.create_empty(how),
+                (Ok(()), Some(plan)) => {
+                    let succession = self.succession(how);
+                    return self.read(plan, |reader| reader.restore_as(self.config, succession));
+                }
+            },
+        };
+        result.map_err(|error| ArchiveFault { cause: error.to_string(), damage: None })
     }
 
-    /// Reads the header of an encrypted backup, until that has once succeeded.
-    fn key_fault(&self, name: &BackupName, has_key: &AtomicBool) -> Option<String> {
-        if !name.is_encrypted || has_key.load(Ordering::Relaxed) {
-            return None;
+    fn prepare_restore(&self, how: Continuation) -> Result<(), ArchiveError> {
+        // A replica that could not claim must leave the start to one that can.
+        self.archive.test_put(draw_number())?;
+        // The former cluster must report no revision as archived that the restore misses.
+        if how.gives_up_writes() {
+            self.archive.seal(how.generation.number)?;
         }
-        let error = self.archive.read(name).err();
-        has_key.store(error.is_none(), Ordering::Relaxed);
-        let wrong_key = error.filter(|error| matches!(error, ArchiveError::WrongKey { .. }));
-        wrong_key.map(|error| error.to_string())
+        Ok(())
     }
 
-    fn back_up(&self, source: Source, generation: u64, is_final: bool) -> Result<(), TaskFault> {
+    fn read(
+        &self,
+        plan: RestorePlan,
+        work: impl FnOnce(PlanReader<'_>) -> Result<BackupInfo, RestoreError>,
+    ) -> Result<(), ArchiveFault> {
+        let end = ReplayEnd::Never;
+        let reader = PlanReader { archive: self.archive, plan, end, go_on: self.go_on };
+        let Err(error) = work(reader) else { return Ok(()) };
+        let damage = error.damage();
+        let cause = match (&error, damage) {
+            (RestoreError::Backup(_), Some(Damage::Backup)) => {
+                format!("{} is damaged: {error}", plan.backup)
+            }
+            (RestoreError::Backup(_), _) => format!("{}: {error}", plan.backup),
+            _ => error.to_string(),
+        };
+        Err(ArchiveFault { cause, damage })
+    }
+
+    fn create_empty(&self, how: Continuation) -> Result<(), RestoreError> {
+        let store = Store::open(Arc::new(MemoryEngine::new(TABLES))).map_err(BackupError::Store)?;
+        let mut file = Vec::new();
+        write_stopped(&store.reader(), BackupInfo::UNKNOWN_CLUSTER, &mut file, Options::new())?;
+        let file = BackupReader::begin(&file[..])?;
+        restore_and(file, self.config, self.succession(how), &mut |_| Ok(None)).map(drop)
+    }
+
+    fn succession(&self, how: Continuation) -> Succession {
+        // A claim names its cluster, so two restores must never have one id.
+        let cluster = Cluster::new(format!("{:016x}", draw_number()));
+        let cluster = cluster.member(&self.config.name, self.config.own_address());
+        Succession { cluster, how, bump_revision: 0 }
+    }
+
+    fn back_up(
+        &mut self,
+        source: Source,
+        generation: u64,
+        kind: BackupKind,
+    ) -> Result<(), RestoreError> {
         let view = source.view()?;
+        let index = view.head.applied.index.get();
         let name = BackupName {
             generation,
-            is_final,
+            is_final: kind == BackupKind::Final,
             revision: view.head.revision,
             time: view.head.made_at,
-            cluster: view.head.cluster_id.get(),
+            cluster: if generation == 0 { view.origin } else { view.head.cluster_id.get() },
             is_encrypted: false,
         };
-        let name =
-            self.archive.write(name, &mut BackupContent { task: self, name, source, view })?;
+        let content = &mut BackupContent { go_on: self.go_on, name, source, view };
+        let name = self.archive.write(name, content)?;
         info!(%name, "wrote a backup");
+        self.backup = Some((name, index));
         Ok(self.archive.rotate(&name)?)
     }
+}
 
-    fn read(&self, name: &BackupName) -> Result<impl Read, ArchiveError> {
-        Ok(TaskStream(self, self.archive.read(name)?))
+/// Reads the start of the newest encrypted objects, until that has once succeeded.
+fn key_fault(archive: &OpenArchive, catalog: &Catalog, has_key: &AtomicBool) -> Option<String> {
+    let is_encrypted = catalog.is_encrypted() || catalog.backups.iter().any(|it| it.is_encrypted);
+    if !is_encrypted || has_key.load(Ordering::Relaxed) {
+        return None;
     }
-
-    fn go_on(&self) -> io::Result<()> {
-        match self.is_cancelled.load(Ordering::Relaxed) {
-            true => Err(io::Error::other("it is no longer needed")),
-            false => Ok(()),
-        }
-    }
+    let error = archive.check_keys(catalog).err();
+    has_key.store(error.is_none(), Ordering::Relaxed);
+    let wrong_key = error.filter(|error| matches!(error, ArchiveError::WrongKey { .. }));
+    wrong_key.map(|error| error.to_string())
 }
 
 struct BackupContent<'a> {
-    task: &'a RunningTask,
+    go_on: GoOn<'a>,
     name: BackupName,
     source: Source,
     view: BackupView,
@@ -170,105 +214,17 @@ struct BackupContent<'a> {
 
 impl ObjectContent for BackupContent<'_> {
     fn fill(&mut self, writer: &mut dyn Write) -> io::Result<()> {
-        let written =
-            self.source.write_view(&self.view, TaskStream(self.task, writer), Options::new());
+        let writer = Cancellable { stream: writer, go_on: self.go_on };
+        let written = self.source.write_view(&self.view, writer, Options::new());
         written.map(drop).map_err(io::Error::other)
     }
 
     fn check(&self, reader: &mut dyn Read) -> io::Result<()> {
-        verify(TaskStream(self.task, reader), &self.name).map_err(|error| {
-            let TaskFault { cause, is_damage } = error.into();
-            io::Error::new(if is_damage { ErrorKind::InvalidData } else { ErrorKind::Other }, cause)
+        let file = open_backup(Cancellable { stream: reader, go_on: self.go_on }, &self.name);
+        let read = file.and_then(|file| file.read_into(&mut StagedSnapshot::only_checking()));
+        read.map(drop).map_err(|error| {
+            let kind = if is_damage(&error) { ErrorKind::InvalidData } else { ErrorKind::Other };
+            io::Error::new(kind, error.to_string())
         })
     }
-}
-
-/// A stream that fails once its task is cancelled.
-struct TaskStream<'a, S>(&'a RunningTask, S);
-
-impl<S: Read> Read for TaskStream<'_, S> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.go_on().and_then(|()| self.1.read(buffer))
-    }
-}
-
-impl<S: Write> Write for TaskStream<'_, S> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.go_on().and_then(|()| self.1.write(bytes))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.1.flush()
-    }
-}
-
-/// An [`ArchiveFault`] into which the errors of archives and of backups convert.
-struct TaskFault {
-    cause: String,
-    is_damage: bool,
-}
-
-impl From<TaskFault> for ArchiveFault {
-    fn from(TaskFault { cause, is_damage }: TaskFault) -> Self {
-        Self { cause, is_damage }
-    }
-}
-
-impl From<ArchiveError> for TaskFault {
-    fn from(error: ArchiveError) -> Self {
-        Self { cause: error.to_string(), is_damage: matches!(error, ArchiveError::Damaged { .. }) }
-    }
-}
-
-impl From<BackupError> for TaskFault {
-    fn from(error: BackupError) -> Self {
-        let is_damage = match &error {
-            BackupError::NoBackup | BackupError::CutOff { .. } | BackupError::Damaged { .. } => {
-                true
-            }
-            BackupError::Read { cause, .. } => {
-                matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
-            }
-            _ => false,
-        };
-        Self { cause: error.to_string(), is_damage }
-    }
-}
-
-fn failed(cause: &str) -> ArchiveOutcome {
-    let result = Err(ArchiveFault { cause: cause.to_owned(), is_damage: false });
-    ArchiveOutcome { result, catalog: Err(cause.to_owned()), key_fault: None }
-}
-
-/// Reads the header, which must be that of the name.
-fn open<R: Read>(reader: R, name: &BackupName) -> Result<BackupReader<R>, BackupError> {
-    let file = BackupReader::begin(reader)?;
-    if (file.head().cluster_id.get(), file.head().revision) != (name.cluster, name.revision) {
-        let detail = "it has the content of another backup".to_owned();
-        return Err(BackupError::Damaged { offset: 0, block: 0, detail });
-    }
-    Ok(file)
-}
-
-fn verify(reader: impl Read, name: &BackupName) -> Result<(), BackupError> {
-    open(reader, name)?.read_into(&mut StagedSnapshot::only_checking()).map(drop)
-}
-
-fn restore(
-    file: BackupReader<impl Read>,
-    config: &Config,
-    how: Continuation,
-) -> Result<(), BackupError> {
-    // A claim names its cluster, so two restores must never have one id.
-    let cluster =
-        Cluster::new(format!("{:016x}", draw_number())).member(&config.name, config.own_address());
-    let options = Restore { bump_revision: how.revision_gap(file.head().revision) };
-    restore_as(file, config, cluster, &options, how.generation).map(drop)
-}
-
-fn empty_backup() -> Result<Vec<u8>, BackupError> {
-    let store = Store::open(Arc::new(MemoryEngine::new(TABLES))).map_err(BackupError::Store)?;
-    let mut file = Vec::new();
-    write_stopped(&store.reader(), BackupInfo::UNKNOWN_CLUSTER, &mut file, Options::new())?;
-    Ok(file)
 }

@@ -8,16 +8,17 @@ use parking_lot::Mutex;
 use quorate_kv_api::RangeRequest;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::VOTERS_KEY;
+use quorate_runtime::clock::Clock;
 use quorate_runtime::threads;
 use quorate_supervisor::internal::{
     ArchiveOutcome, ArchiveTask, Arrivals, Continuation, DataFault, Mailbox, MemberView,
-    MovedMembers, NewMember, Publication, RemotePath, ReplicaHost, ReplicaNote, RouteChoice,
-    StoredMember,
+    MovedMembers, NewMember, Publication, RemotePath, Renewal, ReplicaHost, ReplicaNote,
+    RouteChoice, Shipment, ShipmentResult, StoredMember,
 };
 use quorate_supervisor::{Readiness, WaitCause};
 use quorate_transport::{BulkSource, Inbox, Transport, TransportError};
-use quorate_types::MemberId;
 use quorate_types::lineage::{Era, Lineage};
+use quorate_types::{LogIndex, MemberId};
 use tracing::warn;
 
 use super::Shared;
@@ -121,7 +122,7 @@ impl ProcessHost {
             tcp.serve_only_contacts();
             tcp.keep_contacts();
         }
-        let inbox = Arc::new(ReportInbox(self.shared.mailbox.clone()));
+        let inbox = Arc::new(self.report_inbox());
         transport.start(inbox).map_err(OpenError::Transport)?;
         self.shared.state.lock().tcp = tcp;
         self.listener = Some(transport);
@@ -166,6 +167,12 @@ impl ProcessHost {
         }
     }
 
+    fn report_inbox(&self) -> ReportInbox {
+        // In this order, the inbox's time is not behind that of the supervisor.
+        let clock = Clock::start();
+        ReportInbox { mailbox: self.shared.mailbox.clone(), clock, start: self.shared.client.now() }
+    }
+
     fn node(&self) -> &Node {
         self.node.as_ref().expect("the supervisor has opened the member")
     }
@@ -199,9 +206,9 @@ impl ReplicaHost for ProcessHost {
             others = others.member(name, address);
         }
         self.stop_listening();
-        let mailbox = self.shared.mailbox.clone();
+        let inbox = self.report_inbox();
         let mut config = self.config_for_state().named(&identity.name).members_at(others);
-        let respond = Arc::new(move |request: &[u8]| mailbox.lock().respond(request));
+        let respond = Arc::new(move |request: &[u8]| inbox.respond(request));
         config.replica = Some(ReplicaLink { identity, respond });
         let node = Node::open(config).map_err(fault_of_opening)?;
         node.member().inquiries.work.lock().push(self.shared.client.work_board().clone());
@@ -243,6 +250,7 @@ impl ReplicaHost for ProcessHost {
             version: members.version(),
             generation: members.generation(),
             revision,
+            last_write: reader.last_write().get(),
             consensus: consensus_view(&consensus),
             health: consensus.survey.map(|report| health_view(report, now)),
             voters,
@@ -321,9 +329,9 @@ impl ReplicaHost for ProcessHost {
         plan.and_then(|plan| plan.carry_out_as(how)).map(drop).map_err(|error| error.to_string())
     }
 
-    fn begin_archive_task(&mut self, task: ArchiveTask) {
+    fn begin_archive_task(&mut self, task: ArchiveTask, generation: u64) {
         let worker = self.archive.as_mut().expect("the replica has an archive");
-        worker.begin(task, &self.config, self.node.as_ref());
+        worker.begin(task, generation, &self.config, self.node.as_ref());
     }
 
     fn cancel_archive_task(&mut self) {
@@ -334,6 +342,25 @@ impl ReplicaHost for ProcessHost {
 
     fn take_archive_outcome(&mut self) -> Option<ArchiveOutcome> {
         self.archive.as_mut()?.take_outcome()
+    }
+
+    fn begin_shipment(&mut self, shipment: Shipment) {
+        let node = self.node.as_ref().expect("the supervisor has opened the member");
+        self.archive.as_mut().expect("the replica has an archive").begin_shipment(shipment, node);
+    }
+
+    fn take_shipment_result(&mut self) -> Option<Result<ShipmentResult, String>> {
+        self.archive.as_mut()?.take_shipment_result()
+    }
+
+    fn note_archived(&mut self, last: Option<u64>) {
+        self.node().member().note_archived(last.map(LogIndex::new));
+    }
+
+    fn note_renewal(&mut self, renewal: Renewal) {
+        let member = self.node().member();
+        let renewal = renewal.on_other_clock(member.driver.now(), self.shared.client.now());
+        member.archive.as_ref().expect("a replica has opened the member").note_renewal(renewal);
     }
 
     fn ask(&mut self, address: &str, request: Bytes) {
@@ -369,8 +396,20 @@ impl ReplicaHost for ProcessHost {
     }
 }
 
-/// The inbox of a transport without a member.
-struct ReportInbox(Arc<Mutex<Mailbox>>);
+/// Responds to other replicas. It is the whole inbox of a transport without a member.
+struct ReportInbox {
+    mailbox: Arc<Mutex<Mailbox>>,
+    clock: Clock,
+    /// The time of the replica when that clock started.
+    start: quorate_types::Instant,
+}
+
+impl ReportInbox {
+    fn respond(&self, request: &[u8]) -> Option<Result<Bytes, String>> {
+        let mut mailbox = self.mailbox.lock();
+        mailbox.respond(request, self.start + self.clock.now().saturating_since(Default::default()))
+    }
+}
 
 impl Inbox for ReportInbox {
     fn message(&self, _from: MemberId, _message: Bytes) {}
@@ -382,9 +421,6 @@ impl Inbox for ReportInbox {
     fn unreachable(&self, _peer: MemberId) {}
 
     fn introduced(&self, request: Bytes) -> Result<Bytes, String> {
-        self.0
-            .lock()
-            .respond(&request)
-            .unwrap_or_else(|| Err("the replica runs no member".to_owned()))
+        self.respond(&request).unwrap_or_else(|| Err("the replica runs no member".to_owned()))
     }
 }

@@ -2,14 +2,12 @@
 
 use std::io::Read;
 
-use quorate_kv_api::generation::Generation;
 use quorate_mvcc::{NewCluster, StagedSnapshot};
 
 use super::file::Head;
 use super::reading::BackupReader;
 use super::{BackupError, BackupInfo};
 use crate::config::Config;
-use crate::config::cluster::Cluster;
 use crate::config::identity::Predecessor;
 use crate::data::OpenData;
 use crate::error::{ConfigError, OpenError};
@@ -85,26 +83,14 @@ pub fn restore(
         DetectedStream::Other(reader) => BackupReader::begin(reader)?,
         DetectedStream::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
     };
-    restore_as(file, config, config.described_cluster(), options, Generation::default())
-}
-
-/// Creates the data of a member of `cluster`, which begins in `generation`.
-pub(crate) fn restore_as(
-    file: BackupReader<impl Read>,
-    config: &Config,
-    cluster: Cluster,
-    options: &Restore,
-    generation: Generation,
-) -> Result<BackupInfo, BackupError> {
     let difference = difference(file.head(), options);
-    let identity = successor::identity(&config.name, cluster, &difference);
+    let identity = successor::identity(&config.name, config.described_cluster(), &difference);
     let identity = identity.expect("a valid cluster has this member");
     let cluster = successor::new_cluster(&identity, options.bump_revision);
     let identity = identity.succeeding(Predecessor::Restored(file.head().cluster_id));
     let mut data = OpenData::begin_restore(config, identity)?;
     let staged = StagedSnapshot::begin_succession(&data.engine, cluster);
     let mut staged = staged.map_err(BackupError::Store)?;
-    staged.set_generation(generation);
     let info = file.read_into(&mut staged)?;
     let mut store = data.open_store()?;
     store.install(staged).map_err(BackupError::Store)?;
@@ -138,7 +124,7 @@ pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
 
 /// Returns the text that distinguishes the new cluster from all others. It contains everything that
 /// affects the state.
-fn difference(head: &Head, options: &Restore) -> String {
+pub(crate) fn difference(head: &Head, options: &Restore) -> String {
     let Head { cluster_id, revision, applied, made_at } = head;
     let bump = options.bump_revision;
     format!("restored from {cluster_id} at {revision}, {applied}, {made_at}, bumped by {bump}")

@@ -121,7 +121,9 @@ impl Source {
         let reader = self.member.reader().map_err(|_| self.stopped())?;
         let snapshot = reader.snapshot().map_err(BackupError::Store)?;
         let (head, bound) = describe(self.member.cluster_id, &snapshot)?;
-        Ok(BackupView { head, bound, blocks: self.member.store.lend(snapshot) })
+        let origin = Some(reader.members().generation().origin).filter(|origin| *origin != 0);
+        let origin = origin.unwrap_or(head.cluster_id.get());
+        Ok(BackupView { head, origin, bound, blocks: self.member.store.lend(snapshot) })
     }
 
     pub(crate) fn write_view(
@@ -189,6 +191,8 @@ impl std::fmt::Debug for Source {
 /// The state of a running member at one moment.
 pub(crate) struct BackupView {
     pub(crate) head: Head,
+    /// The first cluster that had these data. Each start from an archive makes a new one.
+    pub(crate) origin: u64,
     bound: u64,
     blocks: OpenRead<SnapshotReader>,
 }
@@ -208,8 +212,9 @@ impl Pace<'_> {
         if !early.is_zero() {
             client.after(early).wait().map_err(|_| self.source.stopped())?;
         }
-        // The commands of a frozen cluster are refused, and its replicas wait for this backup.
-        let yields = early.is_zero() && !member.reader().is_ok_and(|reader| reader.is_frozen());
+        // A cluster that refuses commands may be waiting for this backup.
+        let yields =
+            early.is_zero() && !member.reader().is_ok_and(|it| member.may_be_outdated(&it));
         while yields && let Some(end) = self.pacer.paused_until() {
             client.sleep(end.saturating_since(client.now()));
         }

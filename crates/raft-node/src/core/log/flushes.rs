@@ -143,6 +143,11 @@ impl<T, R> Core<T, R> {
         }
     }
 
+    /// Keeps the entries after the last one that an archive has, within the bounds of the log.
+    pub(crate) fn note_archived(&mut self, last: Option<LogIndex>) {
+        self.retention.archived = last;
+    }
+
     /// Returns whether a purge would cost a follower a snapshot that is merely behind in a burst.
     fn overtakes(&self, through: LogIndex, now: Instant) -> bool {
         let purged = self.raw.store().start().index.get()..through.get();

@@ -296,7 +296,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M470, M, "", "supervisor/src/roles/starts.rs", Platform),
     recipe(Mutant::M471, M, "", "supervisor/src/roles/tenure.rs", Platform),
     recipe(Mutant::M472, M, "", "supervisor/src/roles/voter_count.rs", Platform),
-    recipe(Mutant::M473, M, "", "supervisor/src/archive/state.rs", Platform),
+    recipe(Mutant::M473, M, "", "supervisor/src/archive/start.rs", Platform),
     recipe(Mutant::M474, M, "", "supervisor/src/archive/phases.rs", Platform),
     recipe(Mutant::M475, M, "", "supervisor/src/archive/start.rs", Platform),
     recipe(Mutant::M476, M, "", "supervisor/src/archive/phases.rs", Platform),
@@ -316,6 +316,16 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M494, M, "", "mvcc/src/usage/turnover.rs", Platform),
     recipe(Mutant::M495, M, "", "mvcc/src/usage/reserve.rs", Platform),
     recipe(Mutant::M496, M, "", "quorate/src/member/maintenance/space/alarm.rs", Platform),
+    recipe(Mutant::M497, M, "", "supervisor/src/archive/comparison.rs", Platform),
+    recipe(Mutant::M498, M, "", "supervisor/src/archive/lease.rs", Platform),
+    recipe(Mutant::M499, M, "", "supervisor/src/archive/shipping.rs", Platform),
+    recipe(Mutant::M500, M, "", "supervisor/src/archive/phases.rs", Platform),
+    recipe(Mutant::M501, M, "", "supervisor/src/roles/changes.rs", Platform),
+    recipe(Mutant::M502, M, "", "supervisor/src/supervisor/ability.rs", Platform),
+    recipe(Mutant::M503, M, "", "supervisor/src/supervisor/leasing.rs", Platform),
+    recipe(Mutant::M504, M, "", "quorate/src/member/archived.rs", Platform),
+    recipe(Mutant::M505, M, "", "quorate/src/replica/process/shipment.rs", Platform),
+    recipe(Mutant::M506, M, "", "quorate/src/replica/archived.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

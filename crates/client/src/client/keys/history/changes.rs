@@ -3,6 +3,7 @@
 use std::iter::FusedIterator;
 use std::task::{Context, Poll};
 
+use quorate_kv_api::generation::may_be_lost;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{Change, HistoryQuery, KeySpan, KvError};
 
@@ -12,6 +13,7 @@ use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::streamed::Streamed;
+use crate::client::keys::request::Range;
 
 /// The changes of some keys: a blocking iterator, or a stream through [`Self::stream`]. See
 /// [`Client::history`]. Set its options before the first item; they have no effect afterwards.
@@ -123,6 +125,9 @@ async fn first_page(client: Client, selection: Selection) -> Result<Page<Change>
         None => None,
     };
     let last = if_marked(client.resolve(until, now).await)?.unwrap_or(0);
+    if may_be_lost(last, now) {
+        client.range(Range::header_only().at_least(last)).await?;
+    }
     page(client, HistoryQuery { span, after, last, newest_first, from: None }).await
 }
 

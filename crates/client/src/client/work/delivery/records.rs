@@ -19,6 +19,7 @@ pub struct Lag {
     /// The [time](crate::history::Change::time) of the oldest of them, if it is known.
     pub oldest: Option<SystemTime>,
     /// The number of revisions since the position, of all keys. They are held from compaction.
+    /// It includes those that a cluster has skipped when it continued after a loss.
     pub revisions: i64,
 }
 

@@ -1,0 +1,207 @@
+//! Reads an archive: a backup, and then the log after it. For the program `quorate`; applications
+//! must not use it.
+
+pub(crate) mod entries;
+mod replay;
+
+use std::io::{self, ErrorKind, Read};
+
+use quorate_archive::{ArchiveError, BackupName, OpenArchive, RestorePlan};
+use quorate_mvcc::{NewCluster, StagedSnapshot, Store};
+use quorate_supervisor::internal::{Continuation, Damage};
+use quorate_types::ByteSize;
+
+pub use self::replay::ReplayEnd;
+use self::replay::{Replay, ReplayTarget};
+use crate::config::Config;
+use crate::config::cluster::Cluster;
+use crate::config::identity::Predecessor;
+use crate::data::OpenData;
+use crate::tools::backup::file::Head;
+use crate::tools::backup::reading::BackupReader;
+use crate::tools::backup::restoring::{check, difference};
+use crate::tools::backup::{BackupError, BackupInfo, Restore};
+use crate::tools::successor;
+
+/// Why the data of an archive cannot be read or restored.
+#[derive(Debug, thiserror::Error)]
+#[doc(hidden)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// The segments do not lead from the backup to the end of the plan.
+    #[error("the log after {backup} ends at entry {reached} of {wanted}: {cause}")]
+    BrokenLog { backup: BackupName, reached: u64, wanted: u64, cause: String },
+}
+
+/// A plan in an archive.
+pub struct PlanReader<'a> {
+    /// The archive.
+    pub archive: &'a OpenArchive,
+    /// The backup, and how far the log must lead.
+    pub plan: RestorePlan,
+    /// Where a restore stops although the log goes on.
+    pub end: ReplayEnd,
+    /// It is asked now and then whether the work is still needed.
+    pub go_on: &'a dyn Fn() -> io::Result<()>,
+}
+
+/// The new cluster that a restore makes.
+pub(crate) struct Succession {
+    pub(crate) cluster: Cluster,
+    pub(crate) how: Continuation,
+    /// What is added to the revision, beside the gap after a loss.
+    pub(crate) bump_revision: u64,
+}
+
+impl RestoreError {
+    /// Returns the part that the store has delivered, and that is wrong.
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        let is_damaged = match self {
+            Self::BrokenLog { .. } => return Some(Damage::Log),
+            Self::Archive(error) => matches!(error, ArchiveError::Damaged { .. }),
+            Self::Backup(error) => is_damage(error),
+        };
+        is_damaged.then_some(Damage::Backup)
+    }
+}
+
+impl PlanReader<'_> {
+    /// Checks every byte of the backup, and of the segments after it.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`].
+    pub fn verify(&self) -> Result<BackupInfo, RestoreError> {
+        let info = self.open_backup()?.read_into(&mut StagedSnapshot::only_checking())?;
+        Replay::new(self, info.applied, ReplayTarget::Nothing).run()?;
+        Ok(info)
+    }
+
+    /// Creates the data of a member of a new cluster, as [`restore`](crate::backup::restore) does.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`].
+    pub fn restore(&self, config: &Config, options: &Restore) -> Result<BackupInfo, RestoreError> {
+        check(config).map_err(BackupError::from)?;
+        let cluster = config.described_cluster();
+        let bump_revision = options.bump_revision;
+        self.restore_as(config, Succession { cluster, how: Continuation::default(), bump_revision })
+    }
+
+    pub(crate) fn restore_as(
+        &self,
+        config: &Config,
+        succession: Succession,
+    ) -> Result<BackupInfo, RestoreError> {
+        restore_and(self.open_backup()?, config, succession, &mut |store| {
+            Replay::new(self, store.applied(), ReplayTarget::Store(store)).run()
+        })
+    }
+
+    fn open_backup(&self) -> Result<BackupReader<impl Read>, RestoreError> {
+        let name = &self.plan.backup;
+        let reader = Cancellable { stream: self.archive.read(name)?, go_on: self.go_on };
+        Ok(open_backup(reader, name)?)
+    }
+}
+
+impl std::fmt::Debug for PlanReader<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("PlanReader").field(&self.plan).finish()
+    }
+}
+
+/// Loads a backup as it is, lets `replay` add to it, and makes it the data of a new cluster.
+/// `replay` returns the time of its last segment.
+///
+/// The sessions and the members must be those of the former cluster during the replay, or its
+/// entries would have other effects.
+pub(crate) fn restore_and(
+    file: BackupReader<impl Read>,
+    config: &Config,
+    Succession { cluster, how, bump_revision }: Succession,
+    replay: &mut dyn FnMut(&mut Store) -> Result<Option<u64>, RestoreError>,
+) -> Result<BackupInfo, RestoreError> {
+    let identity_at = |head: &Head, bump_revision: u64| {
+        let difference = difference(head, &Restore { bump_revision });
+        let identity = successor::identity(&config.name, cluster.clone(), &difference);
+        identity.expect("a valid cluster has this member")
+    };
+    let loaded = *file.head();
+    let preliminary = identity_at(&loaded, 0);
+    let member = preliminary.member_id;
+    let mut data = OpenData::begin_restore(config, preliminary).map_err(BackupError::from)?;
+    let mut staged = StagedSnapshot::begin(&data.engine).map_err(BackupError::Store)?;
+    let size = file.read_into(&mut staged)?.size;
+    let store = data.open_store().map_err(BackupError::from)?.responding_only(member);
+    let store = store.with_headers_size(REPLAY_CACHE_SIZE).with_part_size(REPLAY_CACHE_SIZE);
+    let mut store = store.with_recent_events_size(ByteSize::new(0));
+    store.install(staged).map_err(BackupError::Store)?;
+
+    let made_at = replay(&mut store)?.unwrap_or(loaded.made_at);
+    let revision = store.reader().revision();
+    let head = Head { revision, applied: store.applied(), made_at, ..loaded };
+    let bump = how.revision_gap(revision) + bump_revision;
+    let identity = identity_at(&head, bump);
+    let new_cluster = successor::new_cluster(&identity, bump);
+    store.into_restored(&new_cluster, how.generation).map_err(BackupError::Store)?;
+    let start = NewCluster::start(head.applied);
+    successor::begin_log(&mut *data.log, data.data_id, start).map_err(BackupError::Log)?;
+    let identity = identity.succeeding(Predecessor::Restored(head.cluster_id));
+    data.folder.give_to(identity, data.data_id).map_err(BackupError::from)?;
+    data.folder.seal(None).map_err(BackupError::from)?;
+    Ok(head.info(size))
+}
+
+/// Reads the header of a backup, which must be that of the name.
+pub(crate) fn open_backup<R: Read>(
+    reader: R,
+    name: &BackupName,
+) -> Result<BackupReader<R>, BackupError> {
+    let file = BackupReader::begin(reader)?;
+    if !name.describes(file.head().cluster_id.get(), file.head().revision) {
+        let detail = "it has the content of another backup".to_owned();
+        return Err(BackupError::Damaged { offset: 0, block: 0, detail });
+    }
+    Ok(file)
+}
+
+/// Returns whether the store has delivered a backup, and its content is wrong.
+pub(crate) fn is_damage(error: &BackupError) -> bool {
+    match error {
+        BackupError::NoBackup | BackupError::CutOff { .. } | BackupError::Damaged { .. } => true,
+        BackupError::Read { cause, .. } => {
+            matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
+        }
+        _ => false,
+    }
+}
+
+/// A stream that fails once its work is no longer needed.
+pub(crate) struct Cancellable<'a, S> {
+    pub(crate) stream: S,
+    pub(crate) go_on: &'a dyn Fn() -> io::Result<()>,
+}
+
+impl<S: Read> Read for Cancellable<'_, S> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (self.go_on)().and_then(|()| self.stream.read(buffer))
+    }
+}
+
+impl<S: io::Write> io::Write for Cancellable<'_, S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (self.go_on)().and_then(|()| self.stream.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}
+
+/// A replay has no callers, and must fit into the container beside the state.
+const REPLAY_CACHE_SIZE: ByteSize = ByteSize::mib(4);

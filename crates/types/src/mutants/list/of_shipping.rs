@@ -1,0 +1,32 @@
+//! The seeded bugs of the log in an archive.
+
+/// Declares the given bugs, and these after them.
+macro_rules! with_bugs_of_shipping {
+    ($($others:tt)*) => {
+        mutants! {
+            $($others)*
+            /// Data that have forked from the archive count as a part of its history.
+            M497,
+            /// A successor does not wait for the lease of the former cluster.
+            M498,
+            /// A chain goes on although the log has a gap behind its last segment.
+            M499,
+            /// Data that contradict the archive are given up like those that it contains.
+            M500,
+            /// A leader that cannot use the archive keeps its office.
+            M501,
+            /// A pod is ready before it has written to the archive.
+            M502,
+            /// Replicas continue by themselves while a listed pod does not respond.
+            M503,
+            /// The lease on the archive never ends.
+            M504,
+            /// A shipper does not look for the claim of a successor.
+            M505,
+            /// A wait for the archive ends before the revision is there.
+            M506,
+        }
+    };
+}
+
+pub(super) use with_bugs_of_shipping;
