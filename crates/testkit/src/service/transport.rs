@@ -41,7 +41,8 @@ impl LinkTransport {
         self.0.inbox()?;
         let peers = self.0.peers.lock();
         let found = peers.get(&peer)?.split(',').filter_map(machines::find);
-        found.min_by_key(|machine| port_at(*machine).is_none_or(|port| port.member != peer))
+        let is_other = |machine| port_at(machine).is_none_or(|port| port.member != peer);
+        found.min_by_key(|it| (is_other(*it), links::is_cut(self.0.process.machine, *it)))
     }
 
     /// Returns the port of `machine` if a handshake with `peer` would succeed there.

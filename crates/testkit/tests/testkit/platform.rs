@@ -198,6 +198,19 @@ fn services_without_volumes_recover() {
 }
 
 #[test]
+fn forked_replicas_follow_the_order_and_a_failed_listing_lets_no_old_folder_serve() {
+    for seed in [10, 20] {
+        check(seed, Some("recover without volumes"));
+    }
+}
+
+#[test]
+fn single_failed_requests_end_no_restore_and_cost_no_voter() {
+    check(389, Some("deploy without volumes"));
+    check(288, Some("recover without volumes"));
+}
+
+#[test]
 fn a_failed_listing_is_repeated_and_ended_voters_lose_their_votes() {
     for seed in [1877, 2271] {
         check(seed, Some("deploy without volumes"));

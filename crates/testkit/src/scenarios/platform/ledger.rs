@@ -40,8 +40,12 @@ pub(super) struct Ledger {
     /// The revision of each acknowledged write, and the highest one.
     pub(super) revisions: BTreeMap<u64, i64>,
     pub(super) revision: i64,
+    /// When each write was acknowledged.
+    pub(super) times: BTreeMap<u64, Duration>,
+    /// The writes that their callers have seen arrive in the archive.
+    pub(super) awaited: BTreeSet<u64>,
     /// The cluster and the term of the latest acknowledgement, and the pod that led then.
-    leadership: (u64, u64, Option<usize>),
+    pub(super) leadership: (u64, u64, Option<usize>),
     /// When a pod was last seen to lead again in a later term, with no other leader in between.
     reelected: Duration,
     pub(super) was_set_back: bool,
@@ -231,6 +235,7 @@ pub(super) async fn write(
             it.note_term(cluster, put.header.raft_term);
             it.revision = it.revision.max(put.header.revision);
             it.revisions.insert(number, put.header.revision);
+            it.times.insert(number, now());
             it.acknowledged.insert(number);
             Some((put.header, number))
         }

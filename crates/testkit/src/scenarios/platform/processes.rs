@@ -16,7 +16,7 @@ use super::ledger::{self, ledger};
 use super::pods::{pick, up_to, wanted};
 use super::roles::{ARE_VOTERS_DUE, VOTERS};
 use super::shape::{SHAPE, WORKLOADS_EVERY};
-use super::{at_work, handles};
+use super::{at_work, handles, stateless};
 use quorate_workloads::caller::{Caller, perhaps_dropped, tolerate};
 use quorate_workloads::filling;
 use quorate_workloads::rounds::{self, Workload};
@@ -41,6 +41,10 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
     let (config, replicas) = SHAPE.get().settings(env);
     let replica = Replica::start(config, replicas)?;
     let signal = env.shutdown();
+    if stateless::is_copy() {
+        stateless::run_copy(replica, signal).await;
+        return Ok(());
+    }
     if SHAPE.get().has_workloads() {
         tokio::spawn(rounds::runners::serve(replica.client()));
     }
@@ -64,6 +68,7 @@ pub(super) async fn replica(env: Env) -> ServiceResult {
         biased;
         stopped = serving => stopped,
         () = ledger::keep_writing(replica.client(), is_serving) => None,
+        () = stateless::keep_awaiting(&replica) => None,
     };
     // A real destructor waits.
     let ending = replica.on_stop();
@@ -128,7 +133,7 @@ pub(super) async fn audit(env: Env) -> ServiceResult {
 
 fn check_end(error: Error) {
     if SHAPE.get().stateless.is_some() {
-        return super::stateless::check_end(&error);
+        return stateless::check_end(&error);
     }
     let is_replaced = ledger(|it| !it.former.is_empty() || it.was_set_back);
     let is_due = is_replaced && matches!(error, Error::Remote(RemoteError::HistoryLost));

@@ -45,6 +45,8 @@ pub(super) struct StatelessShape {
     pub(super) has_templates: bool,
     /// Whether the settings lack `without_volumes` for now.
     pub(super) has_volumes: bool,
+    /// The lease on the archive.
+    pub(super) loss_max: Option<Duration>,
 }
 
 thread_local! {
@@ -116,6 +118,7 @@ impl PlatformShape {
             let archive = Archive::folder("archive");
             let archive =
                 if self.has_defaults { archive } else { archive.interval(SHORT_INTERVAL).keep(2) };
+            let archive = stateless.loss_max.into_iter().fold(archive, Archive::loss_max);
             replicas = stateless
                 .has_archive
                 .then_some(archive)

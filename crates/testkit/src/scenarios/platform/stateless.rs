@@ -1,23 +1,28 @@
 //! A Deployment: its pods have random names and no volumes, and may have an archive.
 
+mod abilities;
 mod bad_versions;
+mod copies;
 mod fleet;
 mod incidents;
+mod leases;
+mod losses;
 mod restarts;
 mod rollouts;
+mod saved;
 mod settings;
 
 use std::cell::Cell;
 
 use quorate::Error;
 use quorate::error::{RemoteError, StopCause};
-use quorate::simulation::machine::BackupName;
 
+pub(super) use self::copies::{is_copy, run_copy};
+pub(super) use self::saved::{backups, keep_awaiting};
 use super::conditions::{CALM_SINCE, IS_WORKING};
 use super::pods::{self, chance, pick};
 use super::shape::{PlatformShape, SHAPE, StatelessShape};
 use crate::rng::{Purpose, Stream, split_mix};
-use crate::service::bucket::bucket;
 use crate::service::executor::{self, LocalFuture, SIMULATION, now, sleep};
 use crate::service::journal::ensure;
 use crate::service::plan::{Episode, FaultAction, ServicePlan};
@@ -54,6 +59,9 @@ const RESTARTS: &[Action] = &[
     ("the deletion of all pods", || Box::pin(restarts::replace_all())),
     ("an unusable archive", || Box::pin(restarts::start_beside_fault())),
     ("a last stop at work", || Box::pin(restarts::stop_at_work())),
+    ("a last stop with large data", || Box::pin(restarts::stop_with_large_data())),
+    ("a stalled start, and its correction", || Box::pin(abilities::correct_stalled_start())),
+    ("another lease", || Box::pin(leases::change_lease())),
     ("pods with volumes", || Box::pin(settings::use_volumes())),
     ("further pods of one version", || Box::pin(settings::add_equal_pods())),
 ];
@@ -69,12 +77,20 @@ const INCIDENTS: &[Action] = &[
     ("an outage of the archive", || Box::pin(incidents::watch_backups())),
     ("an end without a shutdown", || Box::pin(incidents::drop_replicas())),
     ("another name", || Box::pin(incidents::rename())),
-    ("a missing permission", || Box::pin(incidents::deny_new_pod())),
+    ("a missing permission", || Box::pin(abilities::deny_new_pod())),
+    ("a leader without the archive", || Box::pin(abilities::deny_leader())),
     ("a mistyped prefix", || Box::pin(incidents::hide_archive())),
-    ("a last stop without the archive", || Box::pin(restarts::miss_final_backup())),
-    ("a damaged final backup", || Box::pin(restarts::damage_final_backup())),
-    ("the loss of most pods", || Box::pin(restarts::lose_most_pods())),
-    ("the loss of all pods", || Box::pin(restarts::lose_all_pods())),
+    ("a last stop without the archive", || Box::pin(losses::miss_last_stop())),
+    ("a damaged archive", || Box::pin(losses::damage_archive())),
+    ("the loss of most pods", || Box::pin(losses::lose_most_pods())),
+    ("the loss of all pods", || Box::pin(losses::lose_all_pods())),
+    ("the loss of all pods after an outage", || Box::pin(losses::lose_all_after_outage())),
+    ("the loss of all pods at a step", || Box::pin(leases::lose_all_at_a_step())),
+    ("an outage under a lease", || Box::pin(leases::outlast_lease())),
+    ("a listed pod that is silent", || Box::pin(leases::keep_silent_pod())),
+    ("pods that run on unseen", || Box::pin(leases::lose_sight_of_pods())),
+    ("a drill on old copies", || Box::pin(copies::start_old_copy())),
+    ("a drill on current copies", || Box::pin(copies::start_current_copy())),
 ];
 
 const INCIDENTS_WITHOUT_ARCHIVE: &[Action] = &[
@@ -118,21 +134,15 @@ pub(super) fn deal(seed: u64, episode: Episode, pair: u64, noise: u32) -> u32 {
     (u64::from(noise >> 8) * count + deck[(position % count) as usize]) as u32
 }
 
-/// Returns the backups in the archive, from the oldest.
-pub(super) fn backups() -> Vec<BackupName> {
-    let mut all =
-        bucket(|it| Vec::from_iter(it.objects.keys().filter_map(|it| BackupName::parse(it))));
-    all.sort();
-    all
-}
-
 pub(super) async fn play(plan: &ServicePlan) {
     pods::random(|random| *random = Stream::new(plan.seed, Purpose::Shape, 2, 0));
+    let has_archive = turn_of(plan.seed).0;
     let own = StatelessShape {
         grace_period: secs(pick(&[10, 30, 30])),
-        has_archive: turn_of(plan.seed).0,
+        has_archive,
         has_volumes: false,
         has_templates: chance(30),
+        loss_max: (has_archive && chance(30)).then(leases::draw_lease),
     };
     let shape = PlatformShape { stateless: Some(own), ..PlatformShape::of(plan.seed) };
     SHAPE.set(shape);
@@ -165,6 +175,7 @@ pub(super) async fn play(plan: &ServicePlan) {
     }
     // The other actions would not expect what these leave behind.
     if !own.has_archive {
+        sleep(secs(1)).await;
         nemesis::during("a first archive".to_owned(), settings::add_archive()).await;
     } else if chance(50) {
         nemesis::during("another number of voters".to_owned(), settings::change_voters()).await;

@@ -23,6 +23,8 @@ struct Fleet {
     /// From the oldest.
     live: Vec<usize>,
     terminating: Vec<usize>,
+    /// They run, and only they list each other.
+    unseen: Vec<usize>,
     version: usize,
     error_count: usize,
     last_kill: Duration,
@@ -75,8 +77,42 @@ pub(super) fn create(count: usize) -> Vec<usize> {
     (0..count).map(|_| create_one()).collect()
 }
 
+/// Creates pods that are not part of the Deployment.
+pub(super) fn create_unseen(count: usize) -> Vec<usize> {
+    let pods = create(count);
+    FLEET.with_borrow_mut(|fleet| {
+        fleet.live.retain(|pod| !pods.contains(pod));
+        fleet.unseen.extend(&pods);
+    });
+    pods
+}
+
+pub(super) async fn delete_unseen(ending: Ending) {
+    let unseen = FLEET.with_borrow(|fleet| fleet.unseen.clone());
+    if ending == Ending::Signal {
+        unseen.iter().copied().for_each(pods::signal);
+        reaches(shape().grace_period, || !unseen.iter().copied().any(pods::runs)).await;
+    }
+    for pod in FLEET.with_borrow_mut(|fleet| std::mem::take(&mut fleet.unseen)) {
+        pods::kill(pod);
+        machines::with(pod, |machine| machine.is_wanted = false);
+    }
+}
+
+/// Takes all pods out of the Deployment, although they run on. Returns them.
+pub(super) fn lose_sight() -> Vec<usize> {
+    FLEET.with_borrow_mut(|fleet| {
+        fleet.unseen = std::mem::take(&mut fleet.live);
+        fleet.unseen.clone()
+    })
+}
+
+pub(super) fn regain_sight() {
+    FLEET.with_borrow_mut(|fleet| fleet.live.append(&mut fleet.unseen));
+}
+
 fn create_one() -> usize {
-    let existing = existing();
+    let existing = [existing(), FLEET.with_borrow(|fleet| fleet.unseen.clone())].concat();
     let all = machines::of_kind(MachineKind::Replica);
     let Some(pod) = all.iter().copied().find(|pod| !existing.contains(pod)) else {
         let program = machines::with(0, |machine| machine.program.clone());
@@ -186,7 +222,14 @@ pub(super) async fn check_copies() {
 
 /// The source of the replicas. Its result is up to two seconds old.
 pub(super) fn listing() -> Listing {
-    let pods = if SHAPE.get().seed.is_multiple_of(2) { existing() } else { live() };
+    let unseen = FLEET.with_borrow(|fleet| fleet.unseen.clone());
+    let pods = if unseen.contains(&executor::current().machine) {
+        unseen
+    } else if SHAPE.get().seed.is_multiple_of(2) {
+        existing()
+    } else {
+        live()
+    };
     let listing = Listing::unordered(pods.into_iter().map(devices::address));
     threads::sleep(pods::up_to(secs(pick(&[0, 0, 2]))));
     listing

@@ -3,13 +3,12 @@
 use quorate::monitoring::Problem;
 use quorate::replicas::WaitCause;
 
-use super::fleet::{self, Ending, create, delete, draw_count, is_ready, live, states};
-use super::restarts::{
-    await_all, continue_from_backup, give_up_after, lose_quorum, prepare_loss, recreate,
-    saved_revision, stop_all, stop_with_loss,
-};
+use super::fleet::{self, Ending, create, delete, draw_count, live, states};
+use super::losses::{continue_from_archive, kill_all, lose_quorum, prepare_loss};
+use super::restarts::{await_all, recreate, stop_all, stop_with_loss};
+use super::saved::{await_saved, backups, give_up_after, last_head, saved_revision};
 use super::settings::{redundant_voters, restart_with};
-use super::{IS_HOPELESS, MAY_RESTORE, backups, rollouts, shape};
+use super::{IS_HOPELESS, MAY_RESTORE, leases, rollouts, shape};
 use crate::scenarios::platform::conditions::DROPS_REPLICA;
 use crate::scenarios::platform::conditions::disturb;
 use crate::scenarios::platform::ledger::{self, ledger};
@@ -18,7 +17,7 @@ use crate::scenarios::platform::roles::reaches;
 use crate::scenarios::platform::shape::{PlatformShape, SHAPE, SHORT_INTERVAL};
 use crate::service::bucket::bucket;
 use crate::service::devices::{DECISIONS, Decision};
-use crate::service::executor::sleep;
+use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
 use crate::service::machines::{self, Volume};
 use crate::sim::{millis, secs};
@@ -57,7 +56,6 @@ pub(super) async fn stop_cut_off() {
     }
     disturb();
     let errors = fleet::error_count();
-    let before = backups();
     let known = ledger(|it| it.revision);
     sleep(secs(2)).await;
     fleet::settle().await;
@@ -67,12 +65,12 @@ pub(super) async fn stop_cut_off() {
     delete(pod, Ending::Signal);
     fleet::await_terminated().await;
     ensure(fleet::error_count() > errors, "a shutdown that loses data returns an error", errors);
-    let is_final = backups().iter().any(|it| it.is_final && !before.contains(it));
+    let is_final = last_head().is_some_and(|head| !head.is_open());
     let is_saved = !shape().has_archive || saved_revision() >= known;
     ensure(
         is_saved && !is_final,
-        "a last backup without a leader is written, and not final",
-        (known, backups()),
+        "a stop without a leader saves the writes, and ends no generation",
+        (known, last_head()),
     );
     crate::service::links::heal();
     create(1);
@@ -95,7 +93,7 @@ pub(super) async fn stop_without_archive() {
     create(SHAPE.get().voters);
 }
 
-/// Loses all pods but one, which has been cut off since before the last backup.
+/// Loses all pods but one, which has been cut off since before the last segment.
 pub(super) async fn leave_old_survivor() {
     let voters = redundant_voters().await;
     if voters.len() < 3 {
@@ -106,8 +104,8 @@ pub(super) async fn leave_old_survivor() {
     let falling_behind = async {
         pods::isolate(survivor);
         sleep(secs(4)).await;
-        if shape().has_archive && !SHAPE.get().has_defaults {
-            await_backup().await;
+        if shape().has_archive {
+            await_saved(secs(10)).await;
         }
     };
     lose_quorum(survivor, falling_behind).await;
@@ -117,11 +115,10 @@ pub(super) async fn leave_old_survivor() {
 pub(super) async fn return_given_up() {
     prepare_loss().await;
     let holders = Vec::from_iter(pods::members().iter().map(|it| it.pod));
-    fleet::delete_all(Ending::Kill);
-    fleet::await_terminated().await;
+    kill_all().await;
     let mut missing = ledger(|it| it.acknowledged.clone());
     let folders = Vec::from_iter(holders.into_iter().map(pods::copy));
-    continue_from_backup().await;
+    continue_from_archive(shape().loss_max).await;
     fleet::settle().await;
     if chance(50) {
         recreate().await;
@@ -144,7 +141,7 @@ pub(super) async fn return_given_up() {
     ensure(missing.is_empty(), "writes that were given up are kept aside", missing);
 }
 
-/// Lets one given-up folder find no cluster, but the final backup of a later generation. The
+/// Lets one given-up folder find no cluster, but the end of a later generation. The
 /// archive responds only after a moment, so its listing is newer than all that the member has seen.
 async fn return_after_last_stop(mut folders: Vec<Volume>) {
     disturb();
@@ -162,7 +159,7 @@ async fn return_after_last_stop(mut folders: Vec<Volume>) {
     let is_kept = decisions
         .iter()
         .any(|(_, decision)| matches!(decision, Decision::PutAside { is_kept: true, .. }));
-    ensure(is_kept, "a given-up folder is kept beside a later final backup", states());
+    ensure(is_kept, "a given-up folder is kept beside a later last stop", states());
 }
 
 /// Takes the archive away from a running cluster, which no caller may notice.
@@ -170,6 +167,7 @@ pub(super) async fn watch_backups() {
     if SHAPE.get().has_defaults {
         restart_with(|all, _| all.has_defaults = false).await;
     }
+    leases::set_lease(None).await;
     let lists = chance(50);
     for is_down in [true, false] {
         bucket(|it| (it.is_down, it.is_full) = (is_down && !lists, is_down));
@@ -182,16 +180,14 @@ pub(super) async fn watch_backups() {
             reaches(SHORT_INTERVAL * 2, || fleet::voters().into_iter().all(says_so)).await;
         ensure(is_known, "members report a problem while their archive fails", is_down);
     }
-    await_backup().await;
-    let count = || bucket(|it| it.objects.keys().filter(|it| it.ends_with(".backup")).count());
-    ensure(reaches(secs(5), || count() == 2).await, "an archive keeps its last backups", count());
-}
-
-/// Waits for a backup with all writes so far.
-async fn await_backup() {
-    let due = ledger(|it| it.revision);
-    let is_saved = reaches(SHORT_INTERVAL + secs(5), || saved_revision() >= due).await;
-    ensure(is_saved, "a leader writes a backup at each interval", (due, saved_revision()));
+    await_saved(secs(10)).await;
+    let before = backups().pop();
+    let has_new = reaches(SHORT_INTERVAL + secs(5), || backups().pop() > before).await;
+    ensure(has_new, "a leader writes a backup at each interval", before);
+    // Two recent ones, and the first of each ten minutes.
+    let count_max = 4 + now().as_secs() as usize / 600;
+    let is_thinned = reaches(secs(5), || (2..=count_max).contains(&backups().len())).await;
+    ensure(is_thinned, "an archive keeps its last backups", backups());
 }
 
 /// Lets `main` return in all pods.
@@ -226,19 +222,6 @@ pub(super) async fn rename() {
     stop_all().await;
     set_former(None);
     create(draw_count());
-}
-
-/// Begins an update whose pods cannot read the archive, and takes it back.
-pub(super) async fn deny_new_pod() {
-    sleep(secs(4)).await;
-    fleet::change_version();
-    let pod = create(1)[0];
-    bucket(|it| it.denied.push(pod));
-    let goes_on = reaches(secs(8), || is_ready(pod)).await;
-    ensure(!goes_on, "an update stalls if only its pods cannot read the archive", states());
-    delete(pod, Ending::Signal);
-    fleet::await_terminated().await;
-    bucket(|it| it.denied.clear());
 }
 
 /// Starts pods that may create no cluster beside an empty archive.

@@ -3,24 +3,22 @@
 use std::time::Duration;
 
 use quorate::replicas::{Readiness, WaitCause};
-use quorate::simulation::machine::BackupName;
 
 use super::fleet::{
     self, Ending, PROGRESS_WITHIN, create, delete, draw_count, is_ready, live, states,
 };
+use super::saved::await_saved;
 use super::{IS_HOPELESS, MAY_RESTORE, shape};
-use crate::exemptions::Exemption;
 use crate::scenarios::platform::at_work;
-use crate::scenarios::platform::conditions::{calm_down, disturb};
+use crate::scenarios::platform::conditions::disturb;
 use crate::scenarios::platform::ledger::ledger;
 use crate::scenarios::platform::pods::{self, chance, pick, readiness, up_to};
 use crate::scenarios::platform::roles::reaches;
-use crate::scenarios::platform::script::end_work;
 use crate::scenarios::platform::shape::SHAPE;
 use crate::service::bucket::bucket;
 use crate::service::executor::{now, sleep};
 use crate::service::journal::ensure;
-use crate::service::links::{self, LINKS};
+use crate::service::links::LINKS;
 use crate::service::{machines, nemesis};
 use crate::sim::{millis, secs};
 
@@ -86,7 +84,7 @@ pub(super) async fn start_divided() {
     reaches(PROGRESS_WITHIN, || live().into_iter().any(is_ready)).await;
     sleep(secs(3)).await;
     let serving = [one, other].map(|group| group.into_iter().any(is_ready));
-    ensure(serving[0] != serving[1], "one of two groups continues from a final backup", states());
+    ensure(serving[0] != serving[1], "one of two groups continues from the archive", states());
     finish().await;
 }
 
@@ -150,96 +148,14 @@ pub(super) async fn stop_at_work() {
     }
 }
 
-pub(super) async fn miss_final_backup() {
-    prepare_loss().await;
-    bucket(|it| it.is_down = true);
-    stop_with_loss().await;
-    bucket(|it| it.is_down = false);
-    continue_from_backup().await;
-}
-
-pub(super) async fn damage_final_backup() {
-    prepare_loss().await;
-    stop_all().await;
-    let is_final = |name: &&String| name.contains(".final.");
-    bucket(|it| it.objects.iter_mut().filter(|it| is_final(&it.0)).for_each(|it| it.1[90] ^= 1));
-    continue_from_backup().await;
-}
-
-pub(super) async fn lose_most_pods() {
-    prepare_loss().await;
-    lose_quorum(super::settings::redundant_voters().await[0], async {}).await;
-}
-
-pub(super) async fn lose_all_pods() {
-    prepare_loss().await;
-    fleet::delete_all(Ending::Kill);
-    fleet::await_terminated().await;
-    continue_from_backup().await;
-}
-
-/// Starts new pods beside an archive without a final backup, and accepts the loss.
-pub(super) async fn continue_from_backup() {
-    create(draw_count());
-    await_all(|cause| matches!(cause, WaitCause::NoFinalBackup { .. })).await;
-    give_up_after(saved_revision());
-    // The backup before a damaged one may be damaged, too.
-    let pod = pick(&live());
-    for _ in 0..8 {
-        pods::order_to_continue(pod);
-        if reaches(secs(5), || pods::member(pod).is_some()).await {
-            break;
-        }
-    }
-}
-
-/// Deletes all pods with data but one, which may fall behind `before` that.
-pub(super) async fn lose_quorum(survivor: usize, before: impl Future<Output = ()>) {
-    MAY_RESTORE.set(true);
-    let known = ledger(|it| it.acknowledged.last().map_or(0, |last| it.revisions[last]));
-    sleep(secs(1)).await;
-    before.await;
-    let stays = |pod| pod == survivor || (pods::owner(pod).is_none() && chance(50));
-    live().into_iter().filter(|pod| !stays(*pod)).for_each(|pod| delete(pod, Ending::Kill));
-    create(2);
-    sleep(secs(1)).await;
-    links::heal();
-    await_all(|cause| matches!(cause, WaitCause::NoQuorum { survivor: Some(_), .. })).await;
-    give_up_after(known.max(saved_revision()));
-    if !shape().has_archive {
-        ledger(|it| it.revision = known);
-    }
-    let process = machines::process(survivor);
-    pods::order_to_continue(survivor);
-    // Its client ends, and some platforms replace a pod whose process has ended.
-    if chance(50) && reaches(secs(40), || machines::process(survivor) != process).await {
-        delete(survivor, Ending::Kill);
-        create(1);
-    }
-}
-
-/// Ends the workloads, which would miss their writes.
-pub(super) async fn prepare_loss() {
-    calm_down();
-    end_work().await;
+/// Stops all pods when a backup would take longer than they have, and their first put stalls.
+pub(super) async fn stop_with_large_data() {
     disturb();
-}
-
-/// Returns the revision of the newest intact backup.
-pub(super) fn saved_revision() -> i64 {
-    let backups = super::backups();
-    bucket(|it| {
-        let is_intact = |name: &&BackupName| {
-            quorate::backup::verify(&it.objects[&name.to_string()][..]).is_ok()
-        };
-        backups.iter().rfind(is_intact).map_or(0, |it| it.revision)
-    })
-}
-
-pub(super) fn give_up_after(revision: i64) {
-    ledger(|it| {
-        it.acknowledged.retain(|write| !Exemption::GivenUp.applies(it.revisions[write] > revision))
-    });
+    await_saved(secs(10)).await;
+    bucket(|it| (it.transfer_time, it.stalled_puts) = (secs(60), 1));
+    stop_all().await;
+    bucket(|it| (it.transfer_time, it.stalled_puts) = (Duration::ZERO, 0));
+    create(draw_count());
 }
 
 /// Waits until all pods name a cause. None may take a write meanwhile.
@@ -281,7 +197,7 @@ pub(super) async fn stop_with_loss() {
 }
 
 /// Waits for one of the next requests to the store, or responses. Returns its pod.
-async fn await_step() -> Option<usize> {
+pub(super) async fn await_step() -> Option<usize> {
     let count = 24 + 8 * live().len();
     let due = bucket(|it| it.callers.len()) + pods::random(|it| it.index(count));
     let end = now() + secs(6);

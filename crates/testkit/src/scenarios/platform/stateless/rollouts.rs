@@ -15,13 +15,18 @@ use crate::sim::secs;
 
 /// Deletes an old pod whenever enough are ready. Terminating ones do not count.
 pub(super) async fn roll() {
+    roll_with(shape().loss_max.is_none() && chance(10)).await;
+}
+
+/// The archive may be down meanwhile.
+pub(super) async fn roll_with(is_down: bool) {
     let mut old = live();
     let count = old.len();
     let ending = draw_ending();
     let step = count.div_ceil(4);
-    let unavailable = if ending == Ending::Signal && count > 1 { pick(&[0, step]) } else { 0 };
+    let may_lack_pods = ending == Ending::Signal && count > 1 && !is_down;
+    let unavailable = if may_lack_pods { pick(&[0, step]) } else { 0 };
     let surge = pick(&[step - unavailable, step, count]);
-    let is_down = unavailable == 0 && chance(20);
     bucket(|it| it.is_down = is_down);
     fleet::change_version();
     let mut new = Vec::new();

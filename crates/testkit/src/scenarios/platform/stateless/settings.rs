@@ -2,6 +2,7 @@
 
 use super::fleet::{self, PROGRESS_WITHIN, create, live, states};
 use super::restarts::{recreate, stop_all};
+use super::saved::{last_head, segments};
 use super::{backups, rollouts, shape};
 use crate::scenarios::platform::conditions::disturb;
 use crate::scenarios::platform::pods::{self, chance};
@@ -14,7 +15,7 @@ use crate::service::journal::ensure;
 use crate::service::platform::leader;
 use crate::sim::secs;
 
-fn edit(change: impl FnOnce(&mut PlatformShape, &mut StatelessShape)) {
+pub(super) fn edit(change: impl FnOnce(&mut PlatformShape, &mut StatelessShape)) {
     let mut all = SHAPE.get();
     let mut own = shape();
     change(&mut all, &mut own);
@@ -103,7 +104,12 @@ pub(super) async fn rest() {
     ensure(reaches(PROGRESS_WITHIN * 2, has_roles).await, "replicas reach their roles", states());
     let before = backups();
     let leading = leader();
+    let shipped = last_head();
     sleep(SHORT_INTERVAL - secs(5)).await;
     let new = Vec::from_iter(backups().into_iter().filter(|it| !before.contains(it)));
     ensure(new.len() <= 1 || leader() != leading, "a leader writes no backup before its time", new);
+    if let Some(shipped) = shipped {
+        let count = segments().iter().filter(|name| **name > shipped.name()).count();
+        ensure(count <= 14 || leader() != leading, "a leader ships about once a second", count);
+    }
 }
