@@ -225,11 +225,10 @@ fn a_member_without_room_for_a_snapshot_takes_it_later() {
         (0..25).for_each(|batch| until("room", || put_batch(&first, batch)));
         let ballast = disks[2].leave(6 << 20);
         let late = open_member(&disks, 2, engine, &hub);
-        until("a snapshot", || !late.metrics().work.snapshots.is_empty());
-        until("its end", || late.metrics().work.snapshots.is_empty());
+        until("the report", || has(&late, |it| matches!(it, Problem::NoRoomForSnapshot)));
+        until("the end of the snapshot", || late.metrics().work.snapshots.is_empty());
         let known = late.range(Range::all().count_only().local()).wait();
         assert_eq!(known.expect("it serves what it has").count, 1, "{engine}");
-        until("the report", || has(&late, |it| matches!(it, Problem::NoRoomForSnapshot)));
         until("a write without that member", || put(&first, "other", 8, 0));
         fs::remove_file(ballast).expect("removable");
         assert_eq!(count(&late), 2_502, "{engine}");
