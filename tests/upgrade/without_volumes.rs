@@ -51,7 +51,7 @@ pub(crate) fn roll() -> Outcome {
 }
 
 impl Deployment {
-    /// Stops all replicas, and lets their successors continue from the final backup.
+    /// Stops all replicas, and lets their successors continue from the archive.
     fn recreate(&mut self, version: Version) -> Outcome {
         let order = self.order()?;
         self.scale_down(POD_COUNT)?;
@@ -67,7 +67,13 @@ impl Deployment {
         let order = self.order()?;
         self.scale_down(POD_COUNT)?;
         self.start(RELEASED)?;
+        let order_file = self.path(self.started_count - 1).join("CONTINUE");
         eventually(|| match self.newest().state() {
+            // It knows no final segment, and learns of the format when it gets the order.
+            state if state.contains("NoFinalBackup") && !state.contains("format") => {
+                fs::write(&order_file, "")?;
+                Err(format!("0.1.3 stays at {state} after the order").into())
+            }
             // Damage would make it offer to continue from an older backup.
             state if state.contains("damaged") => Err(format!("0.1.3 reports {state}").into()),
             state if state.starts_with("Waiting") && state.contains("format") => Ok(()),

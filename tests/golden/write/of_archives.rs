@@ -1,4 +1,4 @@
-//! Writes archives with two claims, a regular backup and a final one.
+//! Writes archives with two claims, a regular backup, and a later write at their end.
 
 use std::fs;
 use std::path::Path;

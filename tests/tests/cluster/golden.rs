@@ -35,7 +35,7 @@
 mod archives;
 mod contents;
 mod eras;
-mod folders;
+pub(crate) mod folders;
 mod history;
 mod of_archives;
 mod of_recipes;

@@ -10,31 +10,34 @@ use tempfile::TempDir;
 use super::archives::{self, KINDS};
 use super::copy_of;
 use super::of_recipes::{check_groups, check_indexes};
+use crate::cluster::group::files;
 use crate::cluster::replicas::fleet::eventually;
 use crate::ports::free_port;
 
 #[test]
-fn an_archive_is_continued_from_its_final_backup() {
+fn an_archive_is_continued_from_its_end() {
     with_each_archive(|path, key| {
         let archive = archives::archive(path, key);
         let before = archive.open().unwrap().catalog().unwrap();
-        let kinds = before.backups.iter().map(|it| (it.generation, it.is_final, it.is_encrypted));
-        assert_eq!(Vec::from_iter(kinds), [(2, false, key.is_some()), (2, true, key.is_some())]);
+        let plan = before.plan(|_| true).unwrap();
+        assert_eq!((plan.backup.generation, plan.backup.is_encrypted), (2, key.is_some()));
+        // Either the backup is final, or segments lead from it to the last write.
+        assert_eq!(plan.backup.is_final, plan.backup.revision == plan.revision);
         let claim = before.claim.unwrap();
         assert_eq!((claim.generation, &*claim.service, claim.given_up), (2, "shop", 0));
-        assert_eq!(claim.cluster, before.backups[1].cluster);
+        assert_eq!(claim.cluster, plan.backup.cluster);
 
         let (replica, _folder) = start(&archive);
         let db = replica.client();
         let found = db.get("backup").wait().unwrap().unwrap();
         assert_eq!(found.value, "final");
-        assert_eq!(found.mod_revision, before.backups[1].revision);
+        assert_eq!(found.mod_revision, plan.revision);
         check_indexes(&db).unwrap();
         check_groups(&db).unwrap();
         replica.shutdown().wait().unwrap();
 
         let after = archive.open().unwrap().catalog().unwrap();
-        assert!(after.ends_with(after.backups.last().unwrap()), "{after:?}");
+        assert!(after.last_head().is_some_and(|it| it.is_whole() && !it.is_open()), "{after:?}");
         let next = after.claim.unwrap();
         assert_eq!((next.generation, next.origin, next.given_up), (3, claim.origin, 0));
     });
@@ -44,8 +47,10 @@ fn an_archive_is_continued_from_its_final_backup() {
 fn an_archive_is_continued_from_its_regular_backup_by_order() {
     with_each_archive(|path, key| {
         let archive = archives::archive(path, key);
-        let last = archive.open().unwrap().backups().unwrap().pop().unwrap();
-        fs::remove_file(path.join(last.to_string())).unwrap();
+        let last = archive.open().unwrap().catalog().unwrap().plan(|_| true).unwrap();
+        for ending in [".final.backup", ".final.backup.age", ".segment"] {
+            files(path, ending).into_iter().for_each(|file| fs::remove_file(file).unwrap());
+        }
         let (replica, folder) = start(&archive);
         await_cause(&replica, |cause| matches!(cause, WaitCause::NoFinalBackup { .. }));
         fs::write(folder.path().join("CONTINUE"), "").unwrap();

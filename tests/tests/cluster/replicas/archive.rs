@@ -21,7 +21,7 @@ use tempfile::tempdir;
 use super::fleet::{Fleet, WAIT_MAX, eventually};
 use crate::cluster::group::files;
 
-fn fleet_at(archive: &Path, voters: usize) -> Fleet {
+pub(super) fn fleet_at(archive: &Path, voters: usize) -> Fleet {
     let archive = Archive::folder(archive);
     Fleet::with(move |it| {
         it.name("shop")
@@ -40,7 +40,13 @@ fn write_and_stop(fleet: &mut Fleet) -> i64 {
     revision
 }
 
-fn problems(replica: &Replica) -> Vec<Problem> {
+/// Returns whether the last generation has a final segment.
+fn has_ended(archive: &Path) -> bool {
+    let catalog = Archive::folder(archive).open().and_then(|it| it.catalog());
+    catalog.is_ok_and(|it| it.last_head().is_some_and(|head| head.is_whole() && !head.is_open()))
+}
+
+pub(super) fn problems(replica: &Replica) -> Vec<Problem> {
     replica.operator().map(|it| it.problems()).unwrap_or_default()
 }
 
@@ -154,8 +160,12 @@ fn a_crash_needs_the_order_and_repeats_no_token() {
     let mut fleet = fleet_at(archive.path(), 1);
     let saved = write_and_stop(&mut fleet);
     fleet.start(1);
+    fleet.replica(1).on_ready().wait().unwrap();
+    let away = archive.path().with_extension("away");
+    fs::rename(archive.path(), &away).unwrap();
     let lost = fleet.client(1).put("k", "lost").wait().unwrap().header.revision;
     fleet.kill(1);
+    fs::rename(&away, archive.path()).unwrap();
     fleet.start(2);
     fleet.await_cause(2, |it| it.to_string().contains(&format!("writes after revision {saved},")));
     fs::write(fleet.path(2).join("CONTINUE"), "").unwrap();
@@ -184,23 +194,52 @@ fn a_replica_without_the_key_of_the_newest_backup_stalls_an_update() {
     }
     fleet.start_with(3, |config, it| (config, it.archive(archive().key(format!("{NEW}\n{OLD}")))));
     fleet.replica(3).on_ready().wait().unwrap();
+    fleet.start_with(4, |config, it| (config, it.archive(archive().key(OLD).unencrypted())));
+    fleet.replica(4).on_ready().wait().unwrap();
 }
 
 #[test]
-fn a_damaged_final_backup_is_named_and_stays() {
-    let archive = tempdir().unwrap();
-    let mut fleet = fleet_at(archive.path(), 1);
-    write_and_stop(&mut fleet);
-    let file = files(archive.path(), ".final.backup").remove(0);
-    let content = fs::read(&file).unwrap();
-    fs::write(&file, &content[..content.len() - 40]).unwrap();
+fn a_stalled_replica_without_the_key_saves_nothing_in_the_clear() {
+    const KEY: &str = "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
+    let folder = tempdir().unwrap();
+    let mut fleet = fleet_at(folder.path(), 1);
+    let with_key = |config, it: quorate::Replicas| {
+        (config, it.archive(Archive::folder(folder.path()).key(KEY)))
+    };
+    fleet.start_with(0, with_key);
+    fleet.client(0).put("a secret key", "v").wait().unwrap();
     fleet.start(1);
-    fleet.await_cause(1, |cause| cause.to_string().contains(".final.backup is damaged"));
+    fleet.await_cause(1, |cause| cause.to_string().contains("key"));
+    fleet.stop(0);
     fleet.stop(1);
-    assert!(file.exists());
-    fs::write(&file, content).unwrap();
-    fleet.start(1);
-    assert!(fleet.client(1).get("k").wait().unwrap().is_some());
+    for file in files(folder.path(), "") {
+        let content = fs::read(&file).unwrap();
+        assert!(!content.windows(12).any(|it| it == b"a secret key"), "{file:?}");
+    }
+    fleet.start_with(2, with_key);
+    assert!(fleet.client(2).get("a secret key").wait().unwrap().is_some());
+}
+
+#[test]
+fn a_damaged_object_is_named_and_stays() {
+    for ending in [".backup", ".segment"] {
+        let archive = tempdir().unwrap();
+        let mut fleet = fleet_at(archive.path(), 1);
+        fleet.start(0);
+        let revision = fleet.client(0).put("k", "v").wait().unwrap().header.revision;
+        fleet.replica(0).on_archived(revision).unwrap().wait().unwrap();
+        fleet.stop(0);
+        let file = files(archive.path(), ending).into_iter().max().unwrap();
+        let content = fs::read(&file).unwrap();
+        fs::write(&file, &content[..content.len() - 40]).unwrap();
+        fleet.start(1);
+        fleet.await_cause(1, |cause| cause.to_string().contains(&format!("{ending} is damaged")));
+        fleet.stop(1);
+        assert!(file.exists());
+        fs::write(&file, content).unwrap();
+        fleet.start(1);
+        assert!(fleet.client(1).get("k").wait().unwrap().is_some());
+    }
 }
 
 #[test]
@@ -230,7 +269,7 @@ fn a_running_cluster_adopts_only_an_empty_archive() {
         |has_age| *has_age,
     );
     fleet.stop(0);
-    assert_eq!(files(empty.path(), ".final.backup").len(), 1);
+    assert!(has_ended(empty.path()));
 }
 
 #[test]
@@ -276,7 +315,7 @@ fn a_dropped_replica_saves_its_data_and_an_order_thaws_a_folder_without_its_arch
         Replica::start(fleet.config(0), replicas.archive(Archive::folder(archive.path()))).unwrap();
     replica.client().put("k", "v").wait().unwrap();
     drop(replica);
-    eventually(|| files(archive.path(), ".final.backup"), |all| !all.is_empty());
+    eventually(|| has_ended(archive.path()), |has_ended| *has_ended);
     fleet.start_with(0, |config, it| (config, it.archive(Archive::folder(other.path()))));
     fleet.await_cause(0, |cause| cause.to_string().contains("CONTINUE"));
     fs::write(fleet.path(0).join("CONTINUE"), "").unwrap();
