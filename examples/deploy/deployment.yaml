@@ -49,7 +49,7 @@ spec:
       labels:
         app: shop
     spec:
-      # Covers the pause below, running handlers, the hand-over or the final backup.
+      # Covers the pause below, running handlers, and the hand-over.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -82,6 +82,11 @@ spec:
               value: rocksdb
             - name: SHOP_HTTP
               value: 0.0.0.0:8080
+            # Two voters share a machine only if there are too few machines.
+            - name: SHOP_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: SHOP_WITHOUT_VOLUMES
               value: "true"
             # The 60 s above, less the pause.

@@ -29,6 +29,7 @@
 //! | `SHOP_GRACE_SECONDS` | the grace period of the platform; default 30 |
 //! | `SHOP_ARCHIVE`, `SHOP_ARCHIVE_KEY` | `s3://BUCKET/PREFIX` or a shared folder; a key of age |
 //! | `SHOP_ARCHIVE_SECONDS` | the time between two backups; default 900 |
+//! | `SHOP_LOSS_SECONDS` | the writes that a crash of all pods may lose, to go on by itself |
 //! | `SHOP_HOLD_CLUSTER_VERSION` | keeps a rollback to an earlier Quorate possible |
 //!
 //! ```text
@@ -37,6 +38,9 @@
 //!     --json '{"customer": "c7", "reference": "r1", "item": "tea", "quantity": 2}'
 //! curl 127.0.0.1:8080/stock/tea
 //! ```
+//!
+//! An order with the header `Await-Archive: true` gets its response only when the archive has it,
+//! so it survives the loss of all pods.
 //!
 //! After the status 503, a caller repeats its request with the same key. A real service
 //! authenticates its callers.
@@ -160,7 +164,10 @@ fn replicas() -> Result<Replicas, Box<dyn Error>> {
         replicas = replicas.without_volumes();
     }
     if let Ok(url) = env::var("SHOP_ARCHIVE") {
-        let archive = Archive::url(url)?.interval(seconds("SHOP_ARCHIVE_SECONDS", "900")?);
+        let mut archive = Archive::url(url)?.interval(seconds("SHOP_ARCHIVE_SECONDS", "900")?);
+        if env::var_os("SHOP_LOSS_SECONDS").is_some() {
+            archive = archive.loss_max(seconds("SHOP_LOSS_SECONDS", "")?);
+        }
         replicas =
             replicas.archive(env::var("SHOP_ARCHIVE_KEY").into_iter().fold(archive, Archive::key));
     }
@@ -191,7 +198,12 @@ async fn store_order(
         tx.enqueue(&shop.shipping, &id)?;
         Ok(left)
     });
-    Ok(Json(json!({ "stock": stored.await?.value })))
+    let stored = stored.await?;
+    if headers.get("Await-Archive").is_some_and(|it| it == "true") {
+        let no_archive = |error| Failure(StatusCode::BAD_REQUEST, format!("{error}"));
+        shop.replica.on_archived(stored.revision).map_err(no_archive)?.await?;
+    }
+    Ok(Json(json!({ "stock": stored.value })))
 }
 
 async fn read_order(State(shop): State<Shop>, Path(id): Path<String>) -> Reply {
