@@ -20,19 +20,22 @@ BUCKET = "archives"
 PREFIX = "shop/"
 ARCHIVE = f"s3://{BUCKET}/shop"
 RIGHTS = ["List", "Read", "Write"]
-# The actions that a start needs, each with a request that needs it, too.
+# The actions that a replica needs, each with a request that needs it, too.
 ACTIONS: dict[str, tuple[str, str, bytes | None]] = {
     "ListBucket": ("GET", "", None),
     "GetObject": ("GET", "probe", None),
     "PutObject": ("PUT", "probe", b"1"),
+    "DeleteObject": ("DELETE", "absent", None),
 }
+# The filer lists only 100 objects by default.
+LISTED_OBJECTS_MAX = 100_000
 # The server has sockets with fixed names in /tmp, which two tests must not share. Its program is
 # opened first, because the mount may hide it.
 WITH_OWN_TMP = 'exec 3<"$0"; mount --bind "$1" /tmp; shift; cd /tmp; exec /proc/self/fd/3 "$@"'
 
 
 class Bucket:
-    """A server with the user `test`, which may do everything, and the user `shop`."""
+    """A server with the user `test`, which may do everything, and the users `shop` and `next`."""
 
     def __init__(self, folder: Path, log: Path) -> None:
         self.folder = folder
@@ -88,24 +91,26 @@ class Bucket:
         return self.credentials() | {"SHOP_ARCHIVE": ARCHIVE, "SHOP_ARCHIVE_KEY": self.key}
 
     @contextlib.contextmanager
-    def denying(self, action: str) -> Iterator[None]:
-        """Denies all users an action of S3 during a block."""
-        timeline.info("the bucket denies %s", action)
+    def denying(self, action: str, user: str = "shop") -> Iterator[None]:
+        """Denies a user an action of S3 during a block."""
+        timeline.info("the bucket denies %s to %s", action, user)
         resources = [f"arn:aws:s3:::{BUCKET}", f"arn:aws:s3:::{BUCKET}/*"]
-        rule = dict(Effect="Deny", Principal="*", Action=f"s3:{action}", Resource=resources)
+        principal = f"arn:aws:iam::*:user/{user}"
+        rule = dict(Effect="Deny", Principal=principal, Action=f"s3:{action}", Resource=resources)
         policy = {"Version": "2012-10-17", "Statement": [rule]}
         self.require("PUT", "?policy=", json.dumps(policy).encode())
-        until(f"{action} is denied", lambda: self.send(*ACTIONS[action], user="shop").status == 403)
+        until(f"{action} is denied", lambda: self.send(*ACTIONS[action], user=user).status == 403)
         yield
         timeline.info("the bucket allows %s", action)
         self.require("DELETE", "?policy=")
 
     def objects(self) -> dict[str, str]:
-        """Returns when each object of the archive was written. No policy applies to this."""
-        url = f"http://127.0.0.1:{FILER_PORT}/buckets/{BUCKET}/{PREFIX}"
+        """Returns when each object but the probes was written. No policy applies to this."""
+        url = f"http://127.0.0.1:{FILER_PORT}/buckets/{BUCKET}/{PREFIX}?limit={LISTED_OBJECTS_MAX}"
         listing = output_of(["curl", "-q", "-fsS", "-H", "Accept: application/json", url])
         entries = json.loads(listing)["Entries"] or []
-        return {Path(it["FullPath"]).name: it["Mtime"] for it in entries}
+        times = {Path(it["FullPath"]).name: it["Mtime"] for it in entries}
+        return {name: time for name, time in times.items() if not name.endswith(".probe")}
 
     def read(self, name: str) -> bytes:
         return self.require("GET", PREFIX + name)
@@ -122,18 +127,22 @@ class Bucket:
     def backups(self) -> list[str]:
         return [it["name"] for it in self.quorate("archive", "list", ARCHIVE)[:-1]]
 
-    def final_backups(self) -> list[str]:
-        """Returns the final backups of the last generation. Fails if there is none."""
-        *rows, summary = self.quorate("archive", "list", ARCHIVE)
-        if not summary["has_final"]:
-            raise Failure(f"the archive has no final backup: {sorted(self.objects())}")
-        last = summary["last_generation"]
-        return [it["name"] for it in rows if it["is_final"] and it["generation"] == last]
+    def summary(self) -> Any:
+        return self.quorate("archive", "list", ARCHIVE)[-1]
+
+    def ended_chain(self) -> list[str]:
+        """Returns the segments of the last generation. Fails unless the last one is final."""
+        summary = self.summary()
+        names = sorted(self.objects())
+        if not summary["has_final"] or any(".final.backup" in it for it in names):
+            raise Failure(f"the archive does not end with a final segment: {names}")
+        prefix = f"{summary['last_generation']:010}-"
+        return [it for it in names if it.startswith(prefix) and it.endswith(".segment")]
 
     def write_users(self) -> None:
         identities = [
             dict(name=name, actions=its, credentials=[dict(accessKey=name, secretKey=self.secret)])
-            for name, its in [("test", ["Admin", *RIGHTS]), ("shop", RIGHTS)]
+            for name, its in [("test", ["Admin", *RIGHTS]), ("shop", RIGHTS), ("next", RIGHTS)]
         ]
         self.users.write_text(json.dumps({"identities": identities}))
 

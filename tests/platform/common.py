@@ -36,10 +36,17 @@ class Response:
 
 
 def request(
-    address: str, method: str, path: str, body: object = None, seconds: float = TIMEOUT_SECONDS
+    address: str,
+    method: str,
+    path: str,
+    body: object = None,
+    seconds: float = TIMEOUT_SECONDS,
+    awaits_archive: bool = False,
 ) -> Response:
     """Sends a body as JSON. The path is the idempotency key, so each is written once."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": path}
+    if awaits_archive:
+        headers["Await-Archive"] = "true"
     connection = http.client.HTTPConnection(address, HTTP_PORT, timeout=seconds)
     try:
         connection.request(method, path, None if body is None else json.dumps(body), headers)

@@ -36,6 +36,8 @@ class Deployment(Pods):
         # When the grace period of each terminating pod has begun.
         self.deleted: dict[int, float] = {}
         self.stop_seconds: list[float] = []
+        # The time of day at which the last deleted pod was seen to have ended.
+        self.last_end = 0.0
         self.resident_bytes_max = 0
         self.change_version()
 
@@ -143,6 +145,7 @@ class Deployment(Pods):
             return
         pod.process.kill()
         status = pod.process.wait()
+        self.last_end = time.time()
         del self.deleted[ordinal]
         self.release(ordinal)
         shutil.rmtree(self.volume(ordinal))

@@ -1,6 +1,7 @@
 """Runs the episodes under load, checks their outcome, and prints the figures. `run` starts it."""
 
 import argparse
+import functools
 import random
 import signal
 import sys
@@ -10,6 +11,7 @@ from collections.abc import Iterator
 from common import Failure
 from episodes import EPISODES, Episode
 from incidents import INCIDENTS
+from kills import KILLS, kill_repeatedly
 from network import create_bridge
 from rollouts import KINDS, run_deployments
 from situations import SITUATIONS
@@ -32,7 +34,8 @@ def main() -> None:
         run_episodes(options)
     failures = []
     names = options.episode or ([] if options.seconds else list(SITUATIONS))
-    for name, situation in (SITUATIONS | INCIDENTS).items():
+    kills = functools.partial(kill_repeatedly, count=options.kills, megabytes=options.megabytes)
+    for name, situation in {**SITUATIONS, **INCIDENTS, KILLS: kills}.items():
         if name in names:
             print(f"== {name}")
             try:
@@ -59,7 +62,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run", add_help=False, allow_abbrev=False)
     parser.add_argument("--source", choices=list(SOURCES), default="stateful-set")
     parser.add_argument("--seconds", type=natural_number, default=0)
-    names = [*(it.name for it in EPISODES), *SITUATIONS, *INCIDENTS]
+    names = [*(it.name for it in EPISODES), *SITUATIONS, *INCIDENTS, KILLS]
     parser.add_argument("--episode", choices=names, action="append", default=[])
     parser.add_argument("--seed", type=natural_number, default=1)
     parser.add_argument("--megabytes", type=natural_number, default=5)
@@ -67,11 +70,12 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--deployments", type=natural_number, default=0)
     parser.add_argument("--kind", choices=list(KINDS), action="append", default=[])
     parser.add_argument("--without-volumes", action="store_true")
+    parser.add_argument("--kills", type=natural_number, default=3)
     options = parser.parse_args()
     if options.kind and not options.deployments:
         parser.error("--kind needs --deployments")
     if options.without_volumes:
-        options.episode += INCIDENTS
+        options.episode += [*INCIDENTS, KILLS]
     return options
 
 

@@ -89,6 +89,7 @@ def run_deployments(platform: Platform, count: int, megabytes: int, kinds: list[
         KINDS[kind](service, f"{number}/{count} {kind} of {len(service.pods.active())}")
     figures = {
         "the last stop": service.last_stop_seconds,
+        "the last stop from the freeze": service.frozen_seconds,
         "from zero to the first request": service.first_request_seconds,
     }
     for name, seconds in figures.items():

@@ -1,8 +1,10 @@
 """A service without volumes under a light load, and the checks of each of its deployments."""
 
 import contextlib
+import re
 import time
 from collections.abc import Iterator
+from datetime import datetime
 
 from books import order_of, read
 from bucket import Bucket, new_bucket
@@ -18,8 +20,11 @@ WRITE_PAUSE_SECONDS = 0.3
 READ_PAUSE_SECONDS = 0.1
 # A deployment ends when so many requests have succeeded after its last change.
 REQUESTS_MIN = 30
+# Longer than an episode.
+RARE_BACKUP_SECONDS = 900
 # Every advice to a person has these words.
 ADVICE = "gone for good"
+FREEZE = re.compile(r"^(\S+)Z .*entering a phase.*Frozen", re.MULTILINE)
 
 
 class Service:
@@ -32,6 +37,7 @@ class Service:
         platform.trials.append(self.trial)
         self.checked_count = 0
         self.last_stop_seconds: list[float] = []
+        self.frozen_seconds: list[float] = []
         self.first_request_seconds: list[float] = []
 
     @property
@@ -51,9 +57,15 @@ class Service:
             self.load.store(megabytes)
 
     def stop_all(self) -> None:
+        """Measures the time until the last pod has ended, from the signal and from the freeze."""
+        logs = [it.log for it in self.pods.running.values()]
         self.pods.scale(0)
         self.pods.await_ends()
         self.last_stop_seconds.append(self.pods.stop_seconds[-1])
+        freezes = [it for log in logs for it in FREEZE.findall(log.read_text(errors="replace"))]
+        if freezes:
+            frozen = datetime.fromisoformat(f"{max(freezes)}+00:00").timestamp()
+            self.frozen_seconds.append(self.pods.last_end - frozen)
 
     def start_from_zero(self, count: int) -> None:
         """Measures the time until a write is acknowledged."""
@@ -62,6 +74,16 @@ class Service:
         self.pods.until("a pod is ready", lambda: bool(self.pods.balancer.ready()))
         self.load.write(self.load.tally)
         self.first_request_seconds.append(time.monotonic() - started)
+
+    def await_archive(self) -> None:
+        """Waits for the archive with one order. It then has all that were acknowledged before."""
+        order = f"{self.load.prefix}-{next(self.load.numbers)}"
+        with self.pods.balancer.choose() as backend:
+            path = f"/orders/{order}"
+            response = request(backend.address, "PUT", path, order_of(order), awaits_archive=True)
+        if response.status != 200:
+            raise Failure(f"PUT {order} at {backend.name}: {response.text()}")
+        self.load.orders.append(order)
 
     @contextlib.contextmanager
     def checked(self, name: str, is_orderly: bool = True) -> Iterator[None]:
@@ -105,10 +127,15 @@ class Service:
                 raise Failure(f"the acknowledged {order} has changed")
 
 
-def with_archive(platform: Platform, megabytes: int, backup_seconds: int) -> tuple[Service, Bucket]:
+def with_archive(
+    platform: Platform, megabytes: int, backup_seconds: int, loss_seconds: int | None = None
+) -> tuple[Service, Bucket]:
     """Starts an S3 server and a service, and waits until that serves the load."""
     server = new_bucket(platform.folder / "s3", platform.logs / "seaweedfs.log")
     bucket = platform.servers.enter_context(server)
-    service = Service(platform, bucket.variables() | {"SHOP_ARCHIVE_SECONDS": str(backup_seconds)})
+    variables = bucket.variables() | {"SHOP_ARCHIVE_SECONDS": str(backup_seconds)}
+    if loss_seconds is not None:
+        variables["SHOP_LOSS_SECONDS"] = str(loss_seconds)
+    service = Service(platform, variables)
     service.start(megabytes)
     return service, bucket

@@ -185,7 +185,11 @@ const LAYERS: [Layer; 22] = [
         package: "quorate-discovery",
         may_import: &["quorate-types", "quorate-pki"],
     },
-    Layer { folder: "archive", package: "quorate-archive", may_import: &["quorate-streams"] },
+    Layer {
+        folder: "archive",
+        package: "quorate-archive",
+        may_import: &["quorate-types", "quorate-streams"],
+    },
     Layer { folder: "linear", package: "quorate-linear", may_import: &["quorate-types"] },
     Layer { folder: "kv-api", package: "quorate-kv-api", may_import: &["quorate-types"] },
     Layer {
