@@ -48,7 +48,10 @@ seed! { in step: mutant!(M435, now - since, (now - since) * 2) }
 seed! { in propose: mutant!(M456, ticker.lock().last_tick(now, clock).map(Into::into), None) }
 
 // member/archived.rs
-seed! { in lacks_lease: mutant!(M504, self.driver.now(), quorate_types::Instant::ZERO) }
+seed! { in lacks_lease: mutant!(M504, reader.archive_lease(), None) }
+
+// replica/process/archive.rs
+seed! { in carry_out: mutant!(M502, archive.probe(draw_number()), archive.catalog().map(drop)) }
 
 // replica/process/shipment.rs
 seed! { in ship:

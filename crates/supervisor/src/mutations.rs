@@ -67,11 +67,6 @@ seed! { in shrinks_for_stop: mutant!(M472, self.eligible_count() > 0, false) }
 // roles/zones.rs
 seed! { in spread_voters: mutant!(M412, self.best_learner(), None) }
 
-// supervisor/ability.rs
-seed! { in wrong_archive_settings:
-    mutant!(M502, self.own_archive_fault(now), self.read_fault(now))
-}
-
 // supervisor/archiving.rs
 seed! { in is_in_archive:
     mutant!(M493, later.given_up < report.generation.number.max(1),

@@ -167,7 +167,6 @@ impl Supervisor {
     /// Stalls an update whose settings of the archive fail, while those of the leader work.
     ///
     /// Otherwise the mistake would show only at the last stop, when it costs the data.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M502))]
     pub(super) fn wrong_archive_settings(&self, now: Instant) -> Option<WaitCause> {
         let at_leader = self.archive_at_other_leader(now).filter(|_| !self.own.has_been_ready())?;
         let fault = if !self.has_archive() {

@@ -102,6 +102,7 @@ impl ArchiveWorker {
 }
 
 impl RunningTask<'_> {
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M502))]
     fn carry_out(&mut self, task: ArchiveTask, source: Option<Source>) -> Result<(), ArchiveFault> {
         let archive = self.archive;
         let result = match task {

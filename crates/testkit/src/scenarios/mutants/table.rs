@@ -321,7 +321,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M499, M, "", "supervisor/src/archive/shipping.rs", Platform),
     recipe(Mutant::M500, M, "", "supervisor/src/archive/phases.rs", Platform),
     recipe(Mutant::M501, M, "", "supervisor/src/roles/changes.rs", Platform),
-    recipe(Mutant::M502, M, "", "supervisor/src/supervisor/ability.rs", Platform),
+    recipe(Mutant::M502, M, "", "quorate/src/replica/process/archive.rs", Platform),
     recipe(Mutant::M503, M, "", "supervisor/src/supervisor/leasing.rs", Platform),
     recipe(Mutant::M504, M, "", "quorate/src/member/archived.rs", Platform),
     recipe(Mutant::M505, M, "", "quorate/src/replica/process/shipment.rs", Platform),

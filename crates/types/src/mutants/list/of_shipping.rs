@@ -19,7 +19,7 @@ macro_rules! with_bugs_of_shipping {
             M502,
             /// Replicas continue by themselves while a listed pod does not respond.
             M503,
-            /// The lease on the archive never ends.
+            /// A member does not check the lease on the archive.
             M504,
             /// A shipper does not look for the claim of a successor.
             M505,

@@ -13,9 +13,9 @@ use crate::scenarios::platform::ledger::ledger;
 use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::scenarios::platform::roles::reaches;
 use crate::service::bucket::bucket;
-use crate::service::executor::{now, sleep, timeout, until};
+use crate::service::executor::{self, now, sleep, timeout, until};
 use crate::service::journal::ensure;
-use crate::service::nemesis;
+use crate::service::{machines, nemesis};
 use crate::sim::{millis, secs};
 
 pub(super) fn draw_lease() -> Duration {
@@ -58,6 +58,7 @@ pub(super) async fn outlast_lease() {
     bucket(|it| (it.is_down, it.hanging) = (!hangs, if hangs { live() } else { Vec::new() }));
     sleep(lease + millis(200)).await;
     let count = ledger(|it| it.revisions.len());
+    live().into_iter().for_each(ask_member);
     sleep(secs(8)).await;
     let has_stopped = count == ledger(|it| it.revisions.len());
     ensure(has_stopped, "a cluster without its lease acknowledges nothing", states());
@@ -69,6 +70,16 @@ pub(super) async fn outlast_lease() {
     if are_killed {
         continue_from_archive(Some(lease)).await;
     }
+}
+
+/// Reads at the member of a pod, past the replica that holds the requests of its client back.
+fn ask_member(pod: usize) {
+    let member = machines::replica(pod).and_then(|replica| replica.operator());
+    let Some((process, member)) = machines::process(pod).zip(member) else { return };
+    executor::spawn(process, async move {
+        let read = member.get("any").await;
+        ensure(read.is_err(), "a member without the lease confirms no read", read);
+    });
 }
 
 /// Kills all pods during their last stop, or during their start from the archive.
