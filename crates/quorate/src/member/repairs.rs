@@ -164,7 +164,7 @@ pub(crate) fn add_metrics(metrics: &Metrics, set: &mut MetricSet) {
         set.add_gauge("quorate_scrub_age_seconds", "time since the last of them", age.as_secs());
     }
     if let Some(age) = metrics.archive_age {
-        set.add_gauge("quorate_archive_age_seconds", "time since the newest backup", age.as_secs());
+        set.add_gauge("quorate_archive_age_seconds", "time since the last put", age.as_secs());
     }
     let damaged = metrics.status.damage.iter().map(|damage| {
         let file = damaged_file(damage).unwrap_or(Path::new("state"));
