@@ -61,9 +61,11 @@ pub(super) fn backed_up_revision() -> i64 {
 /// Returns the revision that an archive without damage is said to have. The next restore shows
 /// whether that is true.
 pub(super) fn saved_revision() -> i64 {
-    let mut shipped = segments().into_iter().rev().map(|name| head_of(name).saved_revision);
-    let backed_up = backups().last().map_or(0, |backup| backup.revision);
-    shipped.find(|revision| *revision > 0).unwrap_or(backed_up)
+    let Some(newest) = backups().pop() else { return 0 };
+    // The first backup of a generation counts before a segment has named it.
+    let chain = segments().into_iter().rev().filter(|name| name.generation == newest.generation);
+    let mut shipped = chain.map(|name| head_of(name).saved_revision);
+    shipped.find(|revision| *revision > 0).unwrap_or(newest.revision)
 }
 
 /// Waits until the archive has all writes so far.
@@ -117,7 +119,7 @@ pub(crate) async fn keep_awaiting(replica: &Replica) {
         let was_in_use = !segments().is_empty();
         let result = replica.on_archived(header.revision).expect("it has an archive").await;
         if result.is_ok() {
-            let saved = saved_revision().max(backups().last().map_or(0, |it| it.revision));
+            let saved = saved_revision();
             ensure(saved >= header.revision, "an awaited revision is in the archive", header);
             ledger(|it| it.awaited.insert(number));
         }
