@@ -119,9 +119,22 @@ impl Supervisor {
             && self.own_archive_conflict().is_none()
             && !has_ended
             && !self.may_be_old_copy(now);
-        if may_probe && self.is_probe_due(now) {
+        if !may_probe || !self.is_probe_due(now) {
+            return;
+        }
+        if self.may_backup_hide_hang(now) {
+            self.archive.begin(ArchiveTask::Probe, step.host, now);
+        } else {
             self.archive.offer(ArchiveTask::Probe, step.host, now);
         }
+    }
+
+    /// Returns whether a backup that the chain can do without keeps the probe from showing why the
+    /// shipments are late.
+    fn may_backup_hide_hang(&self, now: Instant) -> bool {
+        matches!(self.archive.task, Some((ArchiveTask::Backup { .. }, _)))
+            && self.own_head().is_some_and(|head| head.is_whole())
+            && self.archive.shipping.delay(now) >= BACKUP_YIELDS_AFTER
     }
 
     fn is_probe_due(&self, now: Instant) -> bool {
@@ -205,6 +218,9 @@ const BARRED_AFTER: Duration = Duration::from_secs(15);
 
 /// A bucket has repeated a request twice by then. A folder may never respond.
 const HANGS_AFTER: Duration = Duration::from_secs(20);
+
+/// The segments matter more than a further backup.
+const BACKUP_YIELDS_AFTER: Duration = Duration::from_secs(10);
 
 /// A single put often fails, and its repetition succeeds.
 const SHIPMENT_DOUBTED_AFTER: Duration = Duration::from_secs(2);
