@@ -61,7 +61,7 @@ impl Replica {
                 }
                 // The last step of a replica may have brought the revision.
                 if let Err(stopped) = client.after(LOOK_INTERVAL).await {
-                    return shared.has_saved(cluster, revision).then_some(()).ok_or(stopped);
+                    return if shared.has_saved(cluster, revision) { Ok(()) } else { Err(stopped) };
                 }
             }
             Ok(())

@@ -118,7 +118,10 @@ impl PlatformShape {
             let archive = Archive::folder("archive");
             let archive =
                 if self.has_defaults { archive } else { archive.interval(SHORT_INTERVAL).keep(2) };
-            let archive = stateless.loss_max.into_iter().fold(archive, Archive::loss_max);
+            let archive = match stateless.loss_max {
+                Some(time) => archive.loss_max(time),
+                None => archive,
+            };
             replicas = stateless
                 .has_archive
                 .then_some(archive)

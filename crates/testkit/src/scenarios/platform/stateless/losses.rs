@@ -50,7 +50,9 @@ pub(super) async fn damage_archive() {
             give_up_after(head_of(before).saved_revision);
         }
         _ => {
-            backups().last().into_iter().for_each(|backup| damage(backup.to_string()));
+            if let Some(newest) = backups().last() {
+                damage(newest.to_string());
+            }
             give_up_after(backed_up_revision());
         }
     }

@@ -71,7 +71,8 @@ pub(super) fn saved_revision() -> i64 {
 /// Waits until the archive has all writes so far.
 pub(super) async fn await_saved(limit: Duration) {
     let due = ledger(|it| it.revision);
-    let is_saved = || saved_revision() >= due && last_head().is_some_and(|head| head.is_whole());
+    let is_whole = || last_head().is_some_and(|head| head.is_whole());
+    let is_saved = || is_whole() && saved_revision() >= due;
     let found = (due, reaches(limit, is_saved).await, saved_revision());
     ensure(found.1, "writes reach the archive within seconds", found);
 }
