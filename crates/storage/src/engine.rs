@@ -249,6 +249,13 @@ pub trait Engine: Send + Sync {
         None
     }
 
+    /// Returns the largest size that such an engine has had since the last call, apart from its
+    /// present one. Not for applications.
+    #[doc(hidden)]
+    fn take_size_peak(&self) -> u64 {
+        0
+    }
+
     /// Tells such an engine how much memory its rows may take. Not for applications.
     #[doc(hidden)]
     fn limit_memory(&self, _room: ByteSize) {}

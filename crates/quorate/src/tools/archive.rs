@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::config::identity::Predecessor;
 use crate::data::OpenData;
+use crate::member::memory::gauge::MemoryGauge;
 use crate::tools::backup::file::Head;
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::restoring::{check, difference};
@@ -142,7 +143,10 @@ pub(crate) fn restore_and(
     let mut store = store.with_recent_events_size(ByteSize::new(0));
     store.install(staged).map_err(BackupError::Store)?;
 
+    let mut gauge = MemoryGauge::silent(config);
+    gauge.look_at_replay(&store.reader());
     let made_at = replay(&mut store)?.unwrap_or(loaded.made_at);
+    gauge.look_at_replay(&store.reader());
     let revision = store.reader().revision();
     let head = Head { revision, applied: store.applied(), made_at, ..loaded };
     let bump = how.revision_gap(revision) + bump_revision;

@@ -94,6 +94,8 @@ pub(super) struct OpenCheckpoint {
     saved_number: AtomicU64,
     /// The memory for the content.
     room: AtomicU64,
+    /// See [`Engine::take_size_peak`].
+    size_peak: AtomicU64,
     pub(super) repeats: Option<&'static RepeatedValues>,
     /// Allocates the rows of a large content, if the room is limited.
     rows: JobThread,
@@ -180,6 +182,7 @@ impl CheckpointEngine {
             next_number: AtomicU64::new(newest + 1),
             saved_number: AtomicU64::new(label.number),
             room: room.map_or(u64::MAX, ByteSize::bytes).into(),
+            size_peak: AtomicU64::new(0),
             repeats,
             rows,
             unsaved_size: AtomicU64::new(0),
@@ -455,11 +458,13 @@ fn drop_content(content: Content, left: u64) {
 
 impl Engine for CheckpointEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        if self.shared.room() == u64::MAX || self.memory_bytes() < self.shared.small_size() {
+        let size = self.memory_bytes();
+        self.shared.size_peak.fetch_max(size, Ordering::Relaxed);
+        if self.shared.room() == u64::MAX || size < self.shared.small_size() {
             let _writer = self.shared.writer.lock();
             return self.shared.write(batch);
         }
-        if self.memory_bytes() > self.shared.room() / 2 {
+        if size > self.shared.room() / 2 {
             self.shared.wait_for_save(batch.size() as u64);
         }
         let shared = self.shared.clone();
@@ -520,6 +525,10 @@ impl Engine for CheckpointEngine {
         let content = &self.shared.current.read().content;
         let size = content.btree(content.index_of(table)).size();
         Some(ContentBound { records: size.rows, bytes: size.key_bytes })
+    }
+
+    fn take_size_peak(&self) -> u64 {
+        self.shared.size_peak.swap(0, Ordering::Relaxed)
     }
 
     fn limit_memory(&self, room: ByteSize) {

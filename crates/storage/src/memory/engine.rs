@@ -37,6 +37,8 @@ struct EngineDisk {
     is_scarce: AtomicBool,
     /// The largest size of such an engine after a write or a restore.
     size_max: AtomicU64,
+    /// See [`Engine::take_size_peak`].
+    size_peak: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
@@ -67,7 +69,9 @@ impl EngineDisk {
 
     fn note_size(&self, content: &Content) {
         if self.is_scarce.load(Ordering::Relaxed) {
-            self.size_max.fetch_max(self.size_of(content), Ordering::Relaxed);
+            let size = self.size_of(content);
+            self.size_max.fetch_max(size, Ordering::Relaxed);
+            self.size_peak.fetch_max(size, Ordering::Relaxed);
         }
     }
 
@@ -97,6 +101,7 @@ impl MemoryEngine {
             faults: FaultSwitch::default(),
             is_scarce: AtomicBool::new(false),
             size_max: AtomicU64::new(0),
+            size_peak: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -263,6 +268,10 @@ impl Engine for MemoryEngine {
             let size = content.btree(content.index_of(table)).size();
             ContentBound { records: size.rows, bytes: size.key_bytes }
         })
+    }
+
+    fn take_size_peak(&self) -> u64 {
+        self.shared.size_peak.swap(0, Ordering::Relaxed)
     }
 
     fn is_reclaiming(&self) -> bool {

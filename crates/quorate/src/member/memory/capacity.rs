@@ -29,10 +29,12 @@ pub struct ContainerUse {
 }
 
 /// The rows of a state at one moment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RowSample {
     pub(crate) size: u64,
-    /// That size without the deletions that only a further write can remove.
+    /// The largest size since the last sample.
+    pub(crate) peak: u64,
+    /// The size without the deletions that only a further write can remove.
     pub(crate) lasting_size: u64,
     /// The memory of all rows that were written so far.
     pub(crate) written: u64,
@@ -111,13 +113,22 @@ impl RowHeap {
     pub(crate) fn capacity(&mut self, rows: RowSample, container: ContainerUse) -> u64 {
         let size = rows.size;
         self.unswept = if rows.has_garbage { self.unswept.max(size) } else { size };
-        self.note_size(size, container.used);
+        self.note_size(size.max(self.kept_of_peak(rows.peak, container.used)), container.used);
         self.note_spill(rows, container);
         let freed = self.size.saturating_sub(self.unswept);
         let spill_max = container.spill_max();
         let reusable = scaled(freed, spill_max.saturating_sub(self.spilled), spill_max);
         let excess = container.used.saturating_sub(container.brink());
         (size + reusable + container.free()).saturating_sub(excess)
+    }
+
+    /// Returns what the allocator has kept of rows that came and went between two samples, as when
+    /// a member catches up with a deletion. It has kept no more than the use has risen.
+    fn kept_of_peak(&self, peak: u64, used: u64) -> u64 {
+        let Some((_, used_before)) = self.last.filter(|(_, before)| used > *before) else {
+            return 0;
+        };
+        peak.min(self.size + (used - used_before))
     }
 
     fn note_size(&mut self, size: u64, used: u64) {
@@ -167,7 +178,7 @@ mod tests {
     fn capacity_after(samples: &[(u64, u64)]) -> u64 {
         let mut heap = RowHeap::default();
         let mut capacity = 0;
-        let mut rows = RowSample { size: 0, lasting_size: 0, written: 0, has_garbage: false };
+        let mut rows = RowSample::default();
         for (size, used) in samples {
             rows.written += (size << 20).saturating_sub(rows.size);
             rows.size = size << 20;
@@ -194,6 +205,16 @@ mod tests {
     }
 
     #[test]
+    fn rows_that_came_and_went_between_two_samples_count_as_far_as_the_use_has_risen() {
+        for used in [120, 150, 192, 220] {
+            let mut heap = RowHeap::default();
+            heap.capacity(RowSample::default(), ContainerUse { limit: 256, used: 120 });
+            let rows = RowSample { size: 0, peak: 72, ..RowSample::default() };
+            assert_eq!(heap.capacity(rows, ContainerUse { limit: 256, used }), 72, "{used}");
+        }
+    }
+
+    #[test]
     fn rows_count_as_freed_when_all_garbage_is_collected() {
         let mut heap = RowHeap::default();
         let container = ContainerUse { limit: 256, used: 192 };
@@ -201,8 +222,8 @@ mod tests {
         let samples = steps.map(|(size, has_garbage)| RowSample {
             size,
             lasting_size: size,
-            written: 0,
             has_garbage,
+            ..RowSample::default()
         });
         assert_eq!(samples.map(|rows| heap.capacity(rows, container)), [72, 40, 10, 72]);
     }

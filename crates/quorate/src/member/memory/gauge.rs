@@ -47,17 +47,23 @@ pub(crate) struct MemoryGauge {
 impl MemoryGauge {
     /// Creates the gauge, and logs the budget.
     pub(crate) fn new(config: &Config) -> Self {
-        let heeds_container = config.heeds_container();
-        let container = heeds_container.then(|| Container::find(Path::new("/"))).flatten();
-        if heeds_container {
+        let gauge = Self::silent(config);
+        if gauge.heeds_container {
             let budget = config.budget().size();
-            let source = match (config.memory, &container) {
+            let source = match (config.memory, &gauge.container) {
                 (Some(_), _) => "the setting `memory`".to_owned(),
                 (None, Some(it)) => format!("half of {} in {}", it.limit, it.source.display()),
                 (None, None) => "the default, because no control group has a limit".to_owned(),
             };
             defer(Level::INFO, move || info!(%budget, %source, "memory budget"));
         }
+        gauge
+    }
+
+    /// Creates the gauge for work on the state before its member opens.
+    pub(crate) fn silent(config: &Config) -> Self {
+        let heeds_container = config.heeds_container();
+        let container = heeds_container.then(|| Container::find(Path::new("/"))).flatten();
         let former_heap = config.former_heap.clone().unwrap_or_default();
         let mut heap = RowHeap::default();
         heap.resume(*former_heap.lock());
@@ -118,7 +124,8 @@ impl MemoryGauge {
         let has_garbage = reader.collected() < reader.compact_revision();
         let written = KeyHistoryCost::Memory.of_changes(reader);
         let lasting_size = history.without_last_deletions(size, reader.revision());
-        let rows = RowSample { size, lasting_size, written, has_garbage };
+        let peak = reader.engine().take_size_peak();
+        let rows = RowSample { size, peak, lasting_size, written, has_garbage };
         let capacity = self.heap.capacity(rows, container);
         let limit = scaled(capacity, size + 1, size + 1 + deletion_size);
         reader.set_memory_capacity(Some(capacity));
@@ -127,6 +134,18 @@ impl MemoryGauge {
         let others = ByteSize::new(self.heap.others(container));
         let kept = ByteSize::new(self.heap.kept(size));
         memory.set_measured(Some(MeasuredRoom { limit: limit.max(1), others, kept }));
+    }
+
+    /// Measures for the next member, which would take rows that a replay has freed for memory of
+    /// the application.
+    pub(crate) fn look_at_replay(&mut self, reader: &Reader) {
+        if reader.deletion_size().is_some()
+            && let Some(container) = self.container_use()
+        {
+            let (size, peak) = (reader.size_bytes(), reader.engine().take_size_peak());
+            self.heap.capacity(RowSample { size, peak, ..RowSample::default() }, container);
+            *self.former_heap.lock() = self.heap.as_former();
+        }
     }
 
     fn search(&mut self, now: Instant) {
