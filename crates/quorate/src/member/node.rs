@@ -188,7 +188,7 @@ impl Node {
             boot_id,
             uniques: AtomicU64::new(0),
         });
-        growth.connect(&maintenance, &member.housekeeping);
+        growth.connect(&maintenance, &member);
         member.driver.receive_strangers(join::join_handler(&member, config.replica));
         let owner = shutdown::start(member.clone(), maintenance, scrubber, folder)?;
         Ok(Self::of(member, owner, data.engine_kind, config.request_timeout))
