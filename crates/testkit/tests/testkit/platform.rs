@@ -116,6 +116,18 @@ fn the_next_member_of_a_replica_gets_the_memory_of_the_former_state() {
 }
 
 #[test]
+fn a_member_that_catches_up_gets_the_memory_of_deleted_rows_and_keeps_to_its_quota() {
+    for seed in [29, 37] {
+        check(seed, Some("fill the store"));
+    }
+}
+
+#[test]
+fn a_new_leader_clears_the_alarm_of_a_member_that_it_has_never_heard() {
+    check(247, Some("fill the store"));
+}
+
+#[test]
 fn a_full_store_takes_the_number_of_voters() {
     check(20, Some("fill the store"));
 }

@@ -93,6 +93,7 @@ pub struct SpaceMaintenance {
     compactor: Option<EarlyCompactor>,
     reclaimed: LastReclaim,
     was_disk_full: bool,
+    leads_since: Option<Instant>,
     /// The earliest time of the next warning of a store that fills.
     next_warning: Instant,
 }
@@ -135,8 +136,13 @@ impl SpaceMaintenance {
             false => QuotaSource::Setting,
         };
         let leads = member.driver.leadership().leads;
-        let silent =
-            if leads && reader.has_space_alarm() { silent_members(member) } else { vec![] };
+        self.leads_since = leads.then(|| self.leads_since.unwrap_or(now));
+        let silent = match self.leads_since {
+            Some(since) if reader.has_space_alarm() => {
+                silent_members(member, now.saturating_since(since))
+            }
+            _ => Vec::new(),
+        };
         let room = &member.room;
         let facts =
             SpaceFacts { member: member.member_id, leads, quota, source, room, silent: &silent };
@@ -224,11 +230,12 @@ impl SpaceMaintenance {
     }
 }
 
-fn silent_members(member: &Member) -> Vec<MemberId> {
+/// A member that the leader has never heard counts as silent for the time of its leadership.
+fn silent_members(member: &Member, has_led_for: Duration) -> Vec<MemberId> {
     let probe = member.driver.probe();
     let is_silent = |id: &MemberId| {
         let report = probe.survey.as_ref().and_then(|health| health.get(*id));
-        report.is_some_and(|report| report.silent >= SILENCE_MIN)
+        report.map_or(has_led_for, |report| report.silent) >= SILENCE_MIN
     };
     probe.membership.members().into_iter().filter(is_silent).collect()
 }
