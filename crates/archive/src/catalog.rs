@@ -58,6 +58,8 @@ pub struct Claim {
 pub struct RestorePlan {
     /// The backup.
     pub backup: BackupName,
+    /// The generation whose chain is replayed last.
+    pub generation: u64,
     /// The entry that a restore must reach; 0 if any will do.
     pub index: u64,
     /// The revision that it has then.
@@ -120,6 +122,7 @@ impl Catalog {
             revision: claim.revision,
             lease_seconds: claim.lease_seconds,
             is_encrypted: self.is_encrypted(),
+            saved_generation: self.saved_generation(),
             ..SegmentHead::default()
         })
     }
@@ -132,22 +135,39 @@ impl Catalog {
     }
 
     /// Returns the way to the newest data, through the backups that are usable.
-    ///
-    /// It prefers the base of a chain, because a later backup may be that of a copy of the cluster.
     pub fn plan(&self, is_usable: impl Fn(&BackupName) -> bool) -> Option<RestorePlan> {
         let newest = *self.backups.iter().rfind(|backup| is_usable(backup))?;
-        let alone = RestorePlan::of_backup(newest);
-        let head = self.heads.get(&newest.generation);
-        let Some(head) = head.filter(|head| head.saved_index > 0 && !newest.is_final) else {
-            return Some(alone);
-        };
-        let backup = head.base().filter(is_usable).unwrap_or(newest);
+        let first_later = newest.generation + u64::from(newest.is_final);
+        let mut later = self.heads.range(first_later..).rev();
+        let by_chain = later.find_map(|(_, head)| self.plan_along(head, &is_usable));
+        Some(by_chain.unwrap_or(RestorePlan::of_backup(newest)))
+    }
+
+    /// Returns the way to all that one chain has saved.
+    ///
+    /// It prefers the base, because a later backup may be that of a copy of the cluster.
+    fn plan_along(
+        &self,
+        head: &SegmentHead,
+        is_usable: impl Fn(&BackupName) -> bool,
+    ) -> Option<RestorePlan> {
+        if head.saved_index == 0 {
+            return None;
+        }
+        let others = self.backups.iter().rev().copied().filter(|it| head.may_continue(it));
+        let backup = head.base().into_iter().chain(others).find(is_usable)?;
         Some(RestorePlan {
             backup,
+            generation: head.generation,
             index: head.saved_index,
             revision: head.saved_revision.max(backup.revision),
             time: if head.saved_index == head.last() { head.time } else { backup.time },
         })
+    }
+
+    /// Returns the generation with the newest saved data; 0 for none.
+    pub fn saved_generation(&self) -> u64 {
+        self.plan(|_| true).map_or(0, |plan| plan.generation)
     }
 
     /// Returns whether its newest data are encrypted.
@@ -183,9 +203,10 @@ impl Catalog {
 }
 
 impl RestorePlan {
-    /// Returns the plan that takes a backup, and whatever follows it.
+    /// Returns the plan that takes a backup, and whatever follows it in its generation.
     pub fn of_backup(backup: BackupName) -> Self {
-        Self { backup, index: 0, revision: backup.revision, time: backup.time }
+        let BackupName { generation, revision, time, .. } = backup;
+        Self { backup, generation, index: 0, revision, time }
     }
 }
 

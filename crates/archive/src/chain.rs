@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read as _};
 
-use crate::catalog::Catalog;
+use crate::catalog::{BackupName, Catalog, RestorePlan};
 use crate::error::ArchiveError;
 use crate::open::{OpenArchive, sorted};
-use crate::segment::{SegmentHead, SegmentKind, SegmentName, checked_body};
+use crate::segment::{ChainPart, SegmentHead, SegmentKind, SegmentName, checked_body};
 
 /// A segment whose checksums are right.
 #[derive(Debug)]
@@ -112,8 +112,33 @@ impl OpenArchive {
         Ok(())
     }
 
-    /// Adds the heads that decisions need: those of the last two chains, that of the newest backup,
-    /// and that of the generation `wanted`.
+    /// Returns the plan that takes a backup, and all chains that lead on from it up to the next
+    /// generation with a backup.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError::Store`], [`ArchiveError::NewerFormat`].
+    pub fn plan_from(&self, backup: BackupName) -> Result<RestorePlan, ArchiveError> {
+        let names = self.list()?;
+        let backed_up = sorted(&names, BackupName::parse).into_iter().map(|it| it.generation);
+        let end = backed_up.filter(|it| *it > backup.generation).min().unwrap_or(u64::MAX);
+        let mut segments = sorted(&names, SegmentName::parse);
+        segments.retain(|name| backup.generation < name.generation && name.generation <= end);
+        let alone = RestorePlan::of_backup(backup);
+        for chain in chains_in(&segments).rev() {
+            match self.read_head(chain[0]) {
+                Ok(head) if head.number == 1 && head.may_continue(&backup) => {
+                    return Ok(RestorePlan { generation: head.generation, ..alone });
+                }
+                Err(error) if !error.is_loss() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(alone)
+    }
+
+    /// Adds the heads that decisions need: those of the last two chains, of the generation
+    /// `wanted`, of that with the newest backup, and of that with the newest saved data.
     pub(crate) fn read_last_heads(
         &self,
         catalog: &mut Catalog,
@@ -121,22 +146,27 @@ impl OpenArchive {
         wanted: u64,
     ) -> Result<(), ArchiveError> {
         let segments = sorted(names, SegmentName::parse);
-        let chains = || segments.chunk_by(|one, next| one.generation == next.generation);
-        let mut needed = BTreeSet::from([wanted]);
-        needed.extend(chains().rev().take(2).map(|chain| chain[0].generation));
-        needed.extend(catalog.backups.last().map(|backup| backup.generation));
-        for chain in chains().filter(|chain| needed.contains(&chain[0].generation)) {
+        let backed_up = catalog.backups.last().map_or(0, |backup| backup.generation);
+        let mut needed = BTreeSet::from([wanted, backed_up]);
+        needed.extend(chains_in(&segments).rev().take(2).map(|chain| chain[0].generation));
+        for chain in chains_in(&segments).rev() {
             let last = chain[chain.len() - 1];
+            if !needed.contains(&last.generation) {
+                continue;
+            }
             let mut head = match self.read_head(last) {
                 Err(error @ ArchiveError::Damaged { .. }) => {
-                    catalog.damage = Some(error.to_string());
+                    catalog.damage.get_or_insert(error.to_string());
                     self.stand_in_for(last, chain, catalog)?
                 }
                 read => read?,
             };
-            let missing = first_missing(chain, &head);
-            let is_restored =
-                catalog.backups.last().map(|it| it.generation) == Some(head.generation);
+            if head.saved_index == 0 && head.saved_generation > backed_up {
+                needed.insert(head.saved_generation);
+            }
+            let missing = first_missing(&segments, &head);
+            let is_restored = head.generation >= backed_up
+                && catalog.heads.values().all(|later| later.saved_index == 0);
             if let Some(missing) = missing.filter(|_| is_restored) {
                 catalog.damage = Some(format!("{missing} is missing"));
             }
@@ -236,11 +266,16 @@ fn repeated<T>(
     result
 }
 
-/// Returns a segment that a restore needs after the base, and that the listed `chain` lacks.
-fn first_missing(chain: &[SegmentName], head: &SegmentHead) -> Option<SegmentName> {
-    let first = head.base().map(|_| head.base_segment + 1)?;
-    let mut needed = (first..head.number).map(|number| SegmentName { number, ..head.name() });
-    needed.find(|name| chain.binary_search(name).is_err())
+/// Returns the segments of each generation among sorted ones.
+fn chains_in(segments: &[SegmentName]) -> impl DoubleEndedIterator<Item = &[SegmentName]> {
+    segments.chunk_by(|one, next| one.generation == next.generation)
+}
+
+/// Returns a segment that a restore needs after the base, and that is not `listed`.
+fn first_missing(listed: &[SegmentName], head: &SegmentHead) -> Option<SegmentName> {
+    head.base()?;
+    let mut needed = head.parts().into_iter().flat_map(ChainPart::segments);
+    needed.find(|name| listed.binary_search(name).is_err())
 }
 
 /// A restore may need a thousand segments, and each takes a round trip. Most have a few kB, and

@@ -35,7 +35,7 @@ pub use {
     catalog::{BackupName, Catalog, Claim, RestorePlan},
     chain::{Segment, SegmentReader},
     open::OpenArchive,
-    segment::{SegmentHead, SegmentKind, SegmentName},
+    segment::{ChainPart, SegmentHead, SegmentKind, SegmentName},
     settings::Encryption,
     store::{ArchiveStore, ObjectContent},
 };

@@ -9,7 +9,7 @@ use crate::catalog::{BackupName, Catalog, Claim};
 use crate::error::ArchiveError;
 use crate::open::{OpenArchive, sorted};
 use crate::probe::is_stale_probe;
-use crate::segment::SegmentName;
+use crate::segment::{SegmentHead, SegmentName};
 
 /// The backups that are kept.
 #[derive(Clone, Copy)]
@@ -77,8 +77,9 @@ impl Retention {
 /// Returns the segments that are neither recent, nor needed after a base, nor the last one of a
 /// generation with a claim. By that one, a folder that returns is judged.
 fn outdated_segments(all: &[SegmentName], catalog: &Catalog, claims: &[u64]) -> Vec<SegmentName> {
+    let parts = Vec::from_iter(catalog.heads.values().flat_map(SegmentHead::parts));
     let is_needed = |name: &SegmentName| {
-        catalog.heads.get(&name.generation).is_some_and(|head| name.number >= head.base_segment)
+        parts.iter().any(|it| it.generation == name.generation && name.number >= it.after_segment)
     };
     let mut outdated = Vec::new();
     for pair in all.windows(2).take(all.len().saturating_sub(SEGMENTS_KEPT)) {
@@ -101,7 +102,7 @@ const CLAIMS_KEPT: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::segment::SegmentHead;
+    use crate::segment::ChainPart;
 
     /// Returns the times of the backups that are left if each is followed by a rotation.
     fn kept_times(times: impl IntoIterator<Item = u64>) -> Vec<u64> {
@@ -156,11 +157,16 @@ mod tests {
         let chain =
             |generation, count| (1..=count).map(move |number| SegmentName { generation, number });
         let all = Vec::from_iter(chain(1, 2).chain(chain(2, 2)).chain(chain(3, 5_000)));
-        let mut catalog = Catalog::default();
-        catalog.heads.insert(3, SegmentHead { base_segment: 3, ..SegmentHead::default() });
-        let outdated = outdated_segments(&all, &catalog, &[2, 3]);
-        let outdated = Vec::from_iter(outdated.iter().map(|name| (name.generation, name.number)));
-        assert_eq!(outdated, [(1, 1), (1, 2), (2, 1), (3, 1), (3, 2)]);
+        let outdated_beside = |head: SegmentHead| {
+            let catalog = Catalog { heads: [(3, head)].into(), ..Catalog::default() };
+            let outdated = outdated_segments(&all, &catalog, &[2, 3]);
+            Vec::from_iter(outdated.iter().map(|name| (name.generation, name.number)))
+        };
+        let earlier = vec![ChainPart { generation: 2, ..ChainPart::default() }];
+        let inheriting = SegmentHead { generation: 3, earlier, ..SegmentHead::default() };
+        assert_eq!(outdated_beside(inheriting.clone()), [(1, 1), (1, 2)]);
+        let with_own_base = SegmentHead { base_segment: 3, ..inheriting };
+        assert_eq!(outdated_beside(with_own_base), [(1, 1), (1, 2), (2, 1), (3, 1), (3, 2)]);
     }
 
     const DAY: u64 = 86_400;

@@ -51,7 +51,8 @@ pub struct SegmentHead {
     /// The name of the *base*: the backup with which a restore begins. Empty for none.
     #[prost(string, tag = "10")]
     pub base: String,
-    /// The last segment before the base was begun. A restore needs no earlier one.
+    /// The last segment before the base was begun. A restore needs no earlier one. With 0, the base
+    /// is that of an earlier generation.
     #[prost(uint64, tag = "11")]
     pub base_segment: u64,
     /// The last entry that such a restore reaches.
@@ -70,6 +71,33 @@ pub struct SegmentHead {
     /// A checksum of the public key that they are encrypted for.
     #[prost(fixed32, tag = "16")]
     pub key_id: u32,
+    /// The way from a backup of an earlier generation to the start of this chain; empty if there is
+    /// none.
+    #[prost(message, repeated, tag = "17")]
+    pub earlier: Vec<ChainPart>,
+    /// The generation that had the newest saved data when this chain began.
+    #[prost(uint64, tag = "18")]
+    pub saved_generation: u64,
+}
+
+/// The segments of one chain that a restore replays.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ChainPart {
+    /// The generation of the chain.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The segment before its first one.
+    #[prost(uint64, tag = "2")]
+    pub after_segment: u64,
+    /// Its last segment.
+    #[prost(uint64, tag = "3")]
+    pub last_segment: u64,
+    /// The entry with which it ends.
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    /// The revision of the state then.
+    #[prost(int64, tag = "5")]
+    pub revision: i64,
 }
 
 /// What a segment means for its chain.
@@ -120,6 +148,27 @@ impl SegmentHead {
     /// Returns whether a restore reaches its last entry.
     pub fn is_whole(&self) -> bool {
         !self.base.is_empty() && self.saved_index == self.last()
+    }
+
+    /// Returns the way from the base to its last entry.
+    pub fn parts(&self) -> Vec<ChainPart> {
+        let mut parts = if self.base_segment == 0 { self.earlier.clone() } else { Vec::new() };
+        parts.push(ChainPart {
+            generation: self.generation,
+            after_segment: self.base_segment,
+            last_segment: self.number,
+            index: self.last(),
+            revision: self.revision,
+        });
+        parts
+    }
+
+    /// Returns whether the chain may lead on from a backup, which need not be its base.
+    pub fn may_continue(&self, backup: &BackupName) -> bool {
+        let is_before_end = |part: &ChainPart| {
+            part.generation == backup.generation && backup.revision <= part.revision
+        };
+        backup.generation == self.generation || self.earlier.iter().any(is_before_end)
     }
 
     /// Returns whether its cluster may add a further segment.
@@ -184,6 +233,14 @@ impl SegmentHead {
         }
         let head = Self::decode(&encoded[..]).ok().filter(|head| head.name() == name);
         head.ok_or_else(|| ArchiveError::damaged(&object, "it has the head of another segment"))
+    }
+}
+
+impl ChainPart {
+    /// Returns the names of its segments.
+    pub(crate) fn segments(self) -> impl Iterator<Item = SegmentName> {
+        let Self { generation, after_segment, last_segment, .. } = self;
+        (after_segment..last_segment).map(move |it| SegmentName { generation, number: it + 1 })
     }
 }
 

@@ -328,7 +328,10 @@ pub enum KvError {
     },
     /// The last replicas are stopping, or the first ones have not claimed their archive yet. Or
     /// the cluster has a limit on lost writes, and has not reached its archive for that long.
-    #[error("the cluster is frozen while its data move to or from the archive")]
+    #[error(
+        "the cluster is frozen while its data move to or from the archive, or because it has not \
+         reached that within loss_max"
+    )]
     Frozen,
     /// A refusal that only a later release knows. Applications must not match on it.
     #[doc(hidden)]

@@ -19,6 +19,7 @@ pub(crate) mod cases;
 pub(crate) mod comparison;
 #[cfg(test)]
 mod exploration;
+pub(crate) mod inheritance;
 pub(crate) mod lanes;
 pub(crate) mod lease;
 pub(crate) mod ownership;

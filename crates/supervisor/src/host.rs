@@ -12,6 +12,7 @@ use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
 use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};
 
+use crate::archive::inheritance::Inheritance;
 use crate::archive::lease::Renewal;
 use crate::archive::shipping::{Shipment, ShipmentResult};
 use crate::archive::start::Continuation;
@@ -176,6 +177,8 @@ pub struct MemberView {
     pub revision: i64,
     /// No later entry that it has applied is a write.
     pub last_write: u64,
+    /// The bytes of all its writes since it was opened.
+    pub written_size: u64,
     /// The number of voters that was set at run time.
     pub voters: Option<usize>,
     /// Its consensus.
@@ -290,6 +293,8 @@ pub struct ArchiveOutcome {
     pub result: Result<(), ArchiveFault>,
     /// The backup that it has written, with its last entry, even if it has failed afterwards.
     pub backup: Option<(BackupName, u64)>,
+    /// The way by which it has restored a cluster.
+    pub restored: Option<Inheritance>,
     /// The result of the listing.
     pub catalog: Result<Catalog, String>,
     /// Why no key opens the newest data of the catalog.

@@ -40,8 +40,9 @@ pub use readiness::{Readiness, ReplicaRole, WaitCause};
 /// For the crate `quorate`; applications must not use it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::archive::inheritance::Inheritance;
     pub use crate::archive::lease::Renewal;
-    pub use crate::archive::shipping::{NewBackup, Shipment, ShipmentResult};
+    pub use crate::archive::shipping::{NewBackup, SEGMENT_SIZE, Shipment, ShipmentResult};
     pub use crate::archive::start::Continuation;
     pub use crate::deadlines::StopDeadlines;
     pub use crate::host::{

@@ -25,7 +25,8 @@
 //!   `format-10-recipes` has groups of jobs, and indexes that are built, marked, forgotten and half
 //!   built. `format-10-fork` has three members whose eras differ. `format-10-archive` and
 //!   `format-10-archive-age` have two claims, and a regular and a final backup with such recipes.
-//! - `format-11` and its further folders, by version 0.1.4: the same at cluster version 8.
+//! - `format-11` and its further folders, by version 0.1.4: the same at cluster version 8. The
+//!   second chain of each archive also leads on from the first one.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with

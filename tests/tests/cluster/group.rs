@@ -113,3 +113,13 @@ pub(crate) fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     found.sort();
     found
 }
+
+/// Deletes the backups of an archive that are later than a generation.
+pub(crate) fn remove_backups_after(archive: &Path, generation: u64) {
+    let backups = quorate::Archive::folder(archive).open().and_then(|it| it.backups());
+    for backup in backups.expect("it is an archive") {
+        if backup.generation > generation {
+            std::fs::remove_file(archive.join(backup.to_string())).expect("it is listed");
+        }
+    }
+}

@@ -60,7 +60,7 @@ fn plan_until(archive: &OpenArchive, end: ReplayEnd) -> Result<RestorePlan, Fail
         return Err(failure.advice("`quorate archive list` shows its backups."));
     };
     // The log after an older backup may have been deleted. The result says how far it has led.
-    Ok(if matches!(end, ReplayEnd::Never) { plan } else { RestorePlan::of_backup(plan.backup) })
+    Ok(if matches!(end, ReplayEnd::Never) { plan } else { archive.plan_from(plan.backup)? })
 }
 
 /// Returns whether the archive has all writes of its last generation.

@@ -214,4 +214,19 @@ fn the_log_of_an_archive_is_restored_up_to_a_revision_and_given_up_from_outside(
     let next = start("second");
     let found = next.client().range(quorate::Range::key("k")).wait().unwrap();
     assert!(found.kvs[0].value == "c" && found.header.revision > 1 << 32, "{found:?}");
+
+    let later = ["d", "e"].map(|it| next.client().put("k", it).wait().unwrap().header.revision);
+    next.shutdown().wait().unwrap();
+    for file in fs::read_dir(site.path("archive")).unwrap().map(Result::unwrap) {
+        let name = file.file_name().into_string().unwrap();
+        if name.starts_with("0000000002-") && name.ends_with(".backup") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    assert_contains(&site.text("archive verify archive"), &["is valid"]);
+    let in_gap = revisions[2] + 1;
+    for (wanted, reached) in [(later[0], later[0]), (in_gap, revisions[2])] {
+        let restored = site.json(&format!("archive restore archive at{wanted} --until {wanted}"));
+        assert_eq!(restored["revision"], reached);
+    }
 }

@@ -37,7 +37,7 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
-    /// Converts the tables of an engine durably into those of this cluster.
+    /// Converts the tables of an engine into those of this cluster.
     pub(crate) fn convert(
         &self,
         engine: &dyn Engine,
@@ -56,9 +56,7 @@ impl NewCluster {
         for (key, value) in self.meta_rows(&before, generation)? {
             batch.put(META, key, value);
         }
-        engine.write(&batch)?;
-        engine.flush()?;
-        Ok(())
+        Ok(engine.write(&batch)?)
     }
 
     /// Returns the position at which the log of the new cluster starts, given the last applied

@@ -29,11 +29,14 @@ impl Store {
         generation: Generation,
     ) -> Result<(), StoreError> {
         self.check_running()?;
-        cluster.convert(&**self.engine(), generation)
+        cluster.convert(&**self.engine(), generation)?;
+        Ok(self.engine().flush()?)
     }
 
-    /// Does the same after a replay. As after any restore, the leases begin again with their full
-    /// time. Not for applications.
+    /// Does the same after a replay, but flushes nothing. As after any restore, the leases begin
+    /// again with their full time. Not for applications.
+    ///
+    /// A later replay repeats this, so its result is a part of the format of an archive.
     ///
     /// # Errors
     ///
@@ -46,7 +49,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         self.check_running()?;
         restart_timers(&**self.engine())?;
-        self.into_generation(cluster, generation)
+        cluster.convert(&**self.engine(), generation)
     }
 
     /// Refuses all writes once the store has reached a revision. Not for applications.

@@ -2,22 +2,24 @@
 //! must not use it.
 
 pub(crate) mod entries;
+mod loaded;
 mod replay;
 
 use std::io::{self, ErrorKind, Read};
 
+use prost::Message as _;
 use quorate_archive::{ArchiveError, BackupName, OpenArchive, RestorePlan};
-use quorate_mvcc::{NewCluster, StagedSnapshot, Store};
-use quorate_supervisor::internal::{Continuation, Damage};
-use quorate_types::ByteSize;
+use quorate_mvcc::{NewCluster, StagedSnapshot};
+use quorate_supervisor::internal::{Continuation, Damage, Inheritance};
+use quorate_types::ClusterId;
 
+use self::loaded::{LoadedState, SuccessionRecord};
 pub use self::replay::ReplayEnd;
-use self::replay::{Replay, ReplayTarget};
+use self::replay::{Replay, ReplayTrace};
 use crate::config::Config;
 use crate::config::cluster::Cluster;
 use crate::config::identity::Predecessor;
 use crate::data::OpenData;
-use crate::member::memory::gauge::MemoryGauge;
 use crate::tools::backup::file::Head;
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::restoring::{check, difference};
@@ -57,6 +59,13 @@ pub(crate) struct Succession {
     pub(crate) bump_revision: u64,
 }
 
+/// The result of a restore.
+pub(crate) struct Restored {
+    info: BackupInfo,
+    /// How a later restore can get the same state; `None` for one that is not from an archive.
+    pub(crate) inheritance: Option<Inheritance>,
+}
+
 impl RestoreError {
     /// Returns the part that the store has delivered, and that is wrong.
     pub(crate) fn damage(&self) -> Option<Damage> {
@@ -77,7 +86,7 @@ impl PlanReader<'_> {
     /// [`RestoreError`].
     pub fn verify(&self) -> Result<BackupInfo, RestoreError> {
         let info = self.open_backup()?.read_into(&mut StagedSnapshot::only_checking())?;
-        Replay::new(self, info.applied, ReplayTarget::Nothing).run()?;
+        Replay::new(self, info.applied, None).run()?;
         Ok(info)
     }
 
@@ -90,17 +99,16 @@ impl PlanReader<'_> {
         check(config).map_err(BackupError::from)?;
         let cluster = config.described_cluster();
         let bump_revision = options.bump_revision;
-        self.restore_as(config, Succession { cluster, how: Continuation::default(), bump_revision })
+        let succession = Succession { cluster, how: Continuation::default(), bump_revision };
+        Ok(self.restore_as(config, succession)?.info)
     }
 
     pub(crate) fn restore_as(
         &self,
         config: &Config,
         succession: Succession,
-    ) -> Result<BackupInfo, RestoreError> {
-        restore_and(self.open_backup()?, config, succession, &mut |store| {
-            Replay::new(self, store.applied(), ReplayTarget::Store(store)).run()
-        })
+    ) -> Result<Restored, RestoreError> {
+        restore(self.open_backup()?, Some(self), config, succession)
     }
 
     fn open_backup(&self) -> Result<BackupReader<impl Read>, RestoreError> {
@@ -116,49 +124,56 @@ impl std::fmt::Debug for PlanReader<'_> {
     }
 }
 
-/// Loads a backup as it is, lets `replay` add to it, and makes it the data of a new cluster.
-/// `replay` returns the time of its last segment.
+/// Loads a backup as it is, replays the `log` after it, and makes that the data of a new cluster.
 ///
 /// The sessions and the members must be those of the former cluster during the replay, or its
 /// entries would have other effects.
-pub(crate) fn restore_and(
+pub(crate) fn restore(
     file: BackupReader<impl Read>,
+    log: Option<&PlanReader<'_>>,
     config: &Config,
     Succession { cluster, how, bump_revision }: Succession,
-    replay: &mut dyn FnMut(&mut Store) -> Result<Option<u64>, RestoreError>,
-) -> Result<BackupInfo, RestoreError> {
+) -> Result<Restored, RestoreError> {
     let identity_at = |head: &Head, bump_revision: u64| {
         let difference = difference(head, &Restore { bump_revision });
         let identity = successor::identity(&config.name, cluster.clone(), &difference);
         identity.expect("a valid cluster has this member")
     };
-    let loaded = *file.head();
-    let preliminary = identity_at(&loaded, 0);
+    let mut head = *file.head();
+    let preliminary = identity_at(&head, 0);
     let member = preliminary.member_id;
     let mut data = OpenData::begin_restore(config, preliminary).map_err(BackupError::from)?;
     let mut staged = StagedSnapshot::begin(&data.engine).map_err(BackupError::Store)?;
     let size = file.read_into(&mut staged)?.size;
-    let store = data.open_store().map_err(BackupError::from)?.responding_only(member);
-    let store = store.with_headers_size(REPLAY_CACHE_SIZE).with_part_size(REPLAY_CACHE_SIZE);
-    let mut store = store.with_recent_events_size(ByteSize::new(0));
-    store.install(staged).map_err(BackupError::Store)?;
+    let state = LoadedState::install(staged, &data, member, config)?;
 
-    let mut gauge = MemoryGauge::silent(config);
-    gauge.look_at_replay(&store.reader());
-    let made_at = replay(&mut store)?.unwrap_or(loaded.made_at);
-    gauge.look_at_replay(&store.reader());
-    let revision = store.reader().revision();
-    let head = Head { revision, applied: store.applied(), made_at, ..loaded };
-    let bump = how.revision_gap(revision) + bump_revision;
+    let (state, trace) = match log {
+        Some(log) => Replay::new(log, head.applied, Some(state)).run()?,
+        None => (Some(state), ReplayTrace::default()),
+    };
+    let state = state.expect("a replay returns its state");
+    (head.revision, head.applied) = (state.revision(), state.store.applied());
+    if let Some(last) = trace.last {
+        (head.cluster_id, head.made_at) = (ClusterId::new(last.cluster), last.time);
+    }
+
+    let bump = how.revision_gap(head.revision) + bump_revision;
     let identity = identity_at(&head, bump);
-    let new_cluster = successor::new_cluster(&identity, bump);
-    store.into_restored(&new_cluster, how.generation).map_err(BackupError::Store)?;
+    let record = SuccessionRecord::new(successor::new_cluster(&identity, bump), how.generation);
+    let inheritance = log.map(|log| Inheritance {
+        cluster: identity.cluster_id.get(),
+        generation: how.generation.number + 1,
+        base: log.plan.backup,
+        parts: trace.parts,
+        succession: record.encode_to_vec().into(),
+    });
+    state.finish(record)?;
     let start = NewCluster::start(head.applied);
     successor::begin_log(&mut *data.log, data.data_id, start).map_err(BackupError::Log)?;
     let identity = identity.succeeding(Predecessor::Restored(head.cluster_id));
     data.folder.give_to(identity, data.data_id).map_err(BackupError::from)?;
     data.folder.seal(None).map_err(BackupError::from)?;
-    Ok(head.info(size))
+    Ok(Restored { info: head.info(size), inheritance })
 }
 
 /// Reads the header of a backup, which must be that of the name.
@@ -206,6 +221,3 @@ impl<S: io::Write> io::Write for Cancellable<'_, S> {
         self.stream.flush()
     }
 }
-
-/// A replay has no callers, and must fit into the container beside the state.
-const REPLAY_CACHE_SIZE: ByteSize = ByteSize::mib(4);

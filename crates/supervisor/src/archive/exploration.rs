@@ -252,8 +252,7 @@ impl FormerCluster {
             revision: 100 + i64::from(write_count),
             generation: Generation { lease_seconds: 10, ..generation(3, Phase::Open) },
         };
-        let order =
-            Shipment { cluster: OWN, generation: 3, last: None, backup: None, renews: true };
+        let order = Shipment { cluster: OWN, generation: 3, ..Shipment::default() };
         if order.may_follow(Some(&self.last), &point) {
             let entries = (self.last.last(), point.lineage.end());
             let head = order.next_head(Some(&self.last), entries, &point, 0);

@@ -13,6 +13,8 @@ pub(crate) struct ShippingLane {
     pub(crate) running: Option<RunningShipment>,
     /// When the last one began.
     pub(crate) begun: Option<Instant>,
+    /// The bytes that the member had written by then.
+    pub(crate) written_size: u64,
     /// How long the last successful one took.
     pub(crate) took: Duration,
     pub(crate) failure: Option<Failures>,

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use quorate_archive::{BackupName, SegmentHead, SegmentKind};
 use quorate_kv_api::generation::{LogPoint, Phase};
-use quorate_types::LogPosition;
+use quorate_types::lineage::Lineage;
+use quorate_types::{ByteSize, LogIndex, LogPosition, Term};
 
 use super::comparison::{ChainRelation, chain_relation};
+use super::inheritance::Inheritance;
 
 /// The order to bring a chain up to the present state of the member, in one segment or more.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Shipment {
     /// The cluster, which has the claim.
     pub cluster: u64,
@@ -17,6 +19,10 @@ pub struct Shipment {
     pub generation: u64,
     /// The last head that the replica knows.
     pub last: Option<SegmentHead>,
+    /// What the first segment may lead on from.
+    pub inheritance: Option<Inheritance>,
+    /// The generation with the newest saved data, which the first segment names, too.
+    pub saved_generation: u64,
     /// A backup that may become the base.
     pub backup: Option<NewBackup>,
     /// Whether a quorum has to confirm first that the state has all acknowledged writes.
@@ -51,6 +57,8 @@ pub(crate) struct ShippingFacts<'a> {
     /// The last entry that the member has applied.
     pub(crate) applied: u64,
     pub(crate) last_write: u64,
+    /// The bytes of the writes since the last shipment began.
+    pub(crate) unshipped_size: u64,
     /// The last entry that has changed the members or the generation.
     pub(crate) last_change: u64,
     /// The lease that the cluster has, or wants.
@@ -69,6 +77,10 @@ impl ShippingFacts<'_> {
         }
         // A new member has no earlier entries, and may be the next leader.
         if last.last() < self.last_change {
+            return Some(Duration::ZERO);
+        }
+        // A burst must not outgrow the log that waits for the archive.
+        if last.last() < self.last_write && self.unshipped_size >= SEGMENT_SIZE.bytes() {
             return Some(Duration::ZERO);
         }
         if last.last() < self.last_write || last.last() + UPKEEP_ENTRIES_MAX < self.applied {
@@ -102,8 +114,9 @@ impl Shipment {
         time: u64,
     ) -> SegmentHead {
         assert!(self.may_follow(previous, point), "{point:?} is shipped after {previous:?}");
-        let follows = previous.is_some_and(|previous| previous.last() == after);
-        let mut is_whole = follows && previous.is_some_and(SegmentHead::is_whole);
+        let previous = previous.cloned().unwrap_or_else(|| self.head_before_chain(after));
+        let follows = previous.last() == after;
+        let mut is_whole = follows && previous.is_whole();
         let reaches_point = last == point.lineage.end();
         let mut head = SegmentHead {
             generation: self.generation,
@@ -112,7 +125,7 @@ impl Shipment {
             lineage: point.lineage.up_to(last).record(ERAS_PER_HEAD),
             time,
             lease_seconds: point.generation.promised_lease_seconds(),
-            ..previous.cloned().unwrap_or_default()
+            ..previous
         };
         head.number += 1;
         if reaches_point {
@@ -137,7 +150,29 @@ impl Shipment {
         }
         head
     }
+
+    /// Returns what a chain has before its first segment, whose entries follow the index `after`.
+    fn head_before_chain(&self, after: u64) -> SegmentHead {
+        let head = SegmentHead { saved_generation: self.saved_generation, ..Default::default() };
+        let Some(inheritance) = self.inheritance.as_ref().filter(|it| it.end().index == after)
+        else {
+            return head;
+        };
+        let start = LogPosition::new(Term::new(0), LogIndex::new(after));
+        SegmentHead {
+            lineage: Lineage::after(start).record(0),
+            revision: inheritance.end().revision,
+            unbroken_after: after,
+            base: inheritance.base.to_string(),
+            saved_index: after,
+            earlier: inheritance.parts.clone(),
+            ..head
+        }
+    }
 }
+
+/// A shipment and a restore hold some copies of a segment in memory.
+pub const SEGMENT_SIZE: ByteSize = ByteSize::mib(2);
 
 /// The time between two segments while there are writes.
 const WRITES_INTERVAL: Duration = Duration::from_secs(1);
@@ -156,6 +191,8 @@ const ERAS_PER_HEAD: usize = 64;
 
 #[cfg(test)]
 mod tests {
+    use quorate_archive::ChainPart;
+
     use super::super::cases::{OWN, backup, catalog, generation, lineage};
     use super::*;
 
@@ -165,6 +202,7 @@ mod tests {
             ("own 3", "", Some(0)),
             ("own 3 log=aaa", "", Some(60)),
             ("own 3 log=aaa", "write", Some(1)),
+            ("own 3 log=aaa", "write burst", Some(0)),
             ("own 3 log=aaa", "renewals", Some(1)),
             ("own 3 log=aaa", "member", Some(0)),
             ("own 3 log=aaa", "backup", Some(0)),
@@ -181,6 +219,7 @@ mod tests {
                 has_new_backup: words.contains("backup"),
                 applied: index_if("renewals", 20_000),
                 last_write: index_if("write", 4),
+                unshipped_size: index_if("burst", 2 << 20),
                 last_change: index_if("member", 4),
                 lease: words.contains("lease").then_some(Duration::from_secs(30)),
             };
@@ -211,8 +250,7 @@ mod tests {
             let previous = catalog(archive).last_head().cloned();
             let backup =
                 backup_index.map(|index| NewBackup { name: backup(3, OWN), index, segment: 1 });
-            let shipment =
-                Shipment { cluster: OWN, generation: 3, last: None, backup, renews: true };
+            let shipment = Shipment { cluster: OWN, generation: 3, backup, ..Shipment::default() };
             let point = LogPoint {
                 lineage: lineage("aaaaaa"),
                 revision: 200,
@@ -221,6 +259,28 @@ mod tests {
             let last = lineage(&"a".repeat(last)).end();
             let head = shipment.next_head(previous.as_ref(), (after, last), &point, 9);
             assert_eq!((head.saved_index, head.kind()), expected, "{archive}, {backup:?}, {after}");
+        }
+    }
+
+    /// The inheritance ends with the third entry, at the revision 100.
+    #[test]
+    fn a_first_segment_is_whole_if_it_begins_where_its_inheritance_ends() {
+        let part = ChainPart { generation: 2, index: 3, revision: 100, ..ChainPart::default() };
+        let inheritance = Some(Inheritance {
+            cluster: OWN,
+            generation: 3,
+            base: backup(2, OWN),
+            parts: vec![part],
+            succession: Default::default(),
+        });
+        let shipment = Shipment { cluster: OWN, generation: 3, inheritance, ..Shipment::default() };
+        let generation = generation(3, Phase::Open);
+        let point = LogPoint { lineage: lineage("aaaaaa"), revision: 200, generation };
+        for (after, last, expected) in [(3, 6, (6, 200, 1)), (3, 5, (5, 100, 1)), (6, 6, (0, 0, 0))]
+        {
+            let head =
+                shipment.next_head(None, (after, lineage(&"a".repeat(last)).end()), &point, 9);
+            assert_eq!((head.saved_index, head.saved_revision, head.earlier.len()), expected);
         }
     }
 }

@@ -29,7 +29,7 @@ impl ArchiveEnd {
     /// Judges an archive, in which `plan` is the best way past all known damage.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M473))]
     pub(crate) fn of(catalog: &Catalog, plan: Option<RestorePlan>) -> Self {
-        let is_of_last = plan.is_some_and(|plan| plan.backup.generation == catalog.generation());
+        let is_of_last = plan.is_some_and(|plan| plan.generation == catalog.generation());
         match catalog.last_head().map(|head| head.kind()) {
             _ if catalog.is_blank() => Self::Complete,
             _ if plan.is_some_and(|plan| catalog.ends_with(&plan.backup)) => Self::Complete,

@@ -8,6 +8,7 @@ use quorate_kv_api::generation::Generation;
 use quorate_types::{Backoff, Instant};
 use tracing::warn;
 
+use super::inheritance::Inheritance;
 use super::lanes::{Failures, ProbeResults, ShippingLane};
 use super::lease::time_to_outwait;
 use super::start::ArchiveEnd;
@@ -44,6 +45,8 @@ pub(crate) struct ArchiveState {
     pub(crate) is_fault_logged: bool,
     /// The last backup of this replica.
     pub(crate) own_backup: Option<OwnBackup>,
+    /// How many backups it has given up for a probe since that one.
+    pub(crate) yielded_backups: u32,
     /// The last segment when the replica last began a backup; `None` without a chain.
     pub(crate) segment_before_backup: Option<u64>,
 
@@ -53,6 +56,8 @@ pub(crate) struct ArchiveState {
     broken: Option<(RestorePlan, Instant)>,
     /// The plan that this replica has last read to its end.
     verified: Option<RestorePlan>,
+    /// The way by which it has last restored a cluster.
+    pub(crate) restored: Option<Inheritance>,
     /// Since when the replica has offered to restore.
     pub(crate) offered_since: Option<Instant>,
     /// Whether it has done so in this step.
@@ -201,6 +206,7 @@ impl ArchiveState {
     /// Takes a backup that the replica has just written, after its listing.
     pub(crate) fn note_backup(&mut self, backup: OwnBackup, now: Instant) {
         self.own_backup = Some(backup);
+        self.yielded_backups = 0;
         let known = self.backup_clock.map_or(backup.name, |clock| clock.backup);
         self.backup_clock = Some(BackupClock { backup: known, seen: now, age: Some(backup.took) });
     }

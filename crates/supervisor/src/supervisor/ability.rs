@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_archive::Encryption;
 use quorate_kv_api::generation::Phase;
-use quorate_types::Instant;
+use quorate_types::{Backoff, Instant};
 
 use super::{Step, Supervisor};
 use crate::host::ArchiveTask;
@@ -123,6 +123,7 @@ impl Supervisor {
             return;
         }
         if self.may_backup_hide_hang(now) {
+            self.archive.yielded_backups += 1;
             self.archive.begin(ArchiveTask::Probe, step.host, now);
         } else {
             self.archive.offer(ArchiveTask::Probe, step.host, now);
@@ -130,11 +131,13 @@ impl Supervisor {
     }
 
     /// Returns whether a backup that the chain can do without keeps the probe from showing why the
-    /// shipments are late.
+    /// shipments are late. On a slow link it is the backup itself, so each further one gets longer.
     fn may_backup_hide_hang(&self, now: Instant) -> bool {
+        let delay_max = Backoff::new(BACKUP_YIELDS_AFTER, BACKUP_YIELDS_AFTER_MAX)
+            .pause_at(self.archive.yielded_backups);
         matches!(self.archive.task, Some((ArchiveTask::Backup { .. }, _)))
             && self.own_head().is_some_and(|head| head.is_whole())
-            && self.archive.shipping.delay(now) >= BACKUP_YIELDS_AFTER
+            && self.archive.shipping.delay(now) >= delay_max
     }
 
     fn is_probe_due(&self, now: Instant) -> bool {
@@ -221,6 +224,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(20);
 
 /// The segments matter more than a further backup.
 const BACKUP_YIELDS_AFTER: Duration = Duration::from_secs(10);
+const BACKUP_YIELDS_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// A single put often fails, and its repetition succeeds.
 const SHIPMENT_DOUBTED_AFTER: Duration = Duration::from_secs(2);

@@ -55,7 +55,7 @@ impl Supervisor {
     /// Returns the time since the archive was last brought up to date.
     fn archive_age(&self, now: Instant) -> Option<Duration> {
         let plan = self.saved_plan()?;
-        if plan.backup.generation <= self.own.generation.given_up {
+        if plan.generation <= self.own.generation.given_up {
             return None;
         }
         if plan.index == 0 {

@@ -32,6 +32,7 @@ impl Supervisor {
                 segment.map(|segment| NewBackup { name, index, segment });
         }
         if matches!(task, ArchiveTask::Restore(..)) {
+            self.archive.restored = outcome.restored;
             self.end_restore(outcome.result.is_ok(), step);
         }
         self.archive.note_result((task, begun), outcome.result, now);

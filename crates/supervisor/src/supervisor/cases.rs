@@ -219,6 +219,7 @@ impl ReplicaHost for TestHost {
             version: SHIPPING_VERSION - u32::from(self.is_held),
             generation: self.generation,
             revision: 100,
+            written_size: 0,
             last_write: last.get(),
             voters: None,
             consensus: ConsensusView {
@@ -295,7 +296,13 @@ impl ReplicaHost for TestHost {
     fn take_archive_outcome(&mut self) -> Option<ArchiveOutcome> {
         let catalog = self.archive.clone()?;
         let task = self.task.take_if(|task| !matches!(task, ArchiveTask::Restore(..)))?;
-        let mut outcome = ArchiveOutcome { result: Ok(()), backup: None, catalog, key_fault: None };
+        let mut outcome = ArchiveOutcome {
+            result: Ok(()),
+            backup: None,
+            restored: None,
+            catalog,
+            key_fault: None,
+        };
         match task {
             ArchiveTask::Backup { generation, .. } => {
                 outcome.backup = Some((backup(generation, OWN), 9));

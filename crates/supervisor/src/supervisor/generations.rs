@@ -135,6 +135,7 @@ impl Supervisor {
         let has_other_key = self.archive.key_fault.is_some() && self.archive.own_backup.is_none();
         (is_old && !is_unchanged)
             || has_other_key
+            || head.base().is_some_and(|base| base.generation < head.generation)
             || head.number >= head.base_segment + REPLAYED_MAX
     }
 

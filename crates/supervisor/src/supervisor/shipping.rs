@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-use quorate_archive::SegmentHead;
+use quorate_archive::{Catalog, SegmentHead};
 use quorate_kv_api::generation::{Generation, Phase};
 use quorate_types::Instant;
 
 use super::{Step, Supervisor};
 use crate::archive::comparison::ChainRelation;
+use crate::archive::inheritance::Inheritance;
 use crate::archive::lanes::{Failures, RunningShipment};
 use crate::archive::lease::{Renewal, lease_of};
 use crate::archive::ownership::Standing;
 use crate::archive::shipping::{IDLE_INTERVAL, NewBackup, Shipment, ShippingFacts};
 use crate::archive::state::shortened;
 use crate::host::MemberView;
+use crate::report::ArchiveAbility;
 
 /// What a leader has seen of its own log in its term.
 #[derive(Default)]
@@ -93,6 +95,7 @@ impl Supervisor {
             has_new_backup: self.new_backup().is_some(),
             applied: view.consensus.applied.index.get(),
             last_write: view.last_write,
+            unshipped_size: view.written_size.saturating_sub(self.archive.shipping.written_size),
             last_change: view.changed.max(leadership.shipping.generation_changed()),
             lease,
         };
@@ -153,21 +156,49 @@ impl Supervisor {
             cluster: self.own.cluster,
             generation: view.generation.number,
             last: self.own_head().cloned(),
+            inheritance: self.inheritance(),
+            saved_generation: self
+                .archive
+                .last_catalog
+                .as_ref()
+                .map_or(0, Catalog::saved_generation),
             backup,
             renews,
         });
         self.archive.shipping.running = Some(RunningShipment { begun: now, backup });
         self.archive.shipping.begun = Some(now);
+        self.archive.shipping.written_size = view.written_size;
     }
 
     /// Returns whether a transfer of the leadership waits for a shipment. The next leader may be a
     /// new member, whose log begins after the end of the chain.
     pub(super) fn awaits_shipment(&self, view: &MemberView, now: Instant) -> bool {
-        self.own_head().is_some_and(|head| head.last() < view.changed)
-            && view.generation.is_open()
+        let lacks_entries = match self.own_head() {
+            Some(head) => head.last() < view.changed,
+            None => self.inheritance().is_some(),
+        };
+        let is_shipping = view.generation.is_open()
             && self.may_ship(view, now)
-            && self.archive.shipping.delay(now) < TRANSFER_DELAY_MAX
-            && self.archive.list_fault.is_none()
+            && self.archive.shipping.delay(now) < TRANSFER_DELAY_MAX;
+        let is_due = (lacks_entries && is_shipping) || self.is_about_to_inherit(view);
+        is_due && self.archive.list_fault.is_none()
+    }
+
+    /// Returns whether the leader has restored its cluster, and is to claim the next generation.
+    /// Only this replica could make the first segment of that lead on from the restore.
+    fn is_about_to_inherit(&self, view: &MemberView) -> bool {
+        let next = (self.own.cluster, view.generation.number + 1);
+        self.archive.restored.as_ref().is_some_and(|it| (it.cluster, it.generation) == next)
+            && view.ships_log()
+            && !self.own.is_stopping()
+            && self.archive.failed_at().is_none()
+            && self.own.ability != ArchiveAbility::Unable
+    }
+
+    /// Returns what the replica's generation may lead on from, until its chain has begun.
+    pub(super) fn inheritance(&self) -> Option<Inheritance> {
+        let catalog = self.archive.last_catalog.as_ref().filter(|_| self.own_head().is_none())?;
+        Inheritance::of(self.own_history(), self.archive.restored.as_ref(), catalog)
     }
 
     /// Gives the member what it needs of the archive: how much log to keep, and the lease.

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::archives::{self, KINDS};
 use super::copy_of;
 use super::of_recipes::{check_groups, check_indexes};
-use crate::cluster::group::files;
+use crate::cluster::group::{files, remove_backups_after};
 use crate::cluster::replicas::fleet::eventually;
 use crate::ports::free_port;
 
@@ -62,6 +62,22 @@ fn an_archive_is_continued_from_its_regular_backup_by_order() {
         assert_eq!((claim.generation, claim.given_up), (3, 2));
         replica.kill();
     });
+}
+
+#[test]
+fn a_replay_repeats_the_restore_between_two_generations() {
+    for format in 11..=STATE_FORMAT {
+        let folder = copy_of(&format!("format-{format}-archive"));
+        let archive = Archive::folder(folder.path());
+        let last = archive.open().unwrap().catalog().unwrap().plan(|_| true).unwrap();
+        remove_backups_after(folder.path(), 1);
+        let (replica, _folder) = start(&archive);
+        let db = replica.client();
+        assert_eq!(db.get("backup").wait().unwrap().unwrap().mod_revision, last.revision);
+        check_indexes(&db).unwrap();
+        check_groups(&db).unwrap();
+        replica.kill();
+    }
 }
 
 #[test]

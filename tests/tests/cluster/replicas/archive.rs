@@ -21,6 +21,11 @@ use tempfile::tempdir;
 use super::fleet::{Fleet, WAIT_MAX, eventually};
 use crate::cluster::group::files;
 
+pub(super) const OLD_KEY: &str =
+    "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
+pub(super) const NEW_KEY: &str =
+    "AGE-SECRET-KEY-1PWX274GHNYQA8R60YQN0PJ2UL0XN6MYZG5Q0X9HVGSUCL9PPC8GSZCDTML";
+
 pub(super) fn fleet_at(archive: &Path, voters: usize) -> Fleet {
     let archive = Archive::folder(archive);
     Fleet::with(move |it| {
@@ -180,31 +185,30 @@ fn a_crash_needs_the_order_and_repeats_no_token() {
 
 #[test]
 fn a_replica_without_the_key_of_the_newest_backup_stalls_an_update() {
-    const OLD: &str = "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
-    const NEW: &str = "AGE-SECRET-KEY-1PWX274GHNYQA8R60YQN0PJ2UL0XN6MYZG5Q0X9HVGSUCL9PPC8GSZCDTML";
     let folder = tempdir().unwrap();
     let archive = || Archive::folder(folder.path());
     let mut fleet = fleet_at(folder.path(), 1);
-    fleet.start_with(0, |config, it| (config, it.archive(archive().key(OLD))));
+    fleet.start_with(0, |config, it| (config, it.archive(archive().key(OLD_KEY))));
     eventually(|| files(folder.path(), ".backup.age"), |all| !all.is_empty());
-    for (pod, wrong) in [(1, archive()), (2, archive().key(NEW))] {
+    for (pod, wrong) in [(1, archive()), (2, archive().key(NEW_KEY))] {
         fleet.start_with(pod, |config, it| (config, it.archive(wrong)));
         fleet.await_cause(pod, |cause| cause.to_string().contains("key"));
         fleet.stop(pod);
     }
-    fleet.start_with(3, |config, it| (config, it.archive(archive().key(format!("{NEW}\n{OLD}")))));
+    fleet.start_with(3, |config, it| {
+        (config, it.archive(archive().key(format!("{NEW_KEY}\n{OLD_KEY}"))))
+    });
     fleet.replica(3).on_ready().wait().unwrap();
-    fleet.start_with(4, |config, it| (config, it.archive(archive().key(OLD).unencrypted())));
+    fleet.start_with(4, |config, it| (config, it.archive(archive().key(OLD_KEY).unencrypted())));
     fleet.replica(4).on_ready().wait().unwrap();
 }
 
 #[test]
 fn a_stalled_replica_without_the_key_saves_nothing_in_the_clear() {
-    const KEY: &str = "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
     let folder = tempdir().unwrap();
     let mut fleet = fleet_at(folder.path(), 1);
     let with_key = |config, it: quorate::Replicas| {
-        (config, it.archive(Archive::folder(folder.path()).key(KEY)))
+        (config, it.archive(Archive::folder(folder.path()).key(OLD_KEY)))
     };
     fleet.start_with(0, with_key);
     fleet.client(0).put("a secret key", "v").wait().unwrap();

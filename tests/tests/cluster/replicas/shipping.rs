@@ -10,13 +10,13 @@ use quorate::error::KvError;
 use quorate::monitoring::Problem;
 use quorate::recipes::Delivery;
 use quorate::replicas::WaitCause;
-use quorate::{Archive, ByteSize, Config, Error, Event, Range, Replicas, add};
+use quorate::{Archive, ByteSize, Config, Error, Event, Range, Replicas, add, put};
 use tempfile::tempdir;
 
-use super::archive::{fleet_at, problems};
+use super::archive::{NEW_KEY, OLD_KEY, fleet_at, problems};
 use super::fleet::{Fleet, WAIT_MAX, eventually};
 use crate::cluster::golden::folders::copy;
-use crate::cluster::group::files;
+use crate::cluster::group::{files, remove_backups_after};
 
 /// Puts a key, and returns its revision when the archive has it.
 fn save(fleet: &Fleet, pod: usize, key: &str, value: &str) -> i64 {
@@ -130,6 +130,50 @@ fn a_last_stop_writes_no_backup() {
     assert_eq!(files(archive.path(), ".backup").len(), before);
     fleet.start(1);
     assert_eq!(fleet.client(1).get("k").wait().unwrap().unwrap().value, "w");
+}
+
+/// The later generations lose their backups, as if those had never been complete.
+#[test]
+fn a_replay_through_several_generations_makes_the_same_state() {
+    let archive = tempdir().unwrap();
+    let mut fleet = fleet_at(archive.path(), 1);
+    let work = |fleet: &Fleet, pod, name: &'static str| {
+        let db = fleet.client(pod);
+        db.txn().then(add("paid", 5)).run_once(name).wait().unwrap();
+        let lease = db.lease_grant(600).wait().unwrap().id;
+        db.put_with(put(name, "").lease(lease)).wait().unwrap();
+        save(fleet, pod, "k", name)
+    };
+    fleet.start(0);
+    work(&fleet, 0, "first");
+    fleet.stop(0);
+    fleet.start(1);
+    let before_gap = work(&fleet, 1, "restored");
+    fleet.kill(1);
+    remove_backups_after(archive.path(), 1);
+    fleet.start(2);
+    order_to_continue(&fleet, 2);
+    let continued = work(&fleet, 2, "continued");
+    let hash = fleet.client(2).hash(continued).wait().unwrap();
+    fleet.stop(2);
+    remove_backups_after(archive.path(), 1);
+    fleet.start(3);
+    assert_eq!(fleet.client(3).hash(continued).wait().unwrap(), hash);
+
+    // A cluster that returns with its folder leads on from its own chain.
+    fleet.stop(3);
+    fleet.start(3);
+    let last = work(&fleet, 3, "returned");
+    let hash = fleet.client(3).hash(last).wait().unwrap();
+    fleet.stop(3);
+    remove_backups_after(archive.path(), 4);
+    fleet.start(4);
+    let db = fleet.client(4);
+    assert_eq!(db.hash(last).wait().unwrap(), hash);
+    assert_eq!(work(&fleet, 4, "restored"), last + 2);
+    assert_eq!(db.get("paid").wait().unwrap().unwrap().value, "20");
+    assert!(db.range(Range::key("k").revision(before_gap)).wait().is_ok());
+    assert!(db.range(Range::key("k").revision(before_gap + 1)).wait().is_err());
 }
 
 #[test]
@@ -248,23 +292,21 @@ fn a_leader_replaces_a_chain_that_has_lost_a_segment() {
 
 #[test]
 fn a_change_of_the_key_can_be_taken_back() {
-    const OLD: &str = "AGE-SECRET-KEY-1HET8CEEAYYX42ULNNKSPGUYFNAZ45LJCL03YR08RQHVJTDHFNW6QC0XWGN";
-    const NEW: &str = "AGE-SECRET-KEY-1PWX274GHNYQA8R60YQN0PJ2UL0XN6MYZG5Q0X9HVGSUCL9PPC8GSZCDTML";
     let archive = tempdir().unwrap();
     let mut fleet = fleet_at(archive.path(), 1);
     let start = |fleet: &mut Fleet, pod, key: &str| {
         let archive = Archive::folder(archive.path()).key(key);
         fleet.start_with(pod, |config, it| (config, it.archive(archive)));
     };
-    start(&mut fleet, 0, OLD);
+    start(&mut fleet, 0, OLD_KEY);
     save(&fleet, 0, "k", "first");
     fleet.kill(0);
-    start(&mut fleet, 0, &format!("{NEW}\n{OLD}"));
+    start(&mut fleet, 0, &format!("{NEW_KEY}\n{OLD_KEY}"));
     save(&fleet, 0, "k", "second");
     fleet.kill(0);
-    start(&mut fleet, 0, OLD);
+    start(&mut fleet, 0, OLD_KEY);
     save(&fleet, 0, "other", "");
     fleet.stop(0);
-    start(&mut fleet, 1, OLD);
+    start(&mut fleet, 1, OLD_KEY);
     assert_eq!(fleet.client(1).get("k").wait().unwrap().unwrap().value, "second");
 }

@@ -8,8 +8,8 @@ use quorate_archive::{ArchiveError, BackupName, Catalog, ObjectContent, OpenArch
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_supervisor::internal::{
-    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Continuation, Damage, Shipment,
-    ShipmentResult,
+    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Continuation, Damage, Inheritance,
+    Shipment, ShipmentResult,
 };
 use tracing::info;
 
@@ -20,8 +20,7 @@ use crate::config::cluster::Cluster;
 use crate::ids::draw_number;
 use crate::member::node::Node;
 use crate::tools::archive::{
-    Cancellable, PlanReader, ReplayEnd, RestoreError, Succession, is_damage, open_backup,
-    restore_and,
+    Cancellable, PlanReader, ReplayEnd, RestoreError, Succession, is_damage, open_backup, restore,
 };
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::writing::{BackupView, write_stopped};
@@ -43,6 +42,8 @@ struct RunningTask<'a> {
     go_on: GoOn<'a>,
     /// The backup that it has written, and the last entry of that.
     backup: Option<(BackupName, u64)>,
+    /// The way by which it has restored a cluster.
+    restored: Option<Inheritance>,
 }
 
 impl ArchiveWorker {
@@ -64,12 +65,18 @@ impl ArchiveWorker {
         let config = config.clone();
         let source = node.map(Node::backup_source);
         self.task.begin("quorate-archive", move |go_on| {
-            let mut running =
-                RunningTask { archive: &archive, config: &config, go_on, backup: None };
+            let mut running = RunningTask {
+                archive: &archive,
+                config: &config,
+                go_on,
+                backup: None,
+                restored: None,
+            };
             let result = running.carry_out(task, source);
             let catalog = archive.catalog_with(generation).map_err(|error| error.to_string());
             let key_fault = catalog.as_ref().ok().and_then(|it| key_fault(&archive, it, &has_key));
-            ArchiveOutcome { result, backup: running.backup, catalog, key_fault }
+            let RunningTask { backup, restored, .. } = running;
+            ArchiveOutcome { result, backup, restored, catalog, key_fault }
         });
     }
 
@@ -84,7 +91,13 @@ impl ArchiveWorker {
     pub(super) fn take_outcome(&mut self) -> Option<ArchiveOutcome> {
         Some(self.task.take()?.unwrap_or_else(|cause| {
             let result = Err(ArchiveFault { cause: cause.clone(), damage: None });
-            ArchiveOutcome { result, backup: None, catalog: Err(cause), key_fault: None }
+            ArchiveOutcome {
+                result,
+                backup: None,
+                restored: None,
+                catalog: Err(cause),
+                key_fault: None,
+            }
         }))
     }
 
@@ -113,13 +126,15 @@ impl RunningTask<'_> {
             ArchiveTask::Backup { generation, kind } => {
                 self.back_up(source.expect("the member is open"), generation, kind)
             }
-            ArchiveTask::Verify(plan) => return self.read(plan, |reader| reader.verify()),
+            ArchiveTask::Verify(plan) => return self.read(plan, |it| it.verify().map(drop)),
             ArchiveTask::Restore(plan, how) => match (self.prepare_restore(how), plan) {
                 (Err(error), _) => Err(error.into()),
                 (Ok(()), None) => self.create_empty(how),
                 (Ok(()), Some(plan)) => {
                     let succession = self.succession(how);
-                    return self.read(plan, |reader| reader.restore_as(self.config, succession));
+                    let restored = self.read(plan, |it| it.restore_as(self.config, succession))?;
+                    self.restored = restored.inheritance;
+                    Ok(())
                 }
             },
         };
@@ -136,14 +151,17 @@ impl RunningTask<'_> {
         Ok(())
     }
 
-    fn read(
+    fn read<T>(
         &self,
         plan: RestorePlan,
-        work: impl FnOnce(PlanReader<'_>) -> Result<BackupInfo, RestoreError>,
-    ) -> Result<(), ArchiveFault> {
+        work: impl FnOnce(PlanReader<'_>) -> Result<T, RestoreError>,
+    ) -> Result<T, ArchiveFault> {
         let end = ReplayEnd::Never;
         let reader = PlanReader { archive: self.archive, plan, end, go_on: self.go_on };
-        let Err(error) = work(reader) else { return Ok(()) };
+        let error = match work(reader) {
+            Ok(result) => return Ok(result),
+            Err(error) => error,
+        };
         let damage = error.damage();
         let cause = match (&error, damage) {
             (RestoreError::Backup(_), Some(Damage::Backup)) => {
@@ -160,7 +178,7 @@ impl RunningTask<'_> {
         let mut file = Vec::new();
         write_stopped(&store.reader(), BackupInfo::UNKNOWN_CLUSTER, &mut file, Options::new())?;
         let file = BackupReader::begin(&file[..])?;
-        restore_and(file, self.config, self.succession(how), &mut |_| Ok(None)).map(drop)
+        restore(file, None, self.config, self.succession(how)).map(drop)
     }
 
     fn succession(&self, how: Continuation) -> Succession {

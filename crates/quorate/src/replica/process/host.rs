@@ -251,6 +251,7 @@ impl ReplicaHost for ProcessHost {
             generation: members.generation(),
             revision,
             last_write: reader.last_write().get(),
+            written_size: reader.changes_size(),
             consensus: consensus_view(&consensus),
             health: consensus.survey.map(|report| health_view(report, now)),
             voters,

@@ -7,8 +7,8 @@ use quorate_archive::{OpenArchive, SegmentHead};
 use quorate_kv_api::generation::LogPoint;
 use quorate_runtime::threads;
 use quorate_storage::{LogEntry, StorageError};
-use quorate_supervisor::internal::{Shipment, ShipmentResult};
-use quorate_types::{ByteSize, LogIndex, LogPosition};
+use quorate_supervisor::internal::{SEGMENT_SIZE, Shipment, ShipmentResult};
+use quorate_types::{LogIndex, LogPosition};
 
 use super::job::GoOn;
 use crate::member::Member;
@@ -49,8 +49,8 @@ pub(super) fn ship(
     Ok(ShipmentResult { last, is_current: is_done && is_confirmed })
 }
 
-/// Returns the segment that continues the chain. If the log no longer has the next entry, the
-/// segment begins after a new backup, or else at `point`.
+/// Returns the segment that continues the chain, or its inheritance. If the log no longer has the
+/// next entry, the segment begins after a new backup, or else at `point`.
 fn next_segment(
     shipment: &Shipment,
     previous: Option<&SegmentHead>,
@@ -58,7 +58,8 @@ fn next_segment(
     point: &LogPoint,
 ) -> Result<(SegmentHead, Vec<u8>), Failure> {
     let end = point.lineage.end();
-    let shipped = previous.map(SegmentHead::last);
+    let inheritance = shipment.inheritance.as_ref().filter(|_| previous.is_none());
+    let shipped = previous.map(SegmentHead::last).or(inheritance.map(|it| it.end().index));
     let backed_up = shipment.backup.map(|backup| backup.index).filter(|it| Some(*it) > shipped);
     let mut after = end.index.get();
     let mut entries = Vec::new();
@@ -72,7 +73,10 @@ fn next_segment(
     }
     let last = entries.last().map_or(end, |entry| entry.position);
     let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    Ok((shipment.next_head(previous, (after, last), point, time), entries::encode(entries)))
+    let head = shipment.next_head(previous, (after, last), point, time);
+    let succession =
+        inheritance.filter(|_| !head.earlier.is_empty()).map(|it| it.succession.clone());
+    Ok((head, entries::encode(succession.unwrap_or_default(), entries)))
 }
 
 /// Waits until the log has the applied entry at `position`, and so all committed ones before it. A
@@ -101,9 +105,6 @@ fn read_log(
     let read = link.log.step(|log| log.entries(first, last.next(), SEGMENT_SIZE.bytes()));
     Ok(read.ok_or_else(|| member.stopped())?)
 }
-
-/// A shipment and a restore hold some copies of a segment in memory.
-const SEGMENT_SIZE: ByteSize = ByteSize::mib(2);
 
 const LOG_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 const LOG_LOOKS_MAX: u32 = 1_000;

@@ -11,6 +11,9 @@ struct SegmentBody {
     /// Their indexes follow from the head.
     #[prost(message, repeated, tag = "1")]
     entries: Vec<ShippedEntry>,
+    /// The record of the restore before the entries, in the first segment of a restored cluster.
+    #[prost(bytes = "bytes", tag = "2")]
+    succession: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -23,18 +26,19 @@ struct ShippedEntry {
     data: Bytes,
 }
 
-pub(crate) fn encode(entries: Vec<LogEntry>) -> Vec<u8> {
+pub(crate) fn encode(succession: Bytes, entries: Vec<LogEntry>) -> Vec<u8> {
     let shipped = |entry: LogEntry| ShippedEntry {
         term: entry.position.term.get(),
         is_membership: entry.kind == EntryKind::Membership,
         data: entry.data,
     };
-    SegmentBody { entries: entries.into_iter().map(shipped).collect() }.encode_to_vec()
+    SegmentBody { entries: entries.into_iter().map(shipped).collect(), succession }.encode_to_vec()
 }
 
-/// Returns the entries of a segment; `None` unless they are those that its head names.
-pub(super) fn decode(head: &SegmentHead, body: Vec<u8>) -> Option<Vec<LogEntry>> {
-    let shipped = SegmentBody::decode(Bytes::from(body)).ok()?.entries;
+/// Returns the succession and the entries of a segment; `None` unless its head names those entries.
+pub(super) fn decode(head: &SegmentHead, body: Vec<u8>) -> Option<(Bytes, Vec<LogEntry>)> {
+    let SegmentBody { entries: shipped, succession } =
+        SegmentBody::decode(Bytes::from(body)).ok()?;
     let is_complete = head.last().checked_sub(head.after) == Some(shipped.len() as u64);
     if !is_complete || !shipped.is_sorted_by_key(|entry| entry.term) {
         return None;
@@ -44,7 +48,7 @@ pub(super) fn decode(head: &SegmentHead, body: Vec<u8>) -> Option<Vec<LogEntry>>
         kind: if entry.is_membership { EntryKind::Membership } else { EntryKind::Normal },
         data: entry.data,
     };
-    Some((head.after..head.last()).zip(shipped).map(entry).collect())
+    Some((succession, (head.after..head.last()).zip(shipped).map(entry).collect()))
 }
 
 #[cfg(test)]
@@ -60,11 +64,11 @@ mod tests {
             LogEntry { position: position(8), kind: EntryKind::Normal, data: "a".into() },
             LogEntry { position: position(9), kind: EntryKind::Membership, data: Bytes::new() },
         ];
-        let body = encode(entries.clone());
-        assert_eq!(body, b"\x0a\x05\x08\x02\x1a\x01a\x0a\x04\x08\x02\x10\x01");
+        let body = encode("s".into(), entries.clone());
+        assert_eq!(body, b"\x0a\x05\x08\x02\x1a\x01a\x0a\x04\x08\x02\x10\x01\x12\x01s");
         let lineage = Lineage::after(position(9)).record(1);
         let head = |after| SegmentHead { after, lineage: lineage.clone(), ..Default::default() };
-        assert_eq!(decode(&head(7), body.clone()), Some(entries));
+        assert_eq!(decode(&head(7), body.clone()), Some(("s".into(), entries)));
         assert_eq!([6, 10].map(|after| decode(&head(after), body.clone())), [None, None]);
     }
 }

@@ -1,11 +1,13 @@
-//! Follows the segments after a backup, one at a time.
+//! Follows the segments after a backup, one at a time, and from one chain to the next.
 
-use quorate_archive::Segment;
-use quorate_mvcc::Store;
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_archive::{ChainPart, Segment, SegmentHead};
 use quorate_raft_node::committed_entry;
 use quorate_types::lineage::{Lineage, Relation};
 use quorate_types::{CommittedEntry, LogPosition};
 
+use super::loaded::{LoadedState, SuccessionRecord};
 use super::{PlanReader, RestoreError, entries};
 use crate::tools::backup::BackupError;
 
@@ -21,120 +23,223 @@ pub enum ReplayEnd {
     Time(u64),
 }
 
-pub(super) enum ReplayTarget<'a> {
-    /// The segments are only checked.
-    Nothing,
-    Store(&'a mut Store),
+/// The way that a replay has taken.
+#[derive(Default)]
+pub(super) struct ReplayTrace {
+    /// One for each chain, beginning with that of the backup.
+    pub(super) parts: Vec<ChainPart>,
+    /// The head of the last segment with a new entry.
+    pub(super) last: Option<SegmentHead>,
 }
 
-pub(super) struct Replay<'a> {
-    reader: &'a PlanReader<'a>,
-    target: ReplayTarget<'a>,
+pub(super) struct Replay<'r, 's> {
+    reader: &'r PlanReader<'r>,
+    /// Without one, the segments are only checked.
+    state: Option<LoadedState<'s>>,
     /// The last entry so far.
     position: LogPosition,
+    trace: ReplayTrace,
+    /// Whether it has come to the revision or the time that was asked for.
+    is_at_end: bool,
+    /// Why it has not gone further.
+    obstacle: Option<String>,
 }
 
-impl<'a> Replay<'a> {
+/// What a segment adds.
+struct Addition {
+    /// The restore that comes before the entries.
+    succession: Option<SuccessionRecord>,
+    entries: Vec<CommittedEntry>,
+}
+
+impl<'r, 's> Replay<'r, 's> {
     pub(super) fn new(
-        reader: &'a PlanReader<'a>,
+        reader: &'r PlanReader<'r>,
         after: LogPosition,
-        target: ReplayTarget<'a>,
+        state: Option<LoadedState<'s>>,
     ) -> Self {
-        Self { reader, target, position: after }
+        let backup = reader.plan.backup;
+        let first = ChainPart {
+            generation: backup.generation,
+            index: after.index.get(),
+            revision: backup.revision,
+            ..ChainPart::default()
+        };
+        let trace = ReplayTrace { parts: vec![first], last: None };
+        let is_at_end = matches!(reader.end, ReplayEnd::Revision(end) if backup.revision >= end);
+        Self { reader, state, position: after, trace, is_at_end, obstacle: None }
     }
 
-    /// Goes as far as the entries follow each other. Returns the time of the last segment.
+    /// Goes as far as the entries follow each other, and fails if that is less than the plan says.
+    pub(super) fn run(mut self) -> Result<(Option<LoadedState<'s>>, ReplayTrace), RestoreError> {
+        let plan = self.reader.plan;
+        self.follow_chains()?;
+        let ChainPart { generation, index: reached, .. } = self.part();
+        let is_complete = generation == plan.generation && reached >= plan.index;
+        if is_complete || plan.index == 0 || self.is_at_end {
+            return Ok((self.state, self.trace));
+        }
+        let cause = self.obstacle.unwrap_or_else(|| "its further segments are missing".to_owned());
+        Err(RestoreError::BrokenLog { backup: plan.backup, reached, wanted: plan.index, cause })
+    }
+
+    fn follow_chains(&mut self) -> Result<(), RestoreError> {
+        for wanted in self.earlier_parts()? {
+            self.follow_chain(wanted.generation, wanted.index)?;
+            let reached = self.part();
+            if (reached.generation, reached.index) != (wanted.generation, wanted.index) {
+                return Ok(());
+            }
+            if self.state.is_some() && reached.revision != wanted.revision {
+                let generation = wanted.generation;
+                self.obstacle = Some(format!("generation {generation} had another history"));
+                return Ok(());
+            }
+        }
+        self.follow_chain(self.reader.plan.generation, u64::MAX)
+    }
+
+    /// Returns the way from the backup to the start of the plan's last chain.
+    fn earlier_parts(&self) -> Result<Vec<ChainPart>, RestoreError> {
+        let PlanReader { archive, plan, .. } = *self.reader;
+        if plan.generation == plan.backup.generation {
+            return Ok(Vec::new());
+        }
+        let head = archive.catalog_with(plan.generation)?.heads.remove(&plan.generation);
+        let mut parts = head.map(|head| head.earlier).unwrap_or_default();
+        parts.retain(|part| part.generation >= plan.backup.generation);
+        Ok(parts)
+    }
+
+    /// Follows one chain, at most up to the entry `last`.
     ///
     /// A damaged segment is passed over, because a later one may have its entries again.
-    pub(super) fn run(mut self) -> Result<Option<u64>, RestoreError> {
-        let PlanReader { archive, plan, end, go_on } = *self.reader;
-        if let (ReplayEnd::Revision(revision), ReplayTarget::Store(store)) = (end, &mut self.target)
-        {
-            store.end_replay_at(revision);
-        }
-        let mut time = None;
-        let mut cause = None;
-        let mut segments =
-            archive.segments_after(plan.backup.generation, self.position.index.get())?;
-        while !self.has_reached_revision() {
+    fn follow_chain(&mut self, generation: u64, last: u64) -> Result<(), RestoreError> {
+        let PlanReader { archive, end, go_on, .. } = *self.reader;
+        let mut segments = archive.segments_after(generation, self.position.index.get())?;
+        while !self.is_at_end && self.position.index.get() < last {
             go_on().map_err(|error| BackupError::Read { offset: 0, cause: error.into() })?;
-            let segment = match segments.next() {
+            let Segment { head, body } = match segments.next() {
                 Some(Ok(segment)) => segment,
                 Some(Err(error)) if error.is_loss() => {
-                    cause.get_or_insert(error.to_string());
+                    self.obstacle.get_or_insert(error.to_string());
                     continue;
                 }
                 Some(Err(error)) => return Err(error.into()),
                 None => break,
             };
-            let name = segment.head.name();
-            let segment_time = segment.head.time;
-            if matches!(end, ReplayEnd::Time(last) if segment_time > last) {
-                return Ok(time);
+            if matches!(end, ReplayEnd::Time(time) if head.time > time) {
+                self.is_at_end = true;
+                break;
             }
-            match self.next_entries(segment) {
-                Ok(entries) if entries.is_empty() => {}
-                Ok(entries) => {
-                    self.apply(&entries)?;
-                    time = Some(segment_time);
-                    cause = None;
-                }
+            match self.addition_of(&head, body, last) {
+                Ok(addition) if addition.entries.is_empty() => {}
+                Ok(addition) if self.skips_wanted_revision(&addition) => self.is_at_end = true,
+                Ok(addition) => self.add(head, addition)?,
                 Err(detail) => {
-                    cause.get_or_insert(format!("{name} {detail}"));
+                    self.obstacle.get_or_insert(format!("{} {detail}", head.name()));
                     break;
                 }
             }
         }
-        let reached = self.position.index.get();
-        if reached >= plan.index || self.has_reached_revision() {
-            return Ok(time);
-        }
-        let cause = cause.unwrap_or_else(|| "its further segments are missing".to_owned());
-        Err(RestoreError::BrokenLog { backup: plan.backup, reached, wanted: plan.index, cause })
+        Ok(())
     }
 
-    fn has_reached_revision(&self) -> bool {
-        match (self.reader.end, &self.target) {
-            (ReplayEnd::Revision(end), ReplayTarget::Store(store)) => {
-                store.reader().revision() >= end
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns the entries of a segment that follow those so far, or why it does not fit.
-    fn next_entries(&self, Segment { head, body }: Segment) -> Result<Vec<CommittedEntry>, String> {
+    /// Returns what a segment adds up to the entry `last`, or why it does not fit.
+    fn addition_of(
+        &self,
+        head: &SegmentHead,
+        body: Vec<u8>,
+        last: u64,
+    ) -> Result<Addition, String> {
         let LogPosition { term, index } = self.position;
-        if head.after > index.get() {
+        let (succession, mut entries) =
+            entries::decode(head, body).ok_or("has malformed entries")?;
+        let begins_chain = head.generation != self.part().generation;
+        let follows = if begins_chain {
+            head.number == 1 && head.earlier.last().is_some_and(|it| self.is_at_end_of(it))
+        } else {
+            head.after <= index.get()
+        };
+        if !follows {
             return Err("does not follow the entries before it".to_owned());
         }
-        // A copy of the cluster may have written the backup.
-        if let ReplayTarget::Store(store) = &self.target
-            && let Some(tip) = store.lineage().and_then(|lineage| lineage.tip())
-            && Lineage::from(head.lineage.clone()).relation_of(&tip) == Relation::Forked
-        {
+        let succession = if begins_chain { decode_succession(succession)? } else { None };
+        entries.retain(|entry| index < entry.position.index && entry.position.index.get() <= last);
+        let has_earlier_term = entries.first().is_some_and(|first| first.position.term < term);
+        // A restored cluster has a lineage of its own.
+        if has_earlier_term || (succession.is_none() && self.is_forked_from(head)) {
             return Err("has another history".to_owned());
         }
-        let mut entries = entries::decode(&head, body).ok_or("has malformed entries")?;
-        entries.retain(|entry| entry.position.index > index);
-        if entries.first().is_some_and(|first| first.position.term < term) {
-            return Err("has another history".to_owned());
-        }
-        let committed: Result<_, String> = entries.into_iter().map(committed_entry).collect();
-        committed.map_err(|detail| format!("has the malformed entry {detail}"))
+        let entries: Result<_, String> = entries.into_iter().map(committed_entry).collect();
+        let entries = entries.map_err(|detail| format!("has the malformed entry {detail}"))?;
+        Ok(Addition { succession, entries })
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), BackupError> {
+    fn is_at_end_of(&self, part: &ChainPart) -> bool {
+        (part.generation, part.index) == (self.part().generation, self.part().index)
+    }
+
+    /// A copy of the cluster may have written the backup.
+    fn is_forked_from(&self, head: &SegmentHead) -> bool {
+        let tip = self.state.as_ref().and_then(|state| state.store.lineage()?.tip());
+        let archived = Lineage::from(head.lineage.clone());
+        tip.is_some_and(|tip| archived.relation_of(&tip) == Relation::Forked)
+    }
+
+    /// Returns whether the revision that was asked for lies in the gap of a restore after a loss.
+    fn skips_wanted_revision(&self, addition: &Addition) -> bool {
+        let (ReplayEnd::Revision(wanted), Some(record)) = (self.reader.end, &addition.succession)
+        else {
+            return false;
+        };
+        self.part().revision.saturating_add_unsigned(record.revision_bump) > wanted
+    }
+
+    fn add(&mut self, head: SegmentHead, addition: Addition) -> Result<(), BackupError> {
+        let Addition { succession, entries } = addition;
         self.position = entries.last().map_or(self.position, |last| last.position);
-        let ReplayTarget::Store(store) = &mut self.target else { return Ok(()) };
-        store.apply_entries(entries, &mut Vec::new()).map_err(BackupError::Store)?;
-        *store.journal() = Default::default();
-        // The former cluster has made room in the same way.
-        let collector = store.garbage_collector();
-        while collector.step(COLLECTED_AT_ONCE).map_err(BackupError::Store)? {}
+        if let Some(record) = succession {
+            self.state = self.state.take().map(|state| state.succeeded_by(record)).transpose()?;
+        }
+        let mut revision = head.revision;
+        if let Some(state) = &mut self.state {
+            if let ReplayEnd::Revision(wanted) = self.reader.end {
+                state.store.end_replay_at(wanted);
+            }
+            state.apply(&entries)?;
+            revision = state.revision();
+        }
+        self.is_at_end = matches!(self.reader.end, ReplayEnd::Revision(it) if revision >= it);
+        self.obstacle = None;
+        self.trace.note(head, self.position.index.get(), revision);
         Ok(())
+    }
+
+    /// Returns what it has replayed of the present chain.
+    fn part(&self) -> ChainPart {
+        *self.trace.parts.last().expect("the backup has begun one")
     }
 }
 
-/// No write waits for the collector during a replay.
-const COLLECTED_AT_ONCE: usize = 2_000;
+impl ReplayTrace {
+    /// Takes a segment that has led to this entry and revision.
+    fn note(&mut self, head: SegmentHead, index: u64, revision: i64) {
+        let SegmentHead { generation, number, .. } = head;
+        let so_far = self.parts.pop_if(|part| part.generation == generation);
+        let after_segment = match so_far {
+            Some(part) if part.last_segment > 0 => part.after_segment,
+            _ => number - 1,
+        };
+        let last_segment = number;
+        self.parts.push(ChainPart { generation, after_segment, last_segment, index, revision });
+        self.last = Some(head);
+    }
+}
+
+fn decode_succession(record: Bytes) -> Result<Option<SuccessionRecord>, &'static str> {
+    if record.is_empty() {
+        return Ok(None);
+    }
+    SuccessionRecord::decode(record).map(Some).map_err(|_| "has a malformed record of a restore")
+}
