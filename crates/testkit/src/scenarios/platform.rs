@@ -23,6 +23,7 @@ use std::time::Duration;
 use quorate_types::Instant;
 
 use self::episodes::EPISODES;
+use self::script::Selection;
 use crate::report::{Failure, Report};
 use crate::rng::split_mix;
 use crate::service::ServiceSim;
@@ -30,9 +31,19 @@ use crate::service::plan::ServicePlan;
 use crate::sim::Sim;
 use crate::trace::Trace;
 
-/// Returns the number of the episode with this name, as a trace shows it.
+/// Returns the number of the episode with this name, as a trace shows it. It may also be one action
+/// of a Deployment without volumes.
 pub fn episode(name: &str) -> Option<usize> {
-    EPISODES.iter().position(|known| known.0.name() == name)
+    selections().position(|known| match known.action {
+        Some(action) => action == name,
+        None => known.episode.name() == name,
+    })
+}
+
+fn selections() -> impl Iterator<Item = Selection> {
+    let episodes =
+        EPISODES.iter().map(|(episode, _)| Selection { episode: *episode, action: None });
+    episodes.chain(stateless::selections())
 }
 
 /// Returns the episode that finds a seeded bug soonest.
@@ -68,7 +79,8 @@ pub fn simulation(only: Option<usize>) -> ServiceSim {
     quorate_workloads::platform::install(&host::SimulatedPlatform);
     let sim = Sim::new("platform").replicas(1..=shape::PODS_MAX, processes::replica);
     let mut sim = sim.workers(1, processes::worker).check_end(processes::audit);
-    sim.scenario.script = Some(Arc::new(script::Deployments(only.map(|it| EPISODES[it].0))));
+    let only = only.map(|number| selections().nth(number).expect("it is that of an episode"));
+    sim.scenario.script = Some(Arc::new(script::Deployments(only)));
     sim
 }
 

@@ -157,7 +157,7 @@ fn two_pods_go_on_beside_a_third_voter_that_was_killed() {
 
 #[test]
 fn the_last_leader_records_a_name_that_changed_during_an_outage_of_the_archive() {
-    check(77, Some("recover without volumes"));
+    check_episode("another name", 0..30);
 }
 
 #[test]
@@ -199,9 +199,12 @@ fn voters_that_have_just_restarted_give_a_crashing_version_no_quorum() {
 
 #[test]
 fn a_failed_put_of_the_leader_lets_no_pod_without_a_permission_pass() {
-    for seed in [95, 3443] {
-        check(seed, None);
-    }
+    check_episode("a missing permission", 0..30);
+}
+
+#[test]
+fn a_new_generation_leads_on_from_the_last_one() {
+    check_episode("starts without a backup", 0..30);
 }
 
 #[test]
@@ -211,15 +214,14 @@ fn services_without_volumes_recover() {
 
 #[test]
 fn forked_replicas_follow_the_order_and_a_failed_listing_lets_no_old_folder_serve() {
-    for seed in [10, 20] {
-        check(seed, Some("recover without volumes"));
-    }
+    check_episode("a drill on current copies", 0..20);
+    check_episode("folders that were given up", 0..20);
 }
 
 #[test]
 fn single_failed_requests_end_no_restore_and_cost_no_voter() {
     check(389, Some("deploy without volumes"));
-    check(288, Some("recover without volumes"));
+    check_episode("the loss of all pods at a step", 0..20);
 }
 
 #[test]

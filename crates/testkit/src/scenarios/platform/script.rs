@@ -21,7 +21,14 @@ use crate::service::{devices, links, nemesis, platform};
 use crate::sim::{millis, secs};
 
 /// With the only episode that is played, if any.
-pub(super) struct Deployments(pub(super) Option<Episode>);
+pub(super) struct Deployments(pub(super) Option<Selection>);
+
+/// One episode, and perhaps the only action that it plays.
+#[derive(Clone, Copy)]
+pub(super) struct Selection {
+    pub(super) episode: Episode,
+    pub(super) action: Option<&'static str>,
+}
 
 impl Script for Deployments {
     fn draw(&self, seed: u64, scenario: &Scenario) -> ServicePlan {
@@ -34,6 +41,9 @@ impl Script for Deployments {
             let mut noise = random.draw() as u32;
             if self.0.is_none() && stateless::is_due(seed) {
                 noise = stateless::deal(seed, name, position / 2, noise);
+            }
+            if let Some(action) = self.0.and_then(|only| only.action) {
+                noise = stateless::select(seed, name, action, noise);
             }
             if name == Episode::FillTheStore {
                 let turn = if self.0.is_none() { seed / FILLING_EVERY } else { seed };
@@ -100,7 +110,7 @@ impl Deployments {
         };
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let fits = |it: &Episode| !has_workloads || it.harm() < Harm::Loss;
-        let choices = match self.0 {
+        let choices = match self.0.map(|only| only.episode) {
             Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours)) => return vec![only],
             Some(only @ (DeployWithoutVolumes | RecoverWithoutVolumes)) => return vec![only; 2],
             None if stateless::is_due(seed) => {

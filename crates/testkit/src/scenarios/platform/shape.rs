@@ -43,6 +43,8 @@ pub(super) struct StatelessShape {
     pub(super) has_archive: bool,
     /// Whether the name of a pod shows its version, as in Kubernetes.
     pub(super) has_templates: bool,
+    /// Whether the log that waits for the archive has room for only a few seconds.
+    pub(super) has_short_log: bool,
     /// Whether the settings lack `without_volumes` for now.
     pub(super) has_volumes: bool,
     /// The lease on the archive.
@@ -115,6 +117,10 @@ impl PlatformShape {
         if let Some(stateless) = self.stateless {
             replicas = if stateless.has_volumes { replicas } else { replicas.without_volumes() };
             replicas = replicas.grace_period(stateless.grace_period);
+            if stateless.has_short_log {
+                config =
+                    config.log_keep_size(ByteSize::kib(16)).flush_after_size(ByteSize::kib(64));
+            }
             let archive = Archive::folder("archive");
             let archive =
                 if self.has_defaults { archive } else { archive.interval(SHORT_INTERVAL).keep(2) };

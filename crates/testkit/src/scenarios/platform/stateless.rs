@@ -10,6 +10,7 @@ mod losses;
 mod restarts;
 mod rollouts;
 mod saved;
+mod series;
 mod settings;
 
 use std::cell::Cell;
@@ -21,6 +22,7 @@ pub(super) use self::copies::{is_copy, run_copy};
 pub(super) use self::saved::{backups, keep_awaiting};
 use super::conditions::{CALM_SINCE, IS_WORKING};
 use super::pods::{self, chance, pick};
+use super::script::Selection;
 use super::shape::{PlatformShape, SHAPE, StatelessShape};
 use crate::rng::{Purpose, Stream, split_mix};
 use crate::service::executor::{self, LocalFuture, SIMULATION, now, sleep};
@@ -86,6 +88,8 @@ const INCIDENTS: &[Action] = &[
     ("the loss of all pods", || Box::pin(losses::lose_all_pods())),
     ("the loss of all pods after an outage", || Box::pin(losses::lose_all_after_outage())),
     ("the loss of all pods at a step", || Box::pin(leases::lose_all_at_a_step())),
+    ("starts without a backup", || Box::pin(series::start_without_backups())),
+    ("an outage that breaks the chain", || Box::pin(series::break_chain())),
     ("an outage under a lease", || Box::pin(leases::outlast_lease())),
     ("a listed pod that is silent", || Box::pin(leases::keep_silent_pod())),
     ("pods that run on unseen", || Box::pin(leases::lose_sight_of_pods())),
@@ -131,7 +135,28 @@ pub(super) fn deal(seed: u64, episode: Episode, pair: u64, noise: u32) -> u32 {
     let position = turn * PAIR_COUNT + pair;
     let mut deck = Vec::from_iter(0..count);
     deck.sort_by_key(|number| split_mix((position / count) << 16 | count << 8 | number));
-    (u64::from(noise >> 8) * count + deck[(position % count) as usize]) as u32
+    noise_for(deck[(position % count) as usize], count, noise)
+}
+
+/// Returns a noise that selects an action, unless that needs an archive which the seed lacks.
+pub(super) fn select(seed: u64, episode: Episode, name: &str, noise: u32) -> u32 {
+    let actions = actions_of(episode, turn_of(seed).0);
+    let position = actions.iter().position(|action| action.0 == name);
+    position.map_or(noise, |position| noise_for(position as u64, actions.len() as u64, noise))
+}
+
+fn noise_for(action: u64, count: u64, noise: u32) -> u32 {
+    (u64::from(noise >> 8) * count + action) as u32
+}
+
+/// Returns all actions, each with its episode.
+pub(super) fn selections() -> impl Iterator<Item = Selection> {
+    [Episode::DeployWithoutVolumes, Episode::RecoverWithoutVolumes].into_iter().flat_map(
+        |episode| {
+            let actions = actions_of(episode, true).into_iter();
+            actions.map(move |(name, _)| Selection { episode, action: Some(name) })
+        },
+    )
 }
 
 pub(super) async fn play(plan: &ServicePlan) {
@@ -142,6 +167,7 @@ pub(super) async fn play(plan: &ServicePlan) {
         has_archive,
         has_volumes: false,
         has_templates: chance(30),
+        has_short_log: false,
         loss_max: (has_archive && chance(30)).then(leases::draw_lease),
     };
     let shape = PlatformShape { stateless: Some(own), ..PlatformShape::of(plan.seed) };

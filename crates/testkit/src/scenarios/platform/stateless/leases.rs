@@ -8,6 +8,7 @@ use super::restarts::{await_step, stop_all};
 use super::saved::{give_up_between, give_up_unsaved, head_of, last_head, seals_from};
 use super::settings::edit;
 use super::{IS_HOPELESS, MAY_RESTORE, rollouts, shape};
+use crate::scenarios::platform::at_work;
 use crate::scenarios::platform::conditions::disturb;
 use crate::scenarios::platform::ledger::ledger;
 use crate::scenarios::platform::pods::{self, chance, pick};
@@ -54,14 +55,21 @@ async fn require_lease() -> Duration {
 /// Takes the archive away for longer than the lease.
 pub(super) async fn outlast_lease() {
     let lease = require_lease().await;
+    let holder = pick(&fleet::voters());
+    grant_at(holder, lease + secs(4));
     let hangs = chance(30);
     bucket(|it| (it.is_down, it.hanging) = (!hangs, if hangs { live() } else { Vec::new() }));
     sleep(lease + millis(200)).await;
     let count = ledger(|it| it.revisions.len());
+    let lease_count = || machines::replica(holder)?.reader().map(|it| it.lease_count());
+    let granted = lease_count();
     live().into_iter().for_each(ask_member);
     sleep(secs(8)).await;
     let has_stopped = count == ledger(|it| it.revisions.len());
     ensure(has_stopped, "a cluster without its lease acknowledges nothing", states());
+    // A holder that has just left the members shows no count.
+    let has_ended_one = granted.zip(lease_count()).is_some_and(|(before, now)| now < before);
+    ensure(!has_ended_one, "no lease expires while its renewals are refused", granted);
     let are_killed = chance(30);
     if are_killed {
         kill_all().await;
@@ -70,6 +78,15 @@ pub(super) async fn outlast_lease() {
     if are_killed {
         continue_from_archive(Some(lease)).await;
     }
+}
+
+/// Grants a lease that is never renewed.
+fn grant_at(pod: usize, time_to_live: Duration) {
+    let Some((process, db)) = machines::process(pod).zip(at_work::client_of(pod)) else { return };
+    executor::spawn(
+        process,
+        async move { _ = db.lease_grant(time_to_live.as_secs() as i64).await },
+    );
 }
 
 /// Reads at the member of a pod, past the replica that holds the requests of its client back.

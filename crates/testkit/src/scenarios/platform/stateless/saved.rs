@@ -63,7 +63,7 @@ pub(super) fn backed_up_revision() -> i64 {
 pub(super) fn saved_revision() -> i64 {
     let Some(newest) = backups().pop() else { return 0 };
     // The first backup of a generation counts before a segment has named it.
-    let chain = segments().into_iter().rev().filter(|name| name.generation == newest.generation);
+    let chain = segments().into_iter().rev().filter(|name| name.generation >= newest.generation);
     let mut shipped = chain.map(|name| head_of(name).saved_revision);
     shipped.find(|revision| *revision > 0).unwrap_or(newest.revision)
 }
