@@ -154,7 +154,7 @@ impl Catalog {
         if head.saved_index == 0 {
             return None;
         }
-        let others = self.backups.iter().rev().copied().filter(|it| head.may_continue(it));
+        let others = self.backups.iter().rev().copied().filter(|other| head.may_continue(other));
         let backup = head.base().into_iter().chain(others).find(is_usable)?;
         Some(RestorePlan {
             backup,

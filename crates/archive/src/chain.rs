@@ -120,10 +120,11 @@ impl OpenArchive {
     /// [`ArchiveError::Store`], [`ArchiveError::NewerFormat`].
     pub fn plan_from(&self, backup: BackupName) -> Result<RestorePlan, ArchiveError> {
         let names = self.list()?;
-        let backed_up = sorted(&names, BackupName::parse).into_iter().map(|it| it.generation);
-        let end = backed_up.filter(|it| *it > backup.generation).min().unwrap_or(u64::MAX);
+        let backups = sorted(&names, BackupName::parse);
+        let next = backups.iter().find(|later| later.generation > backup.generation);
+        let last = next.map_or(u64::MAX, |next| next.generation);
         let mut segments = sorted(&names, SegmentName::parse);
-        segments.retain(|name| backup.generation < name.generation && name.generation <= end);
+        segments.retain(|name| backup.generation < name.generation && name.generation <= last);
         let alone = RestorePlan::of_backup(backup);
         for chain in chains_in(&segments).rev() {
             match self.read_head(chain[0]) {

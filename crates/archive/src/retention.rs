@@ -79,7 +79,9 @@ impl Retention {
 fn outdated_segments(all: &[SegmentName], catalog: &Catalog, claims: &[u64]) -> Vec<SegmentName> {
     let parts = Vec::from_iter(catalog.heads.values().flat_map(SegmentHead::parts));
     let is_needed = |name: &SegmentName| {
-        parts.iter().any(|it| it.generation == name.generation && name.number >= it.after_segment)
+        parts
+            .iter()
+            .any(|part| part.generation == name.generation && name.number >= part.after_segment)
     };
     let mut outdated = Vec::new();
     for pair in all.windows(2).take(all.len().saturating_sub(SEGMENTS_KEPT)) {

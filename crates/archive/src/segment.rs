@@ -240,7 +240,8 @@ impl ChainPart {
     /// Returns the names of its segments.
     pub(crate) fn segments(self) -> impl Iterator<Item = SegmentName> {
         let Self { generation, after_segment, last_segment, .. } = self;
-        (after_segment..last_segment).map(move |it| SegmentName { generation, number: it + 1 })
+        (after_segment..last_segment)
+            .map(move |before| SegmentName { generation, number: before + 1 })
     }
 }
 

@@ -52,7 +52,9 @@ impl Requests {
 impl Drop for Requests {
     fn drop(&mut self) {
         // This may run in a task of the application, where a runtime must not block.
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 

@@ -125,7 +125,11 @@ impl World {
         after(&|it| it.ticks = TICKS_MAX.min(it.ticks + 1));
         after(&Self::ship);
         after(&Self::give_put_up);
-        after(&|it| it.late_put.take().into_iter().for_each(|head| _ = it.append(head)));
+        after(&|world| {
+            if let Some(head) = world.late_put.take() {
+                world.append(head);
+            }
+        });
         after(&Self::delete_seal);
         for number in 0..self.successors.len() {
             after(&|it| it.list(number));

@@ -31,7 +31,7 @@ impl Inheritance {
     ) -> Option<Self> {
         let Standing { cluster, generation } = own.standing;
         let restored =
-            restored.filter(|it| (it.cluster, it.generation) == (cluster, generation.number));
+            restored.filter(|way| (way.cluster, way.generation) == (cluster, generation.number));
         let found = restored.cloned().or_else(|| Self::of_own_chain(own, catalog))?;
         let is_usable = found.parts.len() <= PARTS_MAX && catalog.backups.contains(&found.base);
         is_usable.then_some(found)

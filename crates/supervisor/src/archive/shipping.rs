@@ -154,7 +154,7 @@ impl Shipment {
     /// Returns what a chain has before its first segment, whose entries follow the index `after`.
     fn head_before_chain(&self, after: u64) -> SegmentHead {
         let head = SegmentHead { saved_generation: self.saved_generation, ..Default::default() };
-        let Some(inheritance) = self.inheritance.as_ref().filter(|it| it.end().index == after)
+        let Some(inheritance) = self.inheritance.as_ref().filter(|way| way.end().index == after)
         else {
             return head;
         };

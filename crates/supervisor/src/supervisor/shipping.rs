@@ -188,7 +188,7 @@ impl Supervisor {
     /// Only this replica could make the first segment of that lead on from the restore.
     fn is_about_to_inherit(&self, view: &MemberView) -> bool {
         let next = (self.own.cluster, view.generation.number + 1);
-        self.archive.restored.as_ref().is_some_and(|it| (it.cluster, it.generation) == next)
+        self.archive.restored.as_ref().is_some_and(|way| (way.cluster, way.generation) == next)
             && view.ships_log()
             && !self.own.is_stopping()
             && self.archive.failed_at().is_none()

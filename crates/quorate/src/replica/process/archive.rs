@@ -126,13 +126,16 @@ impl RunningTask<'_> {
             ArchiveTask::Backup { generation, kind } => {
                 self.back_up(source.expect("the member is open"), generation, kind)
             }
-            ArchiveTask::Verify(plan) => return self.read(plan, |it| it.verify().map(drop)),
+            ArchiveTask::Verify(plan) => {
+                return self.read(plan, |reader| reader.verify().map(drop));
+            }
             ArchiveTask::Restore(plan, how) => match (self.prepare_restore(how), plan) {
                 (Err(error), _) => Err(error.into()),
                 (Ok(()), None) => self.create_empty(how),
                 (Ok(()), Some(plan)) => {
                     let succession = self.succession(how);
-                    let restored = self.read(plan, |it| it.restore_as(self.config, succession))?;
+                    let restored =
+                        self.read(plan, |reader| reader.restore_as(self.config, succession))?;
                     self.restored = restored.inheritance;
                     Ok(())
                 }

@@ -59,7 +59,7 @@ fn next_segment(
 ) -> Result<(SegmentHead, Vec<u8>), Failure> {
     let end = point.lineage.end();
     let inheritance = shipment.inheritance.as_ref().filter(|_| previous.is_none());
-    let shipped = previous.map(SegmentHead::last).or(inheritance.map(|it| it.end().index));
+    let shipped = previous.map(SegmentHead::last).or(inheritance.map(|way| way.end().index));
     let backed_up = shipment.backup.map(|backup| backup.index).filter(|it| Some(*it) > shipped);
     let mut after = end.index.get();
     let mut entries = Vec::new();
@@ -75,7 +75,7 @@ fn next_segment(
     let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let head = shipment.next_head(previous, (after, last), point, time);
     let succession =
-        inheritance.filter(|_| !head.earlier.is_empty()).map(|it| it.succession.clone());
+        inheritance.filter(|_| !head.earlier.is_empty()).map(|way| way.succession.clone());
     Ok((head, entries::encode(succession.unwrap_or_default(), entries)))
 }
 

@@ -157,7 +157,7 @@ impl<'r, 's> Replay<'r, 's> {
             entries::decode(head, body).ok_or("has malformed entries")?;
         let begins_chain = head.generation != self.part().generation;
         let follows = if begins_chain {
-            head.number == 1 && head.earlier.last().is_some_and(|it| self.is_at_end_of(it))
+            head.number == 1 && head.earlier.last().is_some_and(|part| self.is_at_end_of(part))
         } else {
             head.after <= index.get()
         };
