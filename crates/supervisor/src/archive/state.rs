@@ -67,7 +67,9 @@ pub(crate) struct ArchiveState {
     pub(crate) proposed: Option<(Generation, Instant)>,
     /// The number of the replica's generation, whose last head each listing reads.
     pub(crate) own_generation: u64,
-    /// The revision of its member when that last ran.
+    /// The generation in the state of its member when that last ran.
+    pub(crate) applied_generation: Generation,
+    /// The revision of its member then.
     pub(crate) revision: i64,
     /// The last write of its member then.
     pub(crate) last_write: u64,

@@ -57,6 +57,7 @@ impl Supervisor {
         self.own.generation = generation;
         self.archive.own_generation = generation.number;
         if let Some(view) = view {
+            self.archive.applied_generation = view.generation;
             self.archive.revision = view.revision;
             self.archive.last_write = view.last_write;
         }

@@ -1,6 +1,7 @@
 //! The operator's order to continue from one replica, after the loss of the quorum or in a fork.
 
 use quorate_archive::{Catalog, RestorePlan};
+use quorate_kv_api::generation::Phase;
 use quorate_types::Instant;
 use tracing::{error, warn};
 
@@ -51,7 +52,11 @@ impl Supervisor {
         if self.is_led(now) && !is_stuck {
             return Err("the cluster has a leader".to_owned());
         }
-        if let Some(survivor) = self.survivor(now)
+        // No write follows the end of a generation, but the log still grows.
+        let has_all_writes = self.state.is_running()
+            && self.own.generation.phase() == Phase::Forked
+            && self.archive.applied_generation == self.own.generation;
+        if let Some(survivor) = self.survivor(now).filter(|_| !has_all_writes)
             && survivor.address != self.own.address
             && (survivor.term, survivor.index) > (self.own.term, self.own.index)
         {

@@ -15,6 +15,7 @@ use crate::host::ArchiveTask;
 use crate::note::ReplicaNote;
 use crate::readiness::WaitCause;
 use crate::report::{Report, RestoreStage};
+use crate::timing::FRESH;
 
 impl Supervisor {
     /// Takes a step towards a cluster. The replica is empty, and knows of none.
@@ -115,6 +116,9 @@ impl Supervisor {
         if self.gives_way_to_other_restore(now) {
             return Some(Disposal::Archived);
         }
+        if self.is_left_by_restorer(now) {
+            return Some(Disposal::Keep);
+        }
         let trusts_backup = !self.own.has_usable_data() || self.archive.is_plan_verified();
         let has_ended =
             self.is_replaced(&self.own, now) || (self.is_stranded(now) && trusts_backup);
@@ -126,6 +130,20 @@ impl Supervisor {
             return Some(Disposal::Keep);
         }
         Some(Disposal::Archived)
+    }
+
+    /// Returns whether the replica has joined a restored cluster whose only voter has then given
+    /// way to another one. That one waits for this replica before it serves.
+    fn is_left_by_restorer(&self, now: Instant) -> bool {
+        let own = self.own.generation;
+        let has_voter = self.of_cluster(FRESH, now).any(Report::is_voter);
+        let leads_other = |other: &Report| {
+            other.leads() && other.cluster != self.own.cluster && other.generation == own
+        };
+        own.phase() == Phase::Frozen
+            && self.is_stuck(now)
+            && !has_voter
+            && self.directory.fresh(now).any(leads_other)
     }
 
     /// Returns whether its cluster has had the time to elect a leader, has not, and is in the

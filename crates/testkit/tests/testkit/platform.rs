@@ -208,6 +208,16 @@ fn a_new_generation_leads_on_from_the_last_one() {
 }
 
 #[test]
+fn a_stand_by_follows_its_restorer_to_another_restored_cluster() {
+    check(909, Some("recover without volumes"));
+}
+
+#[test]
+fn a_forked_replica_takes_the_order_although_the_log_of_another_one_is_longer() {
+    check(943, Some("recover without volumes"));
+}
+
+#[test]
 fn services_without_volumes_recover() {
     check_episode("recover without volumes", 0..60);
 }

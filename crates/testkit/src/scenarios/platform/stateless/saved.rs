@@ -3,8 +3,9 @@
 use std::future::pending;
 use std::time::Duration;
 
-use quorate::Replica;
+use quorate::error::StopCause;
 use quorate::simulation::machine::{BackupName, SegmentHead, SegmentKind, SegmentName};
+use quorate::{Error, Replica};
 
 use crate::exemptions::Exemption;
 use crate::scenarios::platform::conditions::is_calm_since;
@@ -124,7 +125,10 @@ pub(crate) async fn keep_awaiting(replica: &Replica) {
             ensure(saved >= header.revision, "an awaited revision is in the archive", header);
             ledger(|it| it.awaited.insert(number));
         }
-        if was_in_use && is_calm_since(begun) && bucket(|it| it.last_trouble + secs(5) < begun) {
+        // Only a handler of HTTP or of a job delays the end of its replica.
+        let has_stopped = matches!(result, Err(Error::Stopped(StopCause::Closed)));
+        let works = is_calm_since(begun) && bucket(|it| it.last_trouble + secs(5) < begun);
+        if was_in_use && works && !has_stopped {
             ensure(result.is_ok(), "a wait for a working archive succeeds", (header, result));
         }
     }
