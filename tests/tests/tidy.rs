@@ -3,6 +3,8 @@
 //! Each failure lists every violation as `file:line: rule`. The rules and their own tests are in
 //! `tests/src/tidy`.
 
+#[path = "tidy/problems.rs"]
+mod problems;
 #[path = "tidy/settings.rs"]
 mod settings;
 

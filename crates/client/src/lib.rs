@@ -147,5 +147,8 @@ pub mod monitoring {
     pub use crate::metrics::bridge::MetricsBridge;
     #[doc(hidden)]
     pub use crate::metrics::metric::{Metric, MetricKind, MetricValue};
+    pub use crate::metrics::problems::Severity;
+    #[doc(hidden)]
+    pub use crate::metrics::problems::{ProblemKind, ProblemRow};
     pub use crate::metrics::{MetricSample, MetricSet};
 }

@@ -4,6 +4,7 @@
 #[cfg(feature = "metrics")]
 pub(crate) mod bridge;
 pub(crate) mod metric;
+pub(crate) mod problems;
 mod prometheus;
 
 use std::fmt::Display;

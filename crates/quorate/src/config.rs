@@ -99,6 +99,8 @@ pub struct Config {
     pub(crate) is_history_default: bool,
     pub(crate) compact_when_full: Option<bool>,
     pub(crate) replace_dead_members: Option<Duration>,
+    /// The silence of a voter is a problem after this time.
+    pub(crate) voter_missing_after: Duration,
     pub(crate) space_quota: Option<ByteSize>,
     /// The successive members of a replica share it.
     pub(crate) former_heap: Option<Arc<parking_lot::Mutex<budget::FormerHeap>>>,
@@ -200,6 +202,7 @@ impl Config {
             is_history_default: false,
             compact_when_full: None,
             replace_dead_members: None,
+            voter_missing_after: Duration::from_secs(30),
             space_quota: None,
             former_heap: None,
             is_quota_default: false,

@@ -211,10 +211,10 @@ pub mod monitoring {
     pub use quorate_client::monitoring::MetricsBridge;
     #[doc(inline)]
     pub use quorate_client::monitoring::{
-        Consensus, Known, MetricSample, MetricSet, Progress, Status,
+        Consensus, Known, MetricSample, MetricSet, Progress, Severity, Status,
     };
     #[doc(hidden)]
-    pub use quorate_client::monitoring::{Metric, MetricKind};
+    pub use quorate_client::monitoring::{Metric, MetricKind, ProblemKind, ProblemRow};
     pub use quorate_mvcc::{StoreHash, StoreMetrics, V2Counts};
     pub use quorate_raft_node::core::{
         Counters, HealthReport, MemberReport, MemberResources, Role,
@@ -231,7 +231,7 @@ pub mod monitoring {
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
     #[doc(hidden)]
-    pub use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile};
+    pub use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile, ReportedProblem};
     pub use crate::member::monitoring::metrics::Metrics;
     #[doc(hidden)]
     pub use crate::member::monitoring::metrics::histograms::add_durations;

@@ -55,7 +55,7 @@ use crate::error::Error;
 use crate::member::admission::PrefixAdmission;
 use crate::member::audit_log::AuditLog;
 use crate::member::monitoring::inquiry::InquiryState;
-use crate::member::monitoring::problems::Problem;
+use crate::member::monitoring::problems::voters::VoterWatch;
 use crate::member::open_store::OpenStore;
 use crate::member::repairs::RepairLog;
 
@@ -111,8 +111,7 @@ pub(crate) struct Member {
     /// The number of running watches.
     pub(crate) watches: AtomicU32,
     pub(crate) admission: PrefixAdmission,
-    /// The voters that do not respond, if dead members are replaced.
-    pub(crate) members_down: Mutex<Vec<Problem>>,
+    pub(crate) voters: Mutex<VoterWatch>,
     /// Identifies this incarnation among all incarnations of the member.
     pub(crate) boot_id: u64,
     /// The number of unique names given in this incarnation.

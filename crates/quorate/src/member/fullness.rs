@@ -69,6 +69,13 @@ impl Member {
         self.room.limit(size, self.memory.limit())
     }
 
+    /// Returns the bytes that lasting data can still take.
+    pub(crate) fn room_left(&self) -> Option<u64> {
+        let size = self.size();
+        let lasting = size.saturating_sub(self.room.key_history_share.lock().yielding_size);
+        Some(self.space_limit(size)?.saturating_sub(lasting))
+    }
+
     /// Returns whether the store has used so much of its room that space is needed soon.
     pub(crate) fn is_short_of_space(&self) -> bool {
         let size = self.size();

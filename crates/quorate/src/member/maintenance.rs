@@ -45,7 +45,8 @@ use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
 use crate::member::memory::gauge::MemoryGauge;
 use crate::member::memory::sharing::{BudgetShare, SHARING_MEMBERS};
-use crate::member::monitoring::problems::{LoggedAlarms, LoggedDisagreements};
+use crate::member::monitoring::cluster_log::ClusterLog;
+use crate::member::monitoring::problems::log::ProblemLog;
 use crate::member::monitoring::resources::ResourceMeter;
 use crate::member::repairs::NotedBackup;
 
@@ -327,8 +328,8 @@ pub(crate) fn run(
 ) -> Result<(), StopCause> {
     let driver = &member.driver;
     let timers = &member.housekeeping;
-    let mut logged_alarms = LoggedAlarms::default();
-    let mut disagreements = LoggedDisagreements::default();
+    let mut cluster_log = ClusterLog::default();
+    let mut problem_log = ProblemLog::default();
     let mut yielding = yielding::GcThrottle::default();
     #[cfg(feature = "tls-no-provider")]
     let mut certificate = certificate::ExpiryWatch::default();
@@ -345,8 +346,12 @@ pub(crate) fn run(
         if known > own {
             return Err(StopCause::DataLost { known, own });
         }
-        logged_alarms.look(member);
-        disagreements.look(member);
+        member.watch_voters(now);
+        cluster_log.look(member);
+        // A replica logs them together with its own.
+        if !member.is_of_replica {
+            problem_log.look(Some(member), || member.problems(), now);
+        }
         #[cfg(feature = "tls-no-provider")]
         certificate.look(member, now);
         resources.look(member, now);
@@ -399,7 +404,7 @@ fn work_on_state(
         keep_history(member, history, now)?;
     }
     if let Some(replacement) = &maintenance.replacement {
-        *member.members_down.lock() = replacement.problems().to_vec();
+        member.voters.lock().to_be_replaced = replacement.problems().to_vec();
     }
     if work.has_collected && member.is_short_of_space() {
         // The result is ignored: a failed flush stops the member.

@@ -38,6 +38,7 @@ use crate::member::maintenance::scrubber::Scrubber;
 use crate::member::memory::MemberMemory;
 use crate::member::monitoring::inquiry::InquiryState;
 use crate::member::monitoring::problems::Problem;
+use crate::member::monitoring::problems::voters::VoterWatch;
 use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::operator::Operator;
@@ -184,7 +185,7 @@ impl Node {
             collection_due: Mutex::default(),
             watches: AtomicU32::new(0),
             admission: PrefixAdmission::default(),
-            members_down: Mutex::default(),
+            voters: VoterWatch::new(config.voter_missing_after).into(),
             boot_id,
             uniques: AtomicU64::new(0),
         });

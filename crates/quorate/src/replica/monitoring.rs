@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_client::monitoring::MetricSet;
+use quorate_client::monitoring::{MetricSet, ProblemKind};
 use quorate_kv_api::{AlarmMember, Member as MemberRecord};
 use quorate_supervisor::{Readiness, ReplicaRole, WaitCause};
 
@@ -17,6 +17,7 @@ use crate::error::{Error, StopCause};
 use crate::member::monitoring::audit::{Audit, AuditOwner};
 use crate::member::monitoring::change_stream::ChangeStream;
 use crate::member::monitoring::metrics::Metrics;
+use crate::member::monitoring::metrics::margins::add_problems;
 use crate::member::monitoring::problems::Problem;
 use crate::member::operator::Operator;
 
@@ -122,6 +123,7 @@ pub struct ProcessMetrics {
     member: Option<Metrics>,
     runners: WorkReport,
     own: MetricSet,
+    problems: Vec<ProblemKind>,
 }
 
 impl ProcessMetrics {
@@ -129,6 +131,7 @@ impl ProcessMetrics {
         let mut metrics = operator.metrics();
         Self {
             runners: std::mem::take(&mut metrics.runners),
+            problems: std::mem::take(&mut metrics.problems),
             member: Some(metrics),
             own: MetricSet::default(),
         }
@@ -150,6 +153,7 @@ impl ProcessMetrics {
     /// Returns all metrics as one list.
     pub fn into_set(self) -> MetricSet {
         let mut set = self.own;
+        add_problems(&self.problems, &mut set);
         if let Some(member) = &self.member {
             member.add_to(&mut set);
         }
@@ -171,10 +175,16 @@ impl Shared {
         drop(state);
         let mut own = self.client.request_metrics();
         own.add_role(role, &["voter", "standby", "client"]);
-        match operator {
-            Some(operator) => ProcessMetrics { own, ..ProcessMetrics::of_member(&operator) },
-            None => ProcessMetrics { own, member: None, runners: self.client.work_report() },
-        }
+        let problems = self.problems().iter().map(Problem::kind).collect();
+        let Some(operator) = operator else {
+            return ProcessMetrics {
+                own,
+                problems,
+                member: None,
+                runners: self.client.work_report(),
+            };
+        };
+        ProcessMetrics { own, problems, ..ProcessMetrics::of_member(&operator) }
     }
 
     pub(super) fn problems(&self) -> Vec<Problem> {
@@ -185,7 +195,7 @@ impl Shared {
             (Some(Err(Error::Stopped(cause))), _) => problems.push(Problem::Stopped(cause.clone())),
             (Some(_), _) => problems.push(Problem::Stopped(StopCause::Closed)),
             (None, Readiness::Waiting(cause)) => {
-                problems.push(Problem::Waiting { cause: cause.to_string() });
+                problems.push(Problem::of_wait(cause));
                 let lacks_leader = matches!(cause, WaitCause::NoQuorum { .. });
                 problems.extend((lacks_leader && operator.is_none()).then_some(Problem::NoLeader));
             }

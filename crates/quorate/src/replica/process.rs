@@ -47,6 +47,7 @@ use crate::config::{Config, Data, Network};
 use crate::error::{Error, OpenError, StartError, StopCause};
 use crate::ids::draw_number;
 use crate::member::audit_log::AuditLog;
+use crate::member::monitoring::problems::log::ProblemLog;
 use crate::member::monitoring::problems::{Problem, ReplicaHealth};
 use crate::member::node::Node;
 use crate::member::operator::Operator;
@@ -337,6 +338,7 @@ impl Runner {
         let mut supervisor = self.supervise_at(&location, note, &mut host);
         host.archive = self.archive.take();
         let mut log = ReadinessLog::default();
+        let mut problem_log = ProblemLog::default();
         let (is_killed, failure) = loop {
             let mut state = shared.state.lock();
             let stop = state.stop;
@@ -388,6 +390,8 @@ impl Runner {
             host.look_at_folder();
             self.inform_member(&host, &supervisor, &readiness);
             shared.set_readiness(readiness);
+            let member = host.node.as_ref().map(|node| &**node.member());
+            problem_log.look(member, || shared.problems(), clock.now());
             self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
             shared.pause();
         };
@@ -417,13 +421,14 @@ impl Runner {
     fn look_at_backups(&mut self, supervisor: &Supervisor, node: &Node) -> ReplicaHealth {
         let now = self.shared.client.now();
         let age = supervisor.archive_age_at_leader(now);
-        let mut health = ReplicaHealth { archive_age: age, problems: Vec::new() };
+        let mut health = ReplicaHealth { archive_age: age, ..ReplicaHealth::default() };
         if let Some(cause) = supervisor.archive_problem(now) {
             health.problems.push(Problem::ArchiveBehind { age, cause });
         }
         if let Some(backups) = &mut self.backups {
             backups.look(&self.config, node, supervisor.has_created());
-            health.problems.extend(backups.problem.clone());
+            health.backup_age = backups.age();
+            health.problems.extend(backups.problems());
         }
         health
     }

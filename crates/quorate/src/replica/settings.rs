@@ -350,6 +350,7 @@ impl Replicas {
             config.is_history_default = true;
         }
         config.compact_when_full.get_or_insert(true);
+        config.voter_missing_after = self.wish.replace_after;
         config.former_heap = Some(Arc::default());
         if let Network::Tcp(security) = &config.network {
             config.remote_clients = config.remote_clients.take().or_else(|| match security {

@@ -23,6 +23,7 @@ use crate::config::remote_clients::RemoteClients;
 use crate::config::seal::Seal;
 use crate::config::{Config, Data, Network};
 use crate::error::OpenError;
+use crate::member::monitoring::problems::Problem;
 use crate::member::node::Node;
 use crate::member::operator::Operator;
 use crate::member::simulated::{DEVICES, MemberDevices};
@@ -141,6 +142,11 @@ impl MemoryData {
 }
 
 impl ReplicaControl {
+    /// Returns what [`Replica::problems`](crate::Replica::problems) does.
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.problems()
+    }
+
     /// Returns whether its settings say that its folder ends with its pod.
     pub fn is_without_volume(&self) -> bool {
         self.0.is_without_volume

@@ -14,7 +14,7 @@ use tracing::{Level, debug, error, info, warn};
 
 use super::monitor::CallStart;
 use super::stop::StopCause;
-use crate::core::{CoreError, Counters, RoleChange};
+use crate::core::{CoreError, Counters, Role, RoleCause, RoleChange};
 use crate::membership::Membership;
 
 /// Reports the events of one member.
@@ -48,9 +48,18 @@ impl Logger {
         let RoleChange { term, role, leader, cause } = *change;
         let member = self.member;
         let leader = MemberLabel(leader);
-        defer(Level::INFO, move || {
-            info!(%member, %term, ?role, %leader, %cause, "role or leader changed");
-        });
+        // The member logs each new leader by its name. Only a change that a fault causes is news.
+        let is_of_fault = match cause {
+            RoleCause::NoLeader => role == Role::Candidate,
+            RoleCause::NoMajority | RoleCause::StalledDisk => true,
+            _ => false,
+        };
+        let text = "role or leader changed";
+        if is_of_fault {
+            defer(Level::INFO, move || info!(%member, %term, ?role, %leader, %cause, "{text}"));
+        } else {
+            defer(Level::DEBUG, move || debug!(%member, %term, ?role, %leader, %cause, "{text}"));
+        }
     }
 
     pub(super) fn membership(&self, index: LogIndex, membership: &Membership) {
@@ -61,8 +70,8 @@ impl Logger {
         let learners = ids(&mut membership.learners());
         let member = self.member;
         let is_joint = membership.is_joint();
-        defer(Level::INFO, move || {
-            info!(%member, %index, voters, learners, is_joint, "membership changed");
+        defer(Level::DEBUG, move || {
+            debug!(%member, %index, voters, learners, is_joint, "membership changed");
         });
     }
 
@@ -89,7 +98,7 @@ impl Logger {
         let Some(left_out) = self.syncs.pass(now) else { return };
         let member = self.member;
         defer(Level::WARN, move || {
-            warn!(%member, ?took, size, left_out, "slow log sync");
+            warn!(%member, ?took, size, left_out, "slow log sync, which delays all writes");
         });
     }
 
@@ -100,7 +109,7 @@ impl Logger {
         let Some(left_out) = self.applies.pass(now) else { return };
         let member = self.member;
         defer(Level::WARN, move || {
-            warn!(%member, ?took, entries, left_out, "slow state change");
+            warn!(%member, ?took, entries, left_out, "slow state change, which delays all requests");
         });
     }
 
@@ -109,8 +118,9 @@ impl Logger {
         let Some(left_out) = self.refusals.pass(now) else { return };
         let reason = counters.last_refusal.unwrap_or_default();
         let member = self.member;
-        defer(Level::WARN, move || {
-            warn!(%member, reason, left_out, "rejected a message from a peer");
+        // A member that has just been removed or replaced causes that. Rivals are problems.
+        defer(Level::DEBUG, move || {
+            debug!(%member, reason, left_out, "rejected a message from a peer");
         });
     }
 
@@ -118,8 +128,8 @@ impl Logger {
     /// earlier.
     pub(super) fn snapshot_begun(&self, peer: MemberId, is_outgoing: bool, held: u64) {
         let member = self.member;
-        defer(Level::INFO, move || {
-            info!(%member, %peer, is_outgoing, held, "snapshot transfer started");
+        defer(Level::DEBUG, move || {
+            debug!(%member, %peer, is_outgoing, held, "snapshot transfer started");
         });
     }
 
@@ -132,7 +142,7 @@ impl Logger {
         } else {
             let member = self.member;
             defer(Level::WARN, move || {
-                warn!(%member, %peer, is_outgoing, size, "snapshot transfer failed");
+                warn!(%member, %peer, is_outgoing, size, "{SNAPSHOT_FAILED}");
             });
         }
     }
@@ -140,7 +150,7 @@ impl Logger {
     pub(super) fn snapshot_not_received(&self, peer: MemberId, size: u64, cause: String) {
         let member = self.member;
         defer(Level::WARN, move || {
-            warn!(%member, %peer, is_outgoing = false, size, %cause, "snapshot transfer failed");
+            warn!(%member, %peer, is_outgoing = false, size, %cause, "{SNAPSHOT_FAILED}");
         });
     }
 
@@ -148,7 +158,7 @@ impl Logger {
         let member = self.member;
         let cause = cause.clone();
         defer(Level::ERROR, move || match &cause {
-            StopCause::Closed => info!(%member, "the member was closed"),
+            StopCause::Closed => debug!(%member, "the member was closed"),
             StopCause::Core(CoreError::Removed) => info!(%member, "the member was removed"),
             cause => error!(%member, cause = cause as &dyn Error, "the member has stopped"),
         });
@@ -159,6 +169,8 @@ impl Logger {
         slog::Logger::root(RaftLog { member: self.member }, slog::o!())
     }
 }
+
+const SNAPSHOT_FAILED: &str = "snapshot transfer failed; its receiver stays behind until the next";
 
 /// The shortest time between two events of a kind.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -34,6 +34,7 @@ impl Transport for MeteredTransport {
     }
 
     fn set_peers(&self, peers: &[PeerAddress]) {
+        self.metrics.traffic.keep_only(peers);
         self.transport.set_peers(peers);
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use quorate_transport::PeerAddress;
 use quorate_types::{ByteSize, MemberId};
 
 use super::durations::{Durations, Histogram};
@@ -99,6 +100,11 @@ impl Traffic {
             return count(counts);
         }
         count(self.0.write().entry(peer).or_default());
+    }
+
+    /// Forgets the members that are no longer peers.
+    pub(super) fn keep_only(&self, peers: &[PeerAddress]) {
+        self.0.write().retain(|known, _| peers.iter().any(|peer| peer.member == *known));
     }
 
     pub(super) fn sent(&self, peer: MemberId, size: usize) {

@@ -41,8 +41,6 @@ pub(crate) struct ArchiveState {
     failure: Option<TaskFailure>,
     pub(crate) shipping: ShippingLane,
     pub(crate) probes: ProbeResults,
-    /// Whether the replica has logged, as the leader, that the archive is behind.
-    pub(crate) is_fault_logged: bool,
     /// The last backup of this replica.
     pub(crate) own_backup: Option<OwnBackup>,
     /// How many backups it has given up for a probe since that one.

@@ -101,18 +101,21 @@ impl Situation<'_> {
 
     /// Returns whether the replicas seem to have no volumes, although the settings do not say so.
     ///
-    /// An update would then lose the data, so the leader warns.
-    pub(crate) fn has_unstated_final_stops(&self) -> bool {
+    /// An update would then lose the data, so the leader warns. A member that `is_listed` is
+    /// expected back.
+    pub(crate) fn has_unstated_final_stops(&self, is_listed: impl Fn(u64) -> bool) -> bool {
         if self.wish.final_stops.is_some() || self.wish.has_ordinals {
             return false;
         }
         let are_pods_of_deployment = self.seats.iter().all(|seat| seat.tenure.template.is_some());
-        are_pods_of_deployment || self.count_replaced_by_other_names() >= 2
+        are_pods_of_deployment || self.count_replaced_by_other_names(is_listed) >= 2
     }
 
     /// Counts the members that stay away, as far as new replicas with other names follow them.
-    fn count_replaced_by_other_names(&self) -> usize {
-        let away = || self.seats.iter().filter(|seat| !seat.is_alive() && !seat.is_superseded);
+    fn count_replaced_by_other_names(&self, is_listed: impl Fn(u64) -> bool) -> usize {
+        let stays_away =
+            |seat: &&Seat| !seat.is_alive() && !seat.is_superseded && !is_listed(seat.id);
+        let away = || self.seats.iter().filter(stays_away);
         let members = self.seats.iter().filter(|seat| seat.is_alive()).map(|seat| &seat.tenure);
         let candidates = self.candidates.iter().map(|candidate| &candidate.tenure);
         let follows = |new: &&Tenure| {
@@ -190,9 +193,15 @@ mod tests {
             ("leader, voter, voter, standby absent, standby absent", false),
             ("leader version=1, voter version=1, voter version=1", true),
         ] {
-            let is_noticed = Case::with_volumes(replicas).ask(|all| all.has_unstated_final_stops());
-            assert_eq!(is_noticed, expected, "{replicas}");
+            let case = Case::with_volumes(replicas);
+            assert_eq!(
+                case.ask(|all| all.has_unstated_final_stops(|_| false)),
+                expected,
+                "{replicas}"
+            );
         }
+        let two_away = "leader, voter proven, voter starting, standby absent, standby absent";
+        assert!(!Case::with_volumes(two_away).ask(|all| all.has_unstated_final_stops(|_| true)));
     }
 
     #[test]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use quorate_archive::RestorePlan;
 use quorate_types::Instant;
-use tracing::{info, warn};
 
 use super::Supervisor;
 use super::archiving::standing_of;
@@ -97,17 +96,6 @@ impl Supervisor {
              the writes, and loss_max has no effect",
             other.name
         ))
-    }
-
-    /// Logs when the leader's archive begins or ceases to have a fault, since a hanging request
-    /// fails only much later.
-    pub(super) fn log_archive_health(&mut self, view: &MemberView, now: Instant) {
-        let fault = self.archive_health(view, now).and_then(|health| health.fault);
-        match (std::mem::replace(&mut self.archive.is_fault_logged, fault.is_some()), fault) {
-            (false, Some(cause)) => warn!(cause, "the archive is behind"),
-            (true, None) => info!("the archive is up to date again"),
-            _ => {}
-        }
     }
 
     fn overdue_fault(

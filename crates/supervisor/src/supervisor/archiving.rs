@@ -82,9 +82,6 @@ impl Supervisor {
             Some(_) => {}
             None => self.seal_after_lease(step),
         }
-        if let Some(view) = view.filter(|_| leads_since.is_some()) {
-            self.log_archive_health(view, now);
-        }
         let pause = if let Some(since) = leads_since {
             Some(self.listing_pause_of_leader(since, settings.interval, now))
         } else if self.is_cut_off(now) {

@@ -124,7 +124,11 @@ impl Supervisor {
 
         leadership.plans = situation.plans();
         leadership.remainder = Some(situation.remainder());
-        if !leadership.has_warned_of_volumes && situation.has_unstated_final_stops() {
+        let is_listed = |id: u64| {
+            let member = self.own.members.iter().find(|member| member.id == id);
+            member.is_some_and(|member| self.listing.addresses.contains(&member.address))
+        };
+        if !leadership.has_warned_of_volumes && situation.has_unstated_final_stops(is_listed) {
             leadership.has_warned_of_volumes = true;
             warn!(
                 "by their names or their absence, stopped replicas seem never to return; set \

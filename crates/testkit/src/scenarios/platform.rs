@@ -9,6 +9,7 @@ mod handles;
 mod host;
 mod invariants;
 mod ledger;
+mod on_call;
 mod pods;
 mod processes;
 mod roles;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_streams::{CLIENT_PREFACE, CLIENTS_NOT_SERVED, Socket};
 use quorate_types::MemberId;
-use tracing::{Level, info};
+use tracing::{Level, debug};
 
 use super::clients::SilentCallers;
 use super::config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX};
@@ -157,7 +157,7 @@ fn serve(
     send_reply(shared, connection, ReplyCode::Welcome);
     shared.counters.connections_accepted.add(1);
     let member = shared.config.member;
-    defer(Level::INFO, move || info!(%member, peer = %from, ?kind, "a peer has connected"));
+    defer(Level::DEBUG, move || debug!(%member, peer = %from, ?kind, "a peer has connected"));
     match kind {
         StreamKind::Bulk => bulk::receive(shared, connection, from, inbox),
         StreamKind::Message => read_messages(shared, connection, from, inbox),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_types::{Backoff, MemberId, SplitMix64};
-use tracing::{Level, info};
+use tracing::{Level, debug};
 
 use super::config::{PEER_COUNT_MAX, TcpConfig};
 use super::connection::{Connection, SocketSet};
@@ -17,9 +17,9 @@ use super::frames::{FrameError, FrameReader, FrameWriter};
 use super::pace::PacedStream;
 use super::shortcut::DirectWriter;
 use super::wire::{FrameKind, StreamKind};
-use crate::TransportError;
 use crate::events::defer;
 use crate::mailbox::{Envelope, MailBatch, Mailbox, PushResult, WakeReason};
+use crate::{TlsFault, TransportError};
 
 /// A peer at one address. When its address changes, a new `Peer` replaces it.
 pub(super) struct Peer {
@@ -197,9 +197,14 @@ impl Peer {
     /// Records why the peer cannot be reached. Failures 1, 2, 4, 8 and so on are logged.
     pub(super) fn note_failure(&self, shared: &Endpoint, error: TransportError) {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        // A replica has no cluster until it has joined, and its readiness names a wrong one.
-        let is_expected = shared.kept_contacts.get().is_some()
-            && matches!(error, TransportError::ForeignCluster { .. });
+        // A replica has no cluster until it has joined, and its readiness names a wrong one. The
+        // next replica at an address has another name.
+        let is_of_successor = matches!(
+            error,
+            TransportError::ForeignCluster { .. }
+                | TransportError::Untrusted { fault: TlsFault::OtherMember, .. }
+        );
+        let is_expected = shared.kept_contacts.get().is_some() && is_of_successor;
         if failures.is_power_of_two() && !is_expected {
             shared.counters.note(error);
         } else {
@@ -213,7 +218,7 @@ impl Peer {
         let own = shared.config.member;
         let address = self.addresses().next().map_or("", |(_, address)| address).to_owned();
         let peer = self.member;
-        defer(Level::INFO, move || info!(member = %own, %peer, address, "connected to a peer"));
+        defer(Level::DEBUG, move || debug!(member = %own, %peer, address, "connected to a peer"));
         let link = Arc::new(Link { connection, broken: AtomicBool::new(false) });
         *self.link.lock() = Some((Arc::clone(&link), Instant::now()));
         let written = self.watch(shared, &link).and_then(|()| self.write(shared, &link));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use quorate_types::Throttle;
-use tracing::{Level, warn};
+use tracing::{Level, debug, warn};
 
 use super::line::is_timeout;
 use crate::counter::Counter;
@@ -154,14 +154,17 @@ impl TcpCounters {
         }
     }
 
-    /// Records `error` and logs it, unless another one was logged less than a second ago.
+    /// Records `error` and logs it, unless another one was logged less than a second ago. The mere
+    /// absence of a peer is no warning: the member reports one that lasts.
     pub(super) fn note(&self, error: TransportError) {
         let now = quorate_types::Instant::ZERO + self.throttle.begun.elapsed();
-        if let Some(left_out) = self.throttle.errors.pass(now) {
-            let error = error.clone();
+        let logged = error.clone();
+        if error.is_retryable() {
+            defer(Level::DEBUG, move || debug!(error = &logged as &dyn Error, "a peer is absent"));
+        } else if let Some(left_out) = self.throttle.errors.pass(now) {
             defer(Level::WARN, move || {
-                let error = &error as &dyn Error;
-                warn!(error, left_out, "a connection was refused, failed or closed");
+                let error = &logged as &dyn Error;
+                warn!(error, left_out, "a connection was refused, so its peer takes no part");
             });
         }
         self.remember(error);

@@ -61,7 +61,9 @@ impl Client {
     /// ```
     pub fn client_metrics(&self) -> MetricSet {
         let mut set = self.request_metrics();
-        self.work_report().add_to(&mut set);
+        let report = self.work_report();
+        set.add_problems(&Vec::from_iter(report.problems().iter().map(|one| one.cause.kind())));
+        report.add_to(&mut set);
         set
     }
 

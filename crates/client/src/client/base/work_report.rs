@@ -1,10 +1,9 @@
 //! What the runners of a process report: their problems and their metrics.
 
+mod faults;
 mod prometheus;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +34,8 @@ pub struct WorkProblem {
     pub name: String,
     /// What is wrong.
     pub cause: WorkFault,
+    /// The id of a job or the key of a value that is concerned, if one is known.
+    pub example: Option<String>,
 }
 
 /// The cause of a [`WorkProblem`].
@@ -64,6 +65,13 @@ pub enum WorkFault {
     /// So many values are missing from an index, because they cannot be decoded, or their
     /// terms fit into no request.
     MalformedValues(u64),
+    /// A job has failed, and is not done so long after it first became due, which is more than ten
+    /// minutes.
+    Unfinished(Duration),
+    /// An attempt at a job has run for so long, which is more than an hour.
+    RunningLong(Duration),
+    /// A change has waited so long for its delivery, which is more than ten minutes.
+    Undelivered(Duration),
 }
 
 /// The entries of all runners of a process. Applications must not use it.
@@ -87,12 +95,22 @@ pub(crate) struct WorkState {
     /// By [`AttemptOutcome`].
     outcomes: [u64; 6],
     time: Duration,
-    /// The jobs by their state, and for how long the next one has waited.
-    pub(crate) depth: Option<([(&'static str, u64); 5], Duration)>,
-    /// What the monitor has found last.
-    found: Vec<WorkFault>,
+    pub(crate) depth: Option<QueueDepth>,
+    /// What the monitor has found last, each with its example.
+    found: Vec<(WorkFault, Option<String>)>,
     /// What keeps the runner itself from its work.
     hindrance: Option<WorkFault>,
+}
+
+/// What the monitor of a queue has measured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QueueDepth {
+    /// The jobs by their state.
+    pub(crate) counts: [(&'static str, u64); 5],
+    /// For how long the next job has waited.
+    pub(crate) waiting: Duration,
+    /// The time since the oldest unfinished job first became due.
+    pub(crate) unfinished: Duration,
 }
 
 /// How an attempt has ended.
@@ -160,15 +178,20 @@ impl<'a> FromIterator<&'a WorkBoard> for WorkReport {
 impl WorkReport {
     /// Returns the present problems.
     pub fn problems(&self) -> Vec<WorkProblem> {
-        let all =
-            self.0.iter().flat_map(|((_, name), state)| state.faults().map(move |it| (name, it)));
-        all.map(|(name, cause)| WorkProblem { name: name.clone(), cause: cause.clone() }).collect()
+        let mut problems = Vec::new();
+        for ((_, name), state) in &self.0 {
+            for (cause, example) in state.faults() {
+                problems.push(WorkProblem { name: name.clone(), cause, example });
+            }
+        }
+        problems
     }
 }
 
 impl WorkState {
-    fn faults(&self) -> impl Iterator<Item = &WorkFault> {
-        self.hindrance.iter().chain(&self.found)
+    fn faults(&self) -> impl Iterator<Item = (WorkFault, Option<String>)> {
+        let hindrance = self.hindrance.iter().map(|fault| (fault.clone(), None));
+        hindrance.chain(self.found.iter().cloned())
     }
 }
 
@@ -202,8 +225,14 @@ impl WorkEntry {
     }
 
     pub(crate) fn set_found(&self, faults: Vec<WorkFault>) {
-        let before = std::mem::replace(&mut self.state.lock().found, faults.clone());
-        self.log_new(&before, &faults);
+        self.set_found_with_examples(faults.into_iter().map(|fault| (fault, None)).collect());
+    }
+
+    pub(crate) fn set_found_with_examples(&self, found: Vec<(WorkFault, Option<String>)>) {
+        let faults = |all: &[(WorkFault, _)]| Vec::from_iter(all.iter().map(|one| one.0.clone()));
+        let present = faults(&found);
+        let before = std::mem::replace(&mut self.state.lock().found, found);
+        self.log_new(&faults(&before), &present);
     }
 
     /// Notes the error of an attempt to claim, or that it has passed. Outages are no faults here.
@@ -227,54 +256,11 @@ impl WorkEntry {
     }
 
     fn log_new(&self, before: &[WorkFault], faults: &[WorkFault]) {
-        for problem in faults {
-            if !before.iter().any(|it| discriminant(it) == discriminant(problem)) {
-                warn!(kind = self.kind, name = self.name, %problem, "work needs attention");
+        for fault in faults {
+            if !before.iter().any(|known| known.kind() == fault.kind()) {
+                let problem = fault.kind().row().name;
+                warn!(problem, kind = self.kind, name = self.name, "{fault}");
             }
-        }
-    }
-}
-
-impl fmt::Display for WorkProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.name, self.cause)
-    }
-}
-
-impl fmt::Display for WorkFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::DeadJobs(count) => write!(f, "dead jobs: {count}; revive or cancel them"),
-            Self::PostponedJobs(count) => {
-                write!(f, "jobs that are postponed again and again: {count}; see the log")
-            }
-            Self::Waiting(time) => write!(
-                f,
-                "a job has waited for {} s; its group is stuck, or the handlers are too few",
-                time.as_secs()
-            ),
-            Self::FailedChanges(count) => {
-                write!(f, "changes that were moved aside: {count}; handle and discard them")
-            }
-            Self::Duplicates(count) => {
-                write!(f, "duplicates: {count}; change or delete what `index_status` lists")
-            }
-            Self::MalformedValues(count) => {
-                write!(f, "values that cannot be decoded or indexed: {count}; see `index_status`")
-            }
-            Self::Ended(error) => write!(f, "its runner has ended: {error}"),
-            Self::Refused(error) => write!(f, "nothing can be claimed or indexed: {error}"),
-            Self::Failing(count) => write!(f, "failed attempts in a row: {count}; see the log"),
-            Self::Hung(time) => write!(
-                f,
-                "its task has run for {} s and holds the next tick up; give it a timeout",
-                time.as_secs()
-            ),
-            Self::Ahead(time) => write!(
-                f,
-                "its last tick is {} s in the future; delete its key `last` to start afresh",
-                time.as_secs()
-            ),
         }
     }
 }

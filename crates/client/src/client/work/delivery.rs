@@ -1,6 +1,7 @@
 //! Delivery of every change of a prefix to a handler.
 
 mod consumer;
+mod monitor;
 mod records;
 mod turn;
 mod version_5;
@@ -261,6 +262,10 @@ impl Delivery {
     /// [`RecipeError::NoDelivery`], [`KvError::Compacted`] if a compaction has overtaken the
     /// position, and the [errors of every request](crate::Client#errors).
     pub fn lag(&self) -> LazyRequest<Lag> {
+        self.lag_up_to(Lag::CHANGES_MAX)
+    }
+
+    pub(super) fn lag_up_to(&self, changes_max: u64) -> LazyRequest<Lag> {
         let delivery = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
             let now = delivery.client.confirm_revision().await?;
@@ -273,7 +278,7 @@ impl Delivery {
             let mut history =
                 delivery.client.history(delivery.prefix.clone()).after(after).until(now);
             let mut seen = Position::at(position.revision);
-            while lag.changes < Lag::CHANGES_MAX
+            while lag.changes < changes_max
                 && let Some(change) = poll_fn(|context| history.poll_next(context)).await
             {
                 let change = change?;

@@ -1,5 +1,6 @@
 //! A queue of jobs that outlive their workers.
 
+mod ages;
 mod claiming;
 mod dead;
 mod ending;
@@ -8,6 +9,7 @@ mod job;
 mod monitor;
 mod postponed;
 mod status;
+mod unfinished;
 mod worker;
 
 use std::sync::Arc;

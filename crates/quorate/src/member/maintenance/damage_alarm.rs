@@ -5,11 +5,7 @@ use std::time::Duration;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType};
 use quorate_mvcc::Reader;
-use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
-use tracing::{Level, error};
-
-use crate::member::monitoring::problems::Problem;
 
 /// Raises the alarm `Corrupt` after a read found damage, and repeats that until the alarm is
 /// active. It is not raised again after it was cleared, because the operator then knows of the
@@ -32,7 +28,7 @@ impl DamageAlarm {
         if self.is_raised || now < self.next {
             return None;
         }
-        let damage = self.reader.damage()?;
+        self.reader.damage()?;
         if self.reader.members().list().count() > 1 {
             return None;
         }
@@ -44,9 +40,6 @@ impl DamageAlarm {
         if self.is_raised {
             return None;
         }
-        let member = self.member;
-        let problem = Problem::Damage(damage);
-        defer(Level::ERROR, move || error!(%member, %problem, "damage found"));
         self.next = now + RETRY_INTERVAL;
         Some(AlarmRequest { action: AlarmAction::Activate.into(), member_id, alarm }.into())
     }

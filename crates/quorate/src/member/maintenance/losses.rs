@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_transport::events::defer;
 use quorate_types::Instant;
-use tracing::{Level, info, warn};
+use tracing::{Level, info};
 
 use crate::member::Member;
 use crate::member::monitoring::problems::Problem;
@@ -17,12 +17,9 @@ pub(crate) struct HistoryLosses {
     released: RecentLoss,
 }
 
+/// The time and the revision of the last loss of a kind.
 #[derive(Default)]
-struct RecentLoss {
-    /// The time and the revision of the last one.
-    last: Option<(Instant, i64)>,
-    next_log: Instant,
-}
+struct RecentLoss(Option<(Instant, i64)>);
 
 impl HistoryLosses {
     pub(crate) fn new(is_history_stated: bool) -> Self {
@@ -42,18 +39,8 @@ impl HistoryLosses {
 }
 
 impl RecentLoss {
-    /// Notes a loss. Returns whether it is to be logged.
-    fn note(&mut self, revision: i64, now: Instant) -> bool {
-        self.last = Some((now, revision));
-        let is_due = now >= self.next_log;
-        if is_due {
-            self.next_log = now + REPORTED_FOR;
-        }
-        is_due
-    }
-
     fn revision(&self, now: Instant) -> Option<i64> {
-        let (at, revision) = self.last?;
+        let (at, revision) = self.0?;
         (now < at + REPORTED_FOR).then_some(revision)
     }
 }
@@ -62,25 +49,16 @@ impl Member {
     /// Reports a compaction that this member proposes for room.
     pub(super) fn note_early_compaction(&self, revision: i64, now: Instant) {
         let mut losses = self.fullness.losses.lock();
-        if !losses.shortened.note(revision, now) {
-            return;
-        }
-        let member = self.member_id;
-        if losses.is_history_stated {
-            let problem = Problem::HistoryShortened { revision };
-            defer(Level::WARN, move || warn!(%member, %problem, "history gives way"));
-        } else {
+        if !losses.is_history_stated && losses.shortened.revision(now).is_none() {
+            let member = self.member_id;
             defer(Level::INFO, move || info!(%member, revision, "history gives way"));
         }
+        losses.shortened = RecentLoss(Some((now, revision)));
     }
 
     /// Reports that this member lets compactions pass the holds of deliveries.
     pub(super) fn note_release(&self, revision: i64, now: Instant) {
-        if self.fullness.losses.lock().released.note(revision, now) {
-            let member = self.member_id;
-            let problem = Problem::HoldsReleased { revision };
-            defer(Level::WARN, move || warn!(%member, %problem, "history gives way"));
-        }
+        self.fullness.losses.lock().released = RecentLoss(Some((now, revision)));
     }
 }
 

@@ -10,16 +10,13 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::Command;
 use quorate_mvcc::{Reader, StoreError};
-use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
-use tracing::{Level, warn};
 
 use self::alarm::SpaceAlarm;
 use self::census::HistoryCensus;
 use self::giving_way::EarlyCompactor;
 use super::{CHORE_TIMEOUT, GC_PAUSE};
 use crate::member::Member;
-use crate::member::monitoring::problems::Problem;
 use crate::member::room::DiskSpace;
 use crate::member::space_quota::SpaceQuota;
 
@@ -92,10 +89,7 @@ pub struct SpaceMaintenance {
     /// `None` unless the member gives up history for room.
     compactor: Option<EarlyCompactor>,
     reclaimed: LastReclaim,
-    was_disk_full: bool,
     leads_since: Option<Instant>,
-    /// The earliest time of the next warning of a store that fills.
-    next_warning: Instant,
 }
 
 impl std::fmt::Debug for SpaceMaintenance {
@@ -128,7 +122,6 @@ impl SpaceMaintenance {
         now: Instant,
     ) -> Result<Instant, StoreError> {
         member.attend_to_room();
-        self.warn(member, now);
         let quota = member.memory.limit();
         let source = match quota.size() < member.memory.quota.size() {
             true => QuotaSource::Container,
@@ -158,26 +151,6 @@ impl SpaceMaintenance {
             let _abandoned = member.driver.flush();
         }
         Ok(work.next.unwrap_or(Instant::MAX))
-    }
-
-    fn warn(&mut self, member: &Member, now: Instant) {
-        let was_full = std::mem::replace(&mut self.was_disk_full, member.is_disk_full());
-        if self.was_disk_full && !was_full {
-            let fullest = member.room.measured.lock().fullest.unwrap_or(member.member_id);
-            let member = member.member_id;
-            let problem = Problem::DiskFull;
-            defer(Level::WARN, move || warn!(%member, %fullest, %problem, "no room"));
-        }
-        if now >= self.next_warning
-            && let Some(problem) = member.shortage()
-        {
-            self.next_warning = now + WARNING_INTERVAL;
-            let member = member.member_id;
-            defer(Level::WARN, move || match problem {
-                Problem::MemoryShort { .. } => warn!(%member, %problem, "memory is running out"),
-                _ => warn!(%member, %problem, "space is running out"),
-            });
-        }
     }
 
     /// Returns the work that is due.
@@ -242,6 +215,5 @@ fn silent_members(member: &Member, has_led_for: Duration) -> Vec<MemberId> {
 
 /// The time between two steps in a full store.
 const FULL_INTERVAL: Duration = Duration::from_millis(100);
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// A member that is silent for so long is not merely slow.
 const SILENCE_MIN: Duration = Duration::from_secs(10);

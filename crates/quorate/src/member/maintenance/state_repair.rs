@@ -8,13 +8,12 @@ use quorate_mvcc::{Members, Reader};
 use quorate_transport::PeerAddress;
 use quorate_transport::events::defer;
 use quorate_types::{Instant, MemberId};
-use tracing::{Level, error, info, warn};
+use tracing::{Level, info, warn};
 
 use crate::address;
 use crate::data::HeldData;
 use crate::data::lost_state::replacement_of;
 use crate::member::Member;
-use crate::member::monitoring::problems::Problem;
 
 /// What the last look has seen.
 #[derive(Default)]
@@ -80,10 +79,7 @@ impl StateRepair {
             let _abandoned = member.driver.flush();
         }
         let member = member.member_id;
-        if !std::mem::replace(&mut self.lacks_room, lacks_room) && lacks_room {
-            let problem = Problem::NoRoomForSnapshot;
-            defer(Level::WARN, move || warn!(%member, %problem, "no room"));
-        }
+        self.lacks_room = lacks_room;
         if !std::mem::replace(&mut self.is_discarded, is_discarded) && is_discarded {
             remove_damaged_state(folder);
             defer(Level::WARN, move || warn!(%member, "state is discarded for a snapshot's room"));
@@ -101,12 +97,7 @@ impl StateRepair {
             true => self.waits_since.is_some_and(|since| now >= since + wait_max),
             false => reader.damage().is_some(),
         };
-        if member.repairs.set_needs_backup(needs_backup)
-            && let Some(problem) = member.repairs.need_of_backup()
-        {
-            let member = member.member_id;
-            defer(Level::ERROR, move || error!(%member, %problem, "damage cannot be repaired"));
-        }
+        member.repairs.set_needs_backup(needs_backup);
     }
 }
 

@@ -18,7 +18,7 @@ use quorate_types::MemberId;
 use crate::client::base::status::Status;
 use crate::client::base::work_report::WorkBoard;
 use crate::member::Member;
-use crate::member::monitoring::problems::ReplicaHealth;
+use crate::member::monitoring::problems::{Problem, ReplicaHealth};
 use crate::member::remote::ClientHost;
 use crate::{Config, Operator, address};
 
@@ -52,6 +52,33 @@ pub struct MemberProfile {
     /// Whether it knows its state to be damaged.
     #[prost(bool, tag = "9")]
     pub is_damaged: bool,
+    /// Its first problems, and those of the runners in its process.
+    #[prost(message, repeated, tag = "10")]
+    pub problems: Vec<ReportedProblem>,
+}
+
+/// A problem of another member.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReportedProblem {
+    /// The name of its row.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// What has happened.
+    #[prost(string, tag = "2")]
+    pub cause: String,
+    /// What a person does, unless the cause says that.
+    #[prost(string, tag = "3")]
+    pub remedy: String,
+}
+
+impl From<&Problem> for ReportedProblem {
+    fn from(problem: &Problem) -> Self {
+        Self {
+            name: problem.name().to_owned(),
+            cause: problem.cause_text().chars().take(CAUSE_LENGTH_MAX).collect(),
+            remedy: problem.remedy().unwrap_or_default().to_owned(),
+        }
+    }
 }
 
 /// What has come of an inquiry.
@@ -147,9 +174,14 @@ impl Member {
             is_disk_full: self.is_own_disk_full(),
             is_disk_stuck: writing >= Some(self.election_timeout * 2),
             is_damaged: is_repairing || damage.is_some(),
+            problems: self.problems().iter().take(PROBLEMS_MAX).map(Into::into).collect(),
         }
     }
 }
+
+/// They keep the response to an inquiry short.
+const PROBLEMS_MAX: usize = 16;
+const CAUSE_LENGTH_MAX: usize = 600;
 
 /// The first byte of an inquiry. No protobuf message, probe or report begins so.
 const INQUIRY: u8 = 2;

@@ -2,12 +2,14 @@
 
 mod connections;
 pub(crate) mod histograms;
+pub(crate) mod margins;
 mod prefixes;
 mod samples;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_client::monitoring::ProblemKind;
 use quorate_kv_api::Usage;
 use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_mvcc::StoreMetrics;
@@ -21,6 +23,7 @@ use crate::client::base::status::Status;
 use crate::client::base::work_report::WorkReport;
 use crate::data::descriptors;
 use crate::member::Member;
+use crate::member::monitoring::problems::Problem;
 use crate::member::node::Node;
 
 /// The metrics of a member at one moment. All counts start at zero when the member is opened.
@@ -80,6 +83,13 @@ pub struct Metrics {
     pub writers_waiting: usize,
     /// The queues, schedules and deliveries on which its process works.
     pub runners: WorkReport,
+    /// The number of further voters that can fail; `None` without a leader.
+    pub voters_can_fail: Option<usize>,
+    /// The bytes by which the state can grow until it is full; `None` without a limit.
+    pub room: Option<u64>,
+    /// The age of the newest [regular backup](crate::Replicas::backups), at the leader.
+    pub backup_age: Option<Duration>,
+    pub(crate) problems: Vec<ProblemKind>,
 }
 
 impl Metrics {
@@ -126,6 +136,10 @@ impl Member {
         let connections = connections.map(|stats| self.add_client_files(stats));
         let (responses_size, reads_waiting) = self.memory.pools.responses.usage();
         let (requests_size, writers_waiting) = self.memory.pools.requests.usage();
+        let (archive_age, backup_age) = {
+            let health = self.inquiries.health.lock();
+            (health.archive_age, health.backup_age)
+        };
         Metrics {
             status: self.status(),
             work: self.driver.metrics(),
@@ -143,13 +157,17 @@ impl Member {
             scrubs_count: scrubbing.count,
             scrubbed_size: scrubbing.size,
             scrub_age: scrubbing.age(),
-            archive_age: self.inquiries.health.lock().archive_age,
+            archive_age,
             memory_budget: self.memory.budget().size().bytes(),
             responses_size: responses_size.bytes(),
             reads_waiting,
             requests_size,
             writers_waiting,
             runners: self.work_report(),
+            voters_can_fail: self.voters_that_can_fail(),
+            room: self.room_left(),
+            backup_age,
+            problems: self.problems().iter().map(Problem::kind).collect(),
         }
     }
 

@@ -1,30 +1,29 @@
-//! Problems that keep a member from serving normally.
+//! Problems that keep a member from serving normally. Each belongs to a row of one table, which is
+//! in `quorate_client::monitoring`. `facts` derives them from the present state.
 
+mod facts;
+pub(crate) mod log;
 mod room;
+mod texts;
+pub(crate) mod voters;
 
-use std::fmt;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use quorate_client::monitoring::{ProblemKind, Severity};
 use quorate_kv_api::{AlarmMember, AlarmType};
 use quorate_mvcc::StoreError;
-use quorate_raft_node::core::RivalClaim;
 use quorate_raft_node::driver::StopCause;
 use quorate_storage::Repair;
-use quorate_transport::events::defer;
+use quorate_supervisor::WaitCause;
 use quorate_types::{ByteSize, ClusterId, MemberId};
-use tracing::{Level, info, warn};
 
-use crate::client::base::status::{Progress, Status};
-use crate::client::base::work_report::{WorkProblem, WorkReport};
+use crate::client::base::work_report::WorkProblem;
 use crate::config::engine::Engine;
-use crate::data::last_backup;
 use crate::data::last_backup::BackupInfo;
-use crate::member::Member;
-use crate::member::monitoring::clocks;
 
-/// A problem that keeps a member from serving normally. Its `Display` is a readable description.
+/// A problem that keeps a member from serving normally. Its `Display` has the cause and a
+/// remedy.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Problem {
@@ -54,6 +53,34 @@ pub enum Problem {
         successor: Option<MemberId>,
         /// The time until the replacement.
         replaced_in: Duration,
+    },
+    /// A voter has not responded for [`replace_after`](crate::Replicas::replace_after), or for 30 s
+    /// among fixed members, and still has its vote.
+    #[non_exhaustive]
+    VoterMissing {
+        /// The voter.
+        member: MemberId,
+        /// Its name.
+        name: String,
+        /// For how long this member has known that.
+        silent: Duration,
+        /// The number of further voters that can fail.
+        can_fail: usize,
+    },
+    /// A write to the member's log has not ended for so long, which is more than ten seconds.
+    #[non_exhaustive]
+    DiskStuck {
+        /// The time since the write began.
+        time: Duration,
+    },
+    /// The last of the [regular backups](crate::Replicas::backups) has failed, or is late. Only the
+    /// leader reports this.
+    #[non_exhaustive]
+    BackupOverdue {
+        /// The age of the newest one, if there is one.
+        age: Option<Duration>,
+        /// The cause, for people.
+        cause: String,
     },
     /// A member was opened without the data that the cluster knows, and may have created a second
     /// cluster. This lasts until it is removed or replaced.
@@ -144,6 +171,8 @@ pub enum Problem {
     Waiting {
         /// The cause, for people.
         cause: String,
+        #[doc(hidden)]
+        kind: ProblemKind,
     },
     /// The state of the checkpoint engine nearly fills the [memory](crate::Config::memory).
     #[non_exhaustive]
@@ -192,220 +221,86 @@ pub enum Problem {
 #[derive(Default)]
 pub(crate) struct ReplicaHealth {
     pub(crate) archive_age: Option<Duration>,
+    pub(crate) backup_age: Option<Duration>,
     pub(crate) problems: Vec<Problem>,
 }
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Problem {
+    /// Returns a name that never changes, such as `store_full`. It is the label `problem` of the
+    /// metric `quorate_problem`, and the page `problems.md` of the manual lists all of them.
+    pub fn name(&self) -> &'static str {
+        self.kind().row().name
+    }
+
+    /// Returns how urgently it needs a person, if it lasts.
+    ///
+    /// ```
+    /// use quorate::monitoring::{Problem, Severity};
+    /// let problem = Problem::DiskFull;
+    /// assert_eq!((problem.name(), problem.severity()), ("disk_full", Severity::Critical));
+    /// ```
+    pub fn severity(&self) -> Severity {
+        self.kind().row().severity
+    }
+
+    /// Returns its row in the table of problems. Not for applications.
+    #[doc(hidden)]
+    pub fn kind(&self) -> ProblemKind {
+        use ProblemKind as Kind;
         match self {
-            Self::Stopped(cause) => write!(f, "the member has stopped: {cause}"),
-            Self::NoLeader => f.write_str("no leader is known; writes and linearizable reads wait"),
-            Self::Alarm(alarm) => describe_alarm(alarm, f),
-            Self::Damage(error @ StoreError::Repairing { .. }) => write!(f, "{error}"),
-            Self::Damage(error) => write!(f, "the member's disk is damaged: {error}"),
-            Self::NeedsBackup { newest } => {
-                let advice = last_backup::advice(newest.as_ref());
-                write!(f, "no running member has an intact state; start one, or {advice}")
+            Self::Stopped(_) => Kind::Stopped,
+            Self::NoLeader => Kind::NoLeader,
+            Self::Waiting { kind, .. } => *kind,
+            Self::VoterMissing { .. } | Self::MemberDown { successor: None, .. } => {
+                Kind::VoterMissing
             }
-            Self::Work(problem) => problem.fmt(f),
-            Self::Repaired(repair) => repair.fmt(f),
-            Self::MemoryShort { .. }
-            | Self::SpaceShort { .. }
-            | Self::DiskFull
-            | Self::NoRoomForSnapshot
-            | Self::HistoryGrows { .. }
-            | Self::HistoryShortened { .. }
-            | Self::HoldsReleased { .. } => room::describe(self, f),
-            Self::ArchiveBehind { cause, .. } => write!(f, "the archive needs attention: {cause}"),
-            Self::Waiting { cause } => write!(f, "the replica is waiting: {cause}"),
-            Self::EngineNotChanged { wanted, cause } => describe_kept_engine(*wanted, cause, f),
-            Self::DataAsideFillsDisk { folders, size } => describe_data_aside(folders, *size, f),
-            Self::StartedEmpty { detail } => {
-                write!(f, "the cluster has started empty, although {detail}")
-            }
-            Self::Behind { entries } => write!(f, "the member is {entries} log entries behind"),
-            Self::MemberDown { member, successor: Some(learner), replaced_in } => write!(
-                f,
-                "member {member} does not respond; learner {learner} replaces it in {} s",
-                replaced_in.as_secs()
-            ),
-            Self::MemberDown { member, successor: None, .. } => write!(
-                f,
-                "member {member} does not respond, and no learner can replace it; start it, or \
-                 add a learner"
-            ),
-            Self::MemberLostData { member } => write!(
-                f,
-                "member {member} was opened without its data; empty its folder, and let it rejoin"
-            ),
-            Self::MemberCopied { member } => write!(
-                f,
-                "a copy of the data folder of member {member} was opened and refused; detach \
-                 copies before they start"
-            ),
-            Self::HistoryForked { member, first } => write!(
-                f,
-                "member {member} has other entries from index {first} on; keep the folders of \
-                 both sides, and go on with one"
-            ),
-            Self::OtherCluster { cluster } => write!(
-                f,
-                "cluster {cluster} uses an address of this cluster's members; if both should be \
-                 one, empty the folders of one, and let its members join the other"
-            ),
-            Self::ClockDiffers { member, by, is_ahead } => {
-                describe_skew(*member, *by, *is_ahead, f)
-            }
+            Self::MemberDown { .. } => Kind::VoterReplaced,
+            Self::Behind { .. } => Kind::Behind,
+            Self::ClockDiffers { .. } => Kind::ClockDiffers,
+            Self::MemberLostData { .. } => Kind::MemberLostData,
+            Self::MemberCopied { .. } => Kind::MemberCopied,
+            Self::OtherCluster { .. } => Kind::OtherCluster,
+            Self::HistoryForked { .. } => Kind::HistoryForked,
+            Self::Alarm(alarm) if alarm.alarm() == AlarmType::NoSpace => Kind::StoreFull,
+            Self::Alarm(_) => Kind::DataDiffer,
+            Self::MemoryShort { time_left: Some(Duration::ZERO), .. }
+            | Self::SpaceShort { time_left: Some(Duration::ZERO), .. } => Kind::StoreFull,
+            Self::MemoryShort { .. } => Kind::MemoryShort,
+            Self::SpaceShort { .. } => Kind::SpaceShort,
+            Self::DiskFull => Kind::DiskFull,
+            Self::NoRoomForSnapshot => Kind::NoRoomForSnapshot,
+            Self::HistoryGrows { .. } => Kind::HistoryGrows,
+            Self::HistoryShortened { .. } => Kind::HistoryShortened,
+            Self::HoldsReleased { .. } => Kind::ChangesReleased,
+            Self::DataAsideFillsDisk { .. } => Kind::DataAside,
+            Self::EngineNotChanged { .. } => Kind::EngineNotChanged,
+            Self::DiskStuck { .. } => Kind::DiskStuck,
+            Self::Damage(_) => Kind::Damaged,
+            Self::Repaired(_) => Kind::Repaired,
+            Self::NeedsBackup { .. } => Kind::NeedsBackup,
+            Self::ArchiveBehind { .. } => Kind::ArchiveBehind,
+            Self::BackupOverdue { .. } => Kind::BackupOverdue,
+            Self::StartedEmpty { .. } => Kind::StartedEmpty,
+            Self::Work(problem) => problem.cause.kind(),
         }
     }
-}
 
-fn describe_kept_engine(wanted: Engine, cause: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    write!(
-        f,
-        "the state was not converted to the engine {wanted}: {cause}, and restart the replica"
-    )
-}
-
-fn describe_data_aside(
-    folders: &[PathBuf],
-    size: ByteSize,
-    f: &mut fmt::Formatter<'_>,
-) -> fmt::Result {
-    let folders: Vec<String> = folders.iter().map(|it| it.display().to_string()).collect();
-    write!(
-        f,
-        "data that were put aside take {} MiB of the disk, in {}; move them elsewhere or delete \
-         them, but mind that a folder kept-N may have writes that the cluster lacks",
-        size.bytes().div_ceil(1 << 20),
-        folders.join(", ")
-    )
-}
-
-fn describe_skew(
-    member: MemberId,
-    by: Duration,
-    is_ahead: bool,
-    f: &mut fmt::Formatter<'_>,
-) -> fmt::Result {
-    let side = if is_ahead { "ahead of" } else { "behind" };
-    write!(f, "the clock of member {member} is {} s {side} the others", by.as_secs())
-}
-
-fn describe_alarm(alarm: &AlarmMember, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let what = match AlarmType::try_from(alarm.alarm) {
-        Ok(AlarmType::NoSpace) => "has no space left",
-        Ok(AlarmType::Corrupt) => "has different data than the other members, or damage",
-        _ => "has an unknown alarm",
-    };
-    match MemberId::from_u64(alarm.member_id) {
-        Some(member) => write!(f, "member {member} {what}; writes are rejected"),
-        None => write!(f, "an unknown member {what}; writes are rejected"),
-    }
-}
-
-impl Member {
-    /// Returns the problems of the member, the worst first.
-    pub(crate) fn problems(&self) -> Vec<Problem> {
-        let Status { consensus, damage, progress, .. } = self.status();
-        let consensus = match consensus {
-            Ok(consensus) => consensus,
-            Err(cause) => return vec![Problem::Stopped(cause)],
+    /// Returns the problem of a replica that is not ready.
+    pub(crate) fn of_wait(cause: &WaitCause) -> Self {
+        use ProblemKind as Kind;
+        let kind = match cause {
+            WaitCause::NoQuorum { is_lost: false, .. } => Kind::NoLeader,
+            WaitCause::NoQuorum { .. }
+            | WaitCause::NoFinalBackup { .. }
+            | WaitCause::TwoClusters { .. }
+            | WaitCause::Diverged { .. } => Kind::NeedsOrder,
+            WaitCause::Source { .. }
+            | WaitCause::Bootstrap { .. }
+            | WaitCause::Unreachable { .. } => Kind::CannotReach,
+            WaitCause::Archive { .. } => Kind::AwaitsArchive,
+            WaitCause::Joining => Kind::Joining,
+            _ => Kind::CannotStart,
         };
-        let alarms = self.reader().map_or_else(|_| Vec::new(), |reader| reader.alarms());
-        let is_catching_up = progress.iter().any(|it| matches!(it, Progress::CatchingUp { .. }));
-        let no_leader = consensus.leader.is_none().then_some(Problem::NoLeader);
-        let mut problems: Vec<Problem> = no_leader.into_iter().collect();
-        let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
-        problems.extend(repairing.or(damage).map(Problem::Damage));
-        problems.extend(self.repairs.need_of_backup());
-        let lacks_room = self.room.lacks_for_snapshot.load(Ordering::Relaxed);
-        problems.extend(lacks_room.then_some(Problem::NoRoomForSnapshot));
-        problems.extend(alarms.into_iter().map(Problem::Alarm));
-        problems.extend(self.is_disk_full().then_some(Problem::DiskFull));
-        problems.extend(is_catching_up.then(|| Problem::Behind { entries: consensus.behind() }));
-        problems.extend(self.shortage());
-        problems.extend(self.fullness.losses.lock().problems(self.driver.now()));
-        problems.extend(self.members_down.lock().iter().cloned());
-        problems.extend(self.disagreements());
-        problems.extend(self.inquiries.health.lock().problems.iter().cloned());
-        self.settle_repairs();
-        problems.extend(self.repairs.problems());
-        problems.extend(
-            self.room
-                .key_history_share
-                .lock()
-                .percent
-                .map(|percent| Problem::HistoryGrows { percent }),
-        );
-        problems.extend(self.work_report().problems().into_iter().map(Problem::Work));
-        problems
-    }
-
-    pub(crate) fn work_report(&self) -> WorkReport {
-        self.inquiries.work.lock().iter().map(|board| &**board).collect()
-    }
-
-    /// Returns the processes that claim the place of a member, and the clocks that differ.
-    fn disagreements(&self) -> Vec<Problem> {
-        let conflicts = self.driver.observations().conflicts.into_iter();
-        let conflicts = conflicts.map(|conflict| match conflict {
-            RivalClaim::LostData { member } => Problem::MemberLostData { member },
-            RivalClaim::Fork { member, first } => Problem::HistoryForked { member, first },
-            RivalClaim::Copy { member } => Problem::MemberCopied { member },
-            RivalClaim::OtherCluster { cluster } => Problem::OtherCluster { cluster },
-        });
-        let own = (self.member_id, SystemTime::now());
-        conflicts.chain(clocks::disagreements(own, &self.other_clocks())).collect()
-    }
-
-    /// Returns the times of day of the other members that have reported theirs lately.
-    pub(crate) fn other_clocks(&self) -> Vec<(MemberId, SystemTime)> {
-        let times = self.driver.observations().times_of_day(self.driver.now()).into_iter();
-        let time = |(member, since)| Some((member, SystemTime::UNIX_EPOCH.checked_add(since)?));
-        times.filter_map(time).collect()
-    }
-}
-
-/// The disagreements with other members that were logged.
-#[derive(Default)]
-pub(crate) struct LoggedDisagreements(Vec<Problem>);
-
-impl LoggedDisagreements {
-    /// Logs those that are new since the last call.
-    pub(crate) fn look(&mut self, member: &Member) {
-        use Problem::ClockDiffers;
-        let is_same = |one: &Problem, other: &Problem| match (one, other) {
-            (ClockDiffers { member, .. }, ClockDiffers { member: other, .. }) => member == other,
-            _ => one.to_string() == other.to_string(),
-        };
-        let before = std::mem::replace(&mut self.0, member.disagreements());
-        for problem in self.0.iter().filter(|it| !before.iter().any(|known| is_same(it, known))) {
-            let member = member.member_id;
-            let problem = problem.to_string();
-            defer(Level::WARN, move || warn!(%member, %problem, "members disagree"));
-        }
-    }
-}
-
-/// The alarms that were logged.
-#[derive(Default)]
-pub(crate) struct LoggedAlarms(Vec<AlarmMember>);
-
-impl LoggedAlarms {
-    /// Logs the alarms that were raised or cleared since the last call.
-    pub(crate) fn look(&mut self, member: &Member) {
-        let Ok(alarms) = member.reader().map(|reader| reader.alarms()) else { return };
-        let before = std::mem::replace(&mut self.0, alarms);
-        for raised in self.0.iter().filter(|alarm| !before.contains(alarm)) {
-            let alarm = Problem::Alarm(*raised);
-            let member = member.member_id;
-            defer(Level::WARN, move || warn!(%member, %alarm, "alarm raised"));
-        }
-        for cleared in before.iter().filter(|alarm| !self.0.contains(alarm)) {
-            let of = cleared.member_id;
-            let member = member.member_id;
-            defer(Level::INFO, move || info!(%member, "alarm of member {of:016x} cleared"));
-        }
+        Self::Waiting { cause: cause.to_string(), kind }
     }
 }

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use quorate_archive::{Archive, ArchiveError, Catalog};
 use quorate_supervisor::internal::{ArchiveTask, BackupKind};
-use tracing::{error, warn};
 
 use super::archive::ArchiveWorker;
 use crate::config::Config;
@@ -17,10 +16,15 @@ pub(super) struct BackupSchedule {
     next_look: Instant,
     /// When this replica last began a backup that has succeeded. The time of day may jump.
     written: Option<Instant>,
+    /// When the last backup or listing began.
     begun: Instant,
     /// Whether the folder is known to have no data that the cluster should have begun with.
     is_start_checked: bool,
-    pub(super) problem: Option<Problem>,
+    started_empty: Option<Problem>,
+    /// Why the last backup or listing has failed, while the member leads.
+    failure: Option<String>,
+    /// The age of the newest backup at a moment, while the member leads.
+    newest: Option<(Duration, Instant)>,
 }
 
 impl BackupSchedule {
@@ -32,7 +36,9 @@ impl BackupSchedule {
             written: None,
             begun: Instant::now(),
             is_start_checked: false,
-            problem: None,
+            started_empty: None,
+            failure: None,
+            newest: None,
         })
     }
 
@@ -44,7 +50,7 @@ impl BackupSchedule {
         let leads = node.member().driver.leadership().leads;
         let checks_start = has_created && !self.is_start_checked;
         if !leads {
-            self.written = None;
+            (self.written, self.failure, self.newest) = (None, None, None);
         }
         if self.worker.is_busy() {
             return;
@@ -52,6 +58,7 @@ impl BackupSchedule {
         let Some(outcome) = self.worker.take_outcome() else {
             if (leads || checks_start) && Instant::now() >= self.next_look {
                 self.next_look = Instant::now() + (self.interval / 10).min(LOOK_INTERVAL_MAX);
+                self.begun = Instant::now();
                 self.worker.begin(ArchiveTask::List, 0, config, None);
             }
             return;
@@ -62,22 +69,40 @@ impl BackupSchedule {
         if outcome.backup.is_some() {
             self.written = Some(self.begun);
         }
+        if !leads {
+            return;
+        }
+        if let Ok(catalog) = &outcome.catalog {
+            self.newest = self.age_in(catalog, origin).map(|age| (age, Instant::now()));
+        }
+        let is_due = self.age().is_none_or(|age| age >= self.interval);
         match outcome.result.map_err(|fault| fault.cause).and(outcome.catalog) {
-            Err(error) => warn!(error, "cannot write a backup"),
-            Ok(catalog) if leads && self.is_due(&catalog, origin) => {
+            Err(cause) => self.failure = Some(cause),
+            Ok(_) if is_due => {
                 let backup = ArchiveTask::Backup { generation: 0, kind: BackupKind::Periodic };
                 self.begun = Instant::now();
                 self.worker.begin(backup, 0, config, Some(node));
             }
-            Ok(_) => {}
+            Ok(_) => self.failure = None,
         }
     }
 
-    fn is_due(&self, catalog: &Catalog, origin: u64) -> bool {
-        let newest = catalog.backups.iter().rfind(|backup| backup.cluster == origin);
-        let Some(newest) = newest else { return true };
-        let age = self.written.map(|at| at.elapsed()).or_else(|| catalog.age_of(newest.time));
-        age.is_none_or(|age| age >= self.interval)
+    fn age_in(&self, catalog: &Catalog, origin: u64) -> Option<Duration> {
+        let newest = catalog.backups.iter().rfind(|backup| backup.cluster == origin)?;
+        self.written.map(|at| at.elapsed()).or_else(|| catalog.age_of(newest.time))
+    }
+
+    /// Returns the age of the newest backup, if the member leads and knows one.
+    pub(super) fn age(&self) -> Option<Duration> {
+        self.newest.map(|(age, at)| age + at.elapsed())
+    }
+
+    /// Returns what is wrong with the backups.
+    pub(super) fn problems(&self) -> impl Iterator<Item = Problem> {
+        let hangs = self.worker.is_busy() && self.begun.elapsed() > self.interval.max(TIME_MIN);
+        let cause = self.failure.clone().or(hangs.then(|| "the folder does not respond".into()));
+        let overdue = cause.map(|cause| Problem::BackupOverdue { age: self.age(), cause });
+        self.started_empty.clone().into_iter().chain(overdue)
     }
 
     fn check_start(&mut self, catalog: &Result<Catalog, String>, cluster: u64) {
@@ -88,13 +113,12 @@ impl BackupSchedule {
             }
             Err(cause) => Some(format!("it {cause}")),
         };
-        let problem = detail.map(|detail| Problem::StartedEmpty { detail });
-        if let (Some(problem), None) = (&problem, &self.problem) {
-            error!("{problem}");
-        }
-        self.is_start_checked = problem.is_none();
-        self.problem = problem;
+        self.started_empty = detail.map(|detail| Problem::StartedEmpty { detail });
+        self.is_start_checked = self.started_empty.is_none();
     }
 }
 
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// However short the interval is, a backup may take so long.
+const TIME_MIN: Duration = Duration::from_secs(600);

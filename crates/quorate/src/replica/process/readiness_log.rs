@@ -6,30 +6,49 @@ use quorate_supervisor::Readiness;
 use quorate_types::Instant;
 use tracing::{info, warn};
 
+use crate::member::monitoring::problems::Problem;
+
 #[derive(Default)]
 pub(super) struct ReadinessLog {
-    logged: Option<(Readiness, Instant)>,
+    logged: Option<LoggedReadiness>,
     waiting_since: Option<Instant>,
+}
+
+struct LoggedReadiness {
+    readiness: Readiness,
+    at: Instant,
+    is_warning: bool,
 }
 
 impl ReadinessLog {
     pub(super) fn note(&mut self, readiness: &Readiness, now: Instant) {
-        let is_waiting = matches!(readiness, Readiness::Waiting(_));
-        self.waiting_since = self.waiting_since.or(Some(now)).filter(|_| is_waiting);
-        let is_due = match (&self.logged, self.waiting_since) {
-            (_, Some(since)) if now < since + QUIET_TIME => false,
-            (Some((logged, at)), Some(_)) => {
-                now >= *at + if logged == readiness { REPETITION_INTERVAL } else { QUIET_TIME }
+        let is_new = self.logged.as_ref().is_none_or(|logged| logged.readiness != *readiness);
+        let Readiness::Waiting(cause) = readiness else {
+            self.waiting_since = None;
+            if is_new {
+                self.log(readiness, None, now);
             }
-            (logged, _) => logged.as_ref().is_none_or(|(logged, _)| logged != readiness),
+            return;
         };
-        if is_due {
-            self.logged = Some((readiness.clone(), now));
-            if is_waiting {
-                warn!(target: TARGET, "the replica is {readiness}")
-            } else {
-                info!(target: TARGET, "the replica is {readiness}")
-            }
+        let waited = now.saturating_since(*self.waiting_since.get_or_insert(now));
+        // A wait is a warning once it has lasted longer than its cause does in normal work.
+        let row = Problem::of_wait(cause).kind().row();
+        let problem = Some(row.name).filter(|_| waited >= row.after);
+        let is_due = self.logged.as_ref().is_none_or(|logged| {
+            let is_news = is_new || logged.is_warning != problem.is_some();
+            now >= logged.at + if is_news { QUIET_TIME } else { REPETITION_INTERVAL }
+        });
+        if waited >= QUIET_TIME && is_due {
+            self.log(readiness, problem, now);
+        }
+    }
+
+    fn log(&mut self, readiness: &Readiness, problem: Option<&str>, now: Instant) {
+        let is_warning = problem.is_some();
+        self.logged = Some(LoggedReadiness { readiness: readiness.clone(), at: now, is_warning });
+        match problem {
+            Some(problem) => warn!(target: TARGET, problem, "the replica is {readiness}"),
+            None => info!(target: TARGET, "the replica is {readiness}"),
         }
     }
 }

@@ -26,9 +26,12 @@ pub(super) enum Harm {
 thread_local! {
     /// Until when a replica that has been ready must stay so.
     pub(super) static READY_UNTIL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// Whether the run has had any action that was not orderly.
+    pub(super) static WAS_DISTURBED: Cell<bool> = const { Cell::new(false) };
 }
 
 pub(super) fn disturb() {
+    WAS_DISTURBED.set(true);
     CALM_SINCE.set(Duration::MAX);
     READY_UNTIL.set(READY_UNTIL.get().min(now() + READY_FOR));
     set_dns_down(false);

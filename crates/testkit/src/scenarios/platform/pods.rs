@@ -9,6 +9,7 @@ use quorate::replicas::{Listing, Readiness};
 use quorate_runtime::threads;
 use quorate_types::ClusterId;
 
+use super::conditions::WAS_DISTURBED;
 use super::shape::{PODS_MAX, SHAPE};
 use crate::rng::Stream;
 use crate::service::executor::{self, SIMULATION, current};
@@ -70,6 +71,7 @@ pub(super) fn start(pod: usize) {
 }
 
 pub(super) fn kill(pod: usize) {
+    WAS_DISTURBED.set(WAS_DISTURBED.get() || runs(pod));
     machines::with(pod, |machine| machine.is_held = true);
     let cause = pick(&[EndCause::Kill, EndCause::PowerLoss]);
     machines::end(pod, cause, "is killed".to_owned(), Duration::ZERO);

@@ -8,7 +8,7 @@ use super::ledger::{self, ledger};
 use super::roles::{self, reaches};
 use super::rooms::{self, RoomShape};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
-use super::{early_loss, invariants, pods, processes, stateless};
+use super::{early_loss, invariants, on_call, pods, processes, stateless};
 use crate::plan::FaultClass;
 use crate::rng::{Purpose, Stream, split_mix};
 use crate::service::builder::{Scenario, Script};
@@ -136,9 +136,15 @@ impl Deployments {
             *deck[position as usize % choices.len()].0
         };
         let turn = seed / WORKLOADS_EVERY;
+        let mut orderly = choices.clone();
+        orderly.retain(|episode| episode.harm() == Harm::None);
         match self.0 {
             None if has_workloads && turn % 2 == 1 => vec![Episode::FailRequests, deal(turn)],
             _ if has_workloads => vec![deal(turn)],
+            _ if seed % ORDERLY_EVERY == 9 && !orderly.is_empty() => {
+                let draw = |turn| orderly[split_mix(seed + turn) as usize % orderly.len()];
+                (0..4).map(draw).collect()
+            }
             _ => [DisturbTheStart]
                 .into_iter()
                 .chain((0..4).map(|it| deal((seed / 2).wrapping_mul(4) + it)))
@@ -219,6 +225,7 @@ async fn begin(shape: PlatformShape, count: usize) {
     (0..count.max(if shape.states_count { 1 } else { shape.voters })).for_each(pods::start);
     executor::spawn(SIMULATION, platform::observe_roles());
     executor::spawn(SIMULATION, invariants::observe());
+    executor::spawn(SIMULATION, on_call::observe());
     executor::spawn(SIMULATION, async {
         let mut have_served = BTreeSet::new();
         loop {
@@ -255,6 +262,9 @@ pub(super) async fn end_work() {
         "an audit",
     );
 }
+
+/// One of so many seeds has only orderly actions.
+const ORDERLY_EVERY: u64 = 16;
 
 /// One of so many seeds fills its store, and does that so often.
 const FILLING_EVERY: u64 = 32;

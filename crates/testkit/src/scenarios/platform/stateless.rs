@@ -177,6 +177,7 @@ pub(super) async fn play(plan: &ServicePlan) {
     nemesis::during(format!("{shape:?}"), async {}).await;
     executor::spawn(SIMULATION, platform::observe_roles());
     executor::spawn(SIMULATION, super::invariants::observe());
+    executor::spawn(SIMULATION, super::on_call::observe());
     let count = if plan.seed % 500 == 499 { 50 } else { fleet::draw_count() };
     fleet::create(count.max(if own.has_archive { 1 } else { shape.voters }));
     fleet::settle().await;

@@ -40,11 +40,16 @@ impl WorkReport {
             plain(state.faults().count())
         });
         add(Gauge, "quorate_jobs", "jobs in the queue", |state| {
-            labelled("state", state.depth.into_iter().flat_map(|(counts, _)| counts))
+            labelled("state", state.depth.into_iter().flat_map(|depth| depth.counts))
         });
         let help = "wait of the oldest ready or blocked job";
         add(Gauge, "quorate_jobs_oldest_seconds", help, |state| match state.depth {
-            Some((_, age)) => plain(age.as_secs_f64()),
+            Some(depth) => plain(depth.waiting.as_secs_f64()),
+            None => Vec::new(),
+        });
+        let help = "time since the oldest unfinished job first became due";
+        add(Gauge, "quorate_jobs_unfinished_seconds", help, |state| match state.depth {
+            Some(depth) => plain(depth.unfinished.as_secs_f64()),
             None => Vec::new(),
         });
     }

@@ -17,11 +17,13 @@ use crate::client::keys::txn::Txn;
 use crate::client::typed::DuplicateTerm;
 
 /// What a visit of all marks or shared entries has found.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct VisitCounts {
     pub(super) settled: u64,
     /// Those that need a person.
     pub(super) left: u64,
+    /// The name of one of those values.
+    pub(super) example: Option<Bytes>,
 }
 
 impl OpenIndex {
@@ -182,6 +184,9 @@ impl OpenIndex {
             }
             let marks = view.list(rest_of(prefix, last.as_ref()), BATCH_COUNT).await?;
             let values = self.marked_values(&view, &marks).await?;
+            if let Some(malformed) = values.iter().find(|value| value.terms.is_err()) {
+                counts.example = Some(malformed.name.clone());
+            }
             let mut batch = self.fill(&view, &state, &values, true).await?;
             let count = batch.ops.len() as u64;
             self.send(&state, &mut batch).await?;
@@ -208,6 +213,7 @@ impl OpenIndex {
             for (entry, value) in entries.iter().zip(self.owners(&view, &entries).await?) {
                 if value.terms.is_err() || self.duplicate(&view, entry, &value).await?.is_some() {
                     counts.left += 1;
+                    counts.example = Some(value.name.clone());
                 } else if batch.ops.iter().all(|(name, _)| *name != value.name) {
                     // The mark gets it the term, if it still has that.
                     let mark = flagging(joined(&self.keys.layout.marks, &value.name));

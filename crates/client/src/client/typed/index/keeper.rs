@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_types::Instant;
 
@@ -65,7 +66,7 @@ impl OpenIndex {
                 index,
                 slot,
                 needed: now,
-                marks: visit,
+                marks: visit.clone(),
                 shared: visit,
                 step_due: now,
                 cursor_seen: None,
@@ -198,18 +199,22 @@ impl IndexKeeper {
     fn scheduled(&self, counts: VisitCounts) -> (VisitCounts, Instant) {
         let pause =
             if counts.settled == 0 && counts.left > 0 { REVIEW_INTERVAL } else { VISIT_PAUSE };
-        (counts, self.index.client.now() + pause + Duration::from_millis(counts.left))
+        let due = self.index.client.now() + pause + Duration::from_millis(counts.left);
+        (counts, due)
     }
 
     fn report(&self, entry: &WorkEntry, refusal: Option<&Error>) {
         let malformed = self.marks.0.left;
-        let faults = [
-            (malformed, WorkFault::MalformedValues as fn(u64) -> _),
-            (self.shared.0.left, WorkFault::Duplicates),
+        let visits = [
+            (&self.marks.0, WorkFault::MalformedValues(malformed)),
+            (&self.shared.0, WorkFault::Duplicates(self.shared.0.left)),
         ];
-        entry.set_found(
-            faults.into_iter().filter(|it| it.0 > 0).map(|(count, fault)| fault(count)).collect(),
-        );
+        let key_of = |name: &Bytes| {
+            String::from_utf8_lossy(&[&self.index.keys.layout.values, &name[..]].concat()).into()
+        };
+        let found = visits.into_iter().filter(|(counts, _)| counts.left > 0);
+        let found = found.map(|(counts, fault)| (fault, counts.example.as_ref().map(key_of)));
+        entry.set_found_with_examples(found.collect());
         entry.set_refusal(refusal);
         let too_many = (malformed > MARKS_MAX as u64)
             .then(|| WorkFault::MalformedValues(malformed).to_string());

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate_kv_api::delivery::{FAILED, Position};
+use quorate_kv_api::delivery::Position;
 use quorate_kv_api::{Event, KvError};
 use quorate_types::ByteSize;
 use tracing::{Instrument as _, info_span, warn};
 
+use super::monitor::monitor;
 use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
@@ -19,11 +20,9 @@ use crate::client::base::backend::TaskKind;
 use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
-use crate::client::base::work_report::{AttemptOutcome, WorkEntry, WorkFault};
-use crate::client::keys::request::Range;
+use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::watch::Watch;
 use crate::client::locks::limit::TimeLimit;
-use crate::client::work::runner::MONITOR_INTERVAL;
 use crate::client::work::runner::failure::{WorkFailure, failure_of};
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
@@ -176,18 +175,6 @@ impl Consumer {
         Ok(reason.inspect(|reason| {
             warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
         }))
-    }
-}
-
-/// Reports the changes that were moved aside.
-async fn monitor(delivery: Delivery, entry: Arc<WorkEntry>) {
-    while delivery.client.after(MONITOR_INTERVAL).await.is_ok() {
-        let failed = Range::prefix(delivery.key(FAILED)).count_only().local();
-        if let Ok(count) =
-            delivery.client.range(failed).await.map(|found| found.count.unsigned_abs())
-        {
-            entry.set_found(Vec::from_iter((count > 0).then_some(WorkFault::FailedChanges(count))));
-        }
     }
 }
 

@@ -1,32 +1,31 @@
 //! Measures a queue while this process works on it.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::KeyValue;
 use quorate_kv_api::jobs::labels::{BLOCKED, JobLabel, LABEL, blocked_key};
 
-use quorate_types::Instant;
-
+use super::ages::RevisionAges;
+use super::unfinished::UnfinishedJobs;
 use super::{JobCounts, JobQueue, STATES, id_in};
 use crate::client::base::error::Error;
-use crate::client::base::work_report::{WorkEntry, WorkFault};
-use crate::client::keys::history::Keys;
+use crate::client::base::work_report::{QueueDepth, WorkEntry, WorkFault};
 use crate::client::keys::request::Range;
 use crate::client::keys::txn::Txn;
 use crate::client::work::runner::MONITOR_INTERVAL;
 
 pub(super) struct QueueMonitor {
     queue: JobQueue,
-    /// Revisions, and when they were seen. They date jobs whose history has no times.
-    seen: Vec<(i64, Instant)>,
+    ages: RevisionAges,
+    unfinished: UnfinishedJobs,
 }
 
 impl QueueMonitor {
     pub(super) async fn run(queue: JobQueue, entry: Arc<WorkEntry>) {
         let client = queue.client.clone();
-        let mut monitor = Self { queue, seen: Vec::new() };
+        let ages = RevisionAges::new(client.clone());
+        let mut monitor = Self { queue, ages, unfinished: UnfinishedJobs::default() };
         loop {
             let count = monitor.look(&entry).await.unwrap_or(0);
             let pause =
@@ -43,19 +42,18 @@ impl QueueMonitor {
         let counts = STATES.map(|state| queue.range(state).count_only().local());
         let txn = counts.into_iter().fold(queue.client.txn(), Txn::then);
         let found = txn.then(queue.ready(DATED_MAX).local()).commit().await?;
-        if self.seen.len() == SEEN_MAX {
-            let older = Vec::from_iter(self.seen.drain(..SEEN_MAX / 2).step_by(2));
-            self.seen.splice(..0, older);
-        }
-        self.seen.push((found.header.revision, queue.client.now()));
-        let JobCounts { ready, claimed, delayed, dead, blocked } = JobCounts::of(&found);
+        self.ages.note(found.header.revision);
+        let counts = JobCounts::of(&found);
+        let JobCounts { ready, claimed, delayed, dead, blocked } = counts;
         let oldest_blocked = if blocked > 0 { self.oldest_blocked().await? } else { None };
-        let waiting = found.kvs(STATES.len()).iter().chain(&oldest_blocked);
-        let oldest = waiting.map(|it| (it.mod_revision, it.key.clone())).min();
-        let age = match oldest {
-            Some((revision, key)) => self.age_of(revision, key).await,
+        let next = found.kvs(STATES.len()).iter().chain(&oldest_blocked);
+        let oldest = next.map(|state| (state.mod_revision, state.key.clone())).min();
+        let waiting = match oldest {
+            Some((revision, key)) => self.ages.of_change(revision, key).await,
             None => Duration::ZERO,
         };
+        self.unfinished.look(queue, counts, &self.ages).await?;
+        let now = queue.client.now();
 
         let states = [
             ("ready", ready),
@@ -64,14 +62,16 @@ impl QueueMonitor {
             ("blocked", blocked),
             ("dead", dead),
         ];
-        entry.state.lock().depth = Some((states, age));
+        let unfinished = self.unfinished.age(now).max(waiting);
+        entry.state.lock().depth = Some(QueueDepth { counts: states, waiting, unfinished });
         let postponed = queue.count_postponed().min(ready + claimed + delayed);
         let faults = [
             (dead > 0).then_some(WorkFault::DeadJobs(dead)),
             (postponed > 0).then_some(WorkFault::PostponedJobs(postponed)),
-            (age > WAIT_MAX).then_some(WorkFault::Waiting(age)),
+            (waiting > WAIT_MAX).then_some(WorkFault::Waiting(waiting)),
         ];
-        entry.set_found(faults.into_iter().flatten().collect());
+        let faults = faults.into_iter().flatten().map(|fault| (fault, None));
+        entry.set_found_with_examples(faults.chain(self.unfinished.fault(now)).collect());
         Ok(states.iter().map(|it| it.1).sum())
     }
 
@@ -94,16 +94,6 @@ impl QueueMonitor {
         }
         Ok(client.range(first(BLOCKED, 1)).await?.kvs.pop())
     }
-
-    async fn age_of(&self, revision: i64, key: bytes::Bytes) -> Duration {
-        let client = &self.queue.client;
-        let seen = self.seen.iter().find(|it| it.0 >= revision).map(|it| client.now() - it.1);
-        let mut history = client.history(Keys::key(key)).after(revision - 1).until(revision);
-        let time = poll_fn(|context| history.poll_next(context)).await.and_then(|it| it.ok()?.time);
-        let recorded =
-            client.time_of_day().await.ok().and_then(|now| now.duration_since(time?).ok());
-        seen.max(recorded).unwrap_or_default()
-    }
 }
 
 /// Counting a long queue takes about a hundredth of the time.
@@ -113,4 +103,3 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The oldest job is sought among so many of the next ones.
 const DATED_MAX: usize = 100;
 const WAIT_MAX: Duration = Duration::from_secs(600);
-const SEEN_MAX: usize = 512;

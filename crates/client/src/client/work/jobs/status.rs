@@ -64,7 +64,7 @@ impl<T> Jobs<T> {
 }
 
 impl JobQueue {
-    fn status(&self, id: &str) -> LazyRequest<Option<JobStatus>> {
+    pub(super) fn status(&self, id: &str) -> LazyRequest<Option<JobStatus>> {
         use JobState::{Claimed, Dead, Delayed, Ready};
         let queue = self.clone();
         let id = id.to_owned();

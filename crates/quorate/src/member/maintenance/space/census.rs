@@ -4,15 +4,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_mvcc::{Reader, UsageScan};
-use quorate_transport::events::defer;
 use quorate_types::Instant;
-use tracing::{Level, warn};
 
 use super::{SpaceFacts, SpaceUse};
 use crate::member::fullness::KeyHistoryShare;
 use crate::member::maintenance::GC_RECORDS_MAX;
 use crate::member::memory::capacity::scaled;
-use crate::member::monitoring::problems::Problem;
 
 #[derive(Default)]
 pub(super) struct HistoryCensus {
@@ -118,12 +115,7 @@ impl HistoryCensus {
             last_deletions: has_only_deletions.then_some((self.begun.revision, history_size)),
             growth_rate: self.growth_rate(size - yielding_size, now),
         };
-        let before = std::mem::replace(&mut *facts.room.key_history_share.lock(), share);
-        if let Some(percent) = share.percent.filter(|_| before.percent.is_none()) {
-            let problem = Problem::HistoryGrows { percent };
-            let member = facts.member;
-            defer(Level::WARN, move || warn!(%member, %problem, "space is running out"));
-        }
+        *facts.room.key_history_share.lock() = share;
     }
 
     /// Notes the size of the lasting data. Returns their growth in a second, if there is any.

@@ -32,12 +32,14 @@ impl Metrics {
 
     fn to_set(&self) -> MetricSet {
         let mut set = MetricSet::default();
+        super::margins::add_problems(&self.problems, &mut set);
         self.add_to(&mut set);
         set
     }
 
-    /// Adds all metrics of the member and of its runners to a set.
+    /// Adds the metrics of the member and of its runners to a set, without their problems.
     pub(crate) fn add_to(&self, set: &mut MetricSet) {
+        self.add_margins(set);
         self.add_consensus(set);
         self.add_log(set);
         self.add_requests(set);

@@ -1,84 +1,89 @@
 //! The texts of the problems about room.
 
-use std::fmt;
 use std::time::Duration;
 
+use quorate_client::monitoring::ProblemKind;
 use quorate_types::ByteSize;
 
 use super::Problem;
 
-pub(super) fn describe(problem: &Problem, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+pub(super) fn describe(problem: &Problem) -> String {
     match problem {
         Problem::MemoryShort { size, limit, others, kept, time_left } => {
-            write!(
-                f,
+            let mut text = format!(
                 "the state takes {} of memory, and has room for {}",
                 rounded(*size),
                 rounded(*limit)
-            )?;
+            );
             if let Some(others) = others {
-                write!(f, " beside the {} that the rest of the container uses", rounded(*others))?;
-            }
-            describe_time_left(*time_left, f)?;
-            if kept > size {
-                return write!(
-                    f,
-                    "; the allocator keeps {} of deleted rows, so restart the process, or give \
-                     it more memory",
-                    rounded(*kept)
+                text += &format!(
+                    " beside the {} that the rest of the container uses",
+                    rounded(*others)
                 );
             }
-            f.write_str(
-                "; delete keys, give it more memory, or build with the feature rocksdb and set \
-                 engine to rocksdb, which converts each replica at its next start",
-            )
+            text += &describe_time_left(*time_left);
+            if kept > size {
+                text += &format!("; the allocator keeps {} of deleted rows", rounded(*kept));
+            }
+            text
         }
-        Problem::SpaceShort { size, limit, time_left } => {
-            write!(f, "the state takes {}, and has room for {}", rounded(*size), rounded(*limit))?;
-            describe_time_left(*time_left, f)?;
-            f.write_str(
-                "; delete keys, or raise space_quota or enlarge the disk, whichever is less",
-            )
-        }
-        Problem::HistoryShortened { revision } => write!(
-            f,
-            "the history before revision {revision} was given up for room; keep less history, or \
-             give the store more room; with compact_when_full off, writes are refused instead"
+        Problem::SpaceShort { size, limit, time_left } => format!(
+            "the state takes {}, and has room for {}{}",
+            rounded(*size),
+            rounded(*limit),
+            describe_time_left(*time_left)
         ),
-        Problem::HoldsReleased { revision } => write!(
-            f,
+        Problem::HistoryShortened { revision } => {
+            format!("the history before revision {revision} was given up for room")
+        }
+        Problem::HoldsReleased { revision } => format!(
             "deliveries that are behind revision {revision} held too much history, and may miss \
-             changes; start their consumers, or remove them"
+             changes"
         ),
-        Problem::NoRoomForSnapshot => f.write_str(
-            "the state of the other members does not fit on this member's disk; free space, \
-             or enlarge the disk",
-        ),
-        Problem::DiskFull => f.write_str(
-            "a member's disk is full, apart from the room to rewrite its data; free space to \
-             resume writes",
-        ),
-        Problem::HistoryGrows { percent } => write!(
-            f,
-            "space is running out, and {percent} % of the store is history; compact it, or set \
-             compact_when_full or keep_history"
-        ),
+        Problem::NoRoomForSnapshot => {
+            "the state of the other members does not fit on this member's disk".to_owned()
+        }
+        Problem::DiskFull => {
+            "a member's disk is full, apart from the room to rewrite its data".to_owned()
+        }
+        Problem::HistoryGrows { percent } => {
+            format!("space is running out, and {percent} % of the store is history")
+        }
+        Problem::DataAsideFillsDisk { folders, size } => {
+            let folders = Vec::from_iter(folders.iter().map(|path| path.display().to_string()));
+            format!(
+                "data that were put aside take {} MiB of the disk, in {}",
+                size.bytes().div_ceil(1 << 20),
+                folders.join(", ")
+            )
+        }
         _ => unreachable!("the other problems are not about room"),
     }
 }
 
-fn describe_time_left(time: Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+/// Returns the remedy for the kind of room that is short, also once that is used up.
+pub(super) fn remedy(problem: &Problem) -> &'static str {
+    match problem {
+        Problem::MemoryShort { size, kept, .. } if kept > size => {
+            "restart the process, or give it more memory"
+        }
+        Problem::MemoryShort { .. } => ProblemKind::MemoryShort.row().remedy,
+        _ => ProblemKind::SpaceShort.row().remedy,
+    }
+}
+
+fn describe_time_left(time: Option<Duration>) -> String {
     if time == Some(Duration::ZERO) {
-        return f.write_str("; it is full, and refuses writes that add data");
+        return "; it is full, and refuses writes that add data".to_owned();
     }
-    let Some(seconds) = time.map(|time| time.as_secs()) else { return Ok(()) };
-    f.write_str("; at the present growth it is full in ")?;
-    match seconds {
-        0..120 => write!(f, "{seconds} s"),
-        120..7_200 => write!(f, "{} minutes", seconds / 60),
-        7_200..172_800 => write!(f, "{} hours", seconds / 3_600),
-        _ => write!(f, "{} days", seconds / 86_400),
-    }
+    let Some(seconds) = time.map(|time| time.as_secs()) else { return String::new() };
+    let time = match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} minutes", seconds / 60),
+        7_200..172_800 => format!("{} hours", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    };
+    format!("; at the present growth it is full in {time}")
 }
 
 /// Returns a size in whole MiB, or in KiB if it is small.

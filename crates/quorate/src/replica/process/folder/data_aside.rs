@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use quorate_storage::StorageError;
 use quorate_storage::space::free_space;
 use quorate_types::ByteSize;
-use tracing::warn;
 
 use super::{ASIDE, KEPT, ReplicaFolder, size_of_files};
 use crate::member::monitoring::problems::Problem;
@@ -29,11 +28,7 @@ impl ReplicaFolder {
         if is_due(self.aside.looked, LOOK_INTERVAL) {
             self.aside.looked = Some(Instant::now());
             // The member reports a folder that cannot be read.
-            let problem = self.look_at_data_aside().unwrap_or_default();
-            if let (Some(problem), None) = (&problem, &self.aside.problem) {
-                warn!("{problem}");
-            }
-            self.aside.problem = problem;
+            self.aside.problem = self.look_at_data_aside().unwrap_or_default();
         }
         self.aside.problem.clone()
     }

@@ -6,7 +6,7 @@ use quorate_mvcc::StoreError;
 use quorate_storage::space::{LEFT_FOR_LOG, free_space};
 use quorate_types::ByteSize;
 use thiserror::Error;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::{ReplicaFolder, size_of_files};
 use crate::config::Config;
@@ -70,9 +70,7 @@ impl ReplicaFolder {
         }
         let cause = convert(config, &self.path, begin, is_cancelled).err()?.to_string();
         // Whatever else is wrong with the folder, the opening of the member reports it.
-        let problem = Problem::EngineNotChanged { wanted: differs()?, cause };
-        warn!("{problem}");
-        Some(problem)
+        Some(Problem::EngineNotChanged { wanted: differs()?, cause })
     }
 }
 

@@ -5,10 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::Client;
+use quorate::monitoring::ProblemKind;
 use quorate_workloads::caller::Tried;
 use quorate_workloads::filling::{self, Load, Nuisance, TurnPhase, TurnShape, turn};
 
 use super::{first_pods, pause};
+use crate::scenarios::platform::on_call::kinds_at;
 use crate::scenarios::platform::pods::{self, chance, pick, wanted};
 use crate::scenarios::platform::roles::{self, reaches};
 use crate::scenarios::platform::{at_work, processes, rooms};
@@ -102,6 +104,11 @@ async fn await_fullness(load: Load) {
     let sizes = Vec::from_iter(wanted().map(rooms::state_size));
     ensure(is_reached, "a store with a limit refuses growth", &sizes);
     journal::log(0, format!("the store is full at {sizes:?}"));
+    if load != Load::Overwrites && !load.expires() {
+        let says_so = || wanted().any(|pod| kinds_at(pod).contains(&ProblemKind::StoreFull));
+        let is_told = reaches(secs(10), says_so).await;
+        ensure(is_told, "a full store is a problem", Vec::from_iter(wanted().map(kinds_at)));
+    }
 }
 
 /// Plays a fault or an update, perhaps beside peaks of the applications, and waits for the roles.
