@@ -100,7 +100,7 @@ problems! {
          ends";
 
     // A replica that is not ready
-    NeedsOrder: "needs_order", Critical after 3,
+    NeedsOrder: "needs_order", Critical after 10,
         "The replicas serve nothing until a person accepts a loss of writes, or chooses between \
          two sets of data",
         "read the line `the replica is waiting` in its log, which names the loss and the command; \

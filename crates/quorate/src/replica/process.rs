@@ -158,8 +158,17 @@ pub(crate) fn start(mut config: Config, mut replicas: Replicas) -> Result<Arc<Sh
     let listed = Arc::downgrade(&shared);
     let addresses = AddressKeeper::new(&config, &note);
     let order = folder.as_ref().map(ReplicaFolder::order);
-    let runner =
-        Runner { shared: shared.clone(), config, replicas, addresses, order, archive, backups };
+    let problem_log = ProblemLog::default();
+    let runner = Runner {
+        shared: shared.clone(),
+        config,
+        replicas,
+        addresses,
+        order,
+        archive,
+        backups,
+        problem_log,
+    };
     let spawn =
         |name: &str, body: Box<dyn FnOnce() + Send>| threads::spawn(name, body).map_err(failed);
     spawn("quorate-source", Box::new(move || lister.run(&listed)))
@@ -314,6 +323,7 @@ struct Runner {
     order: Option<PathBuf>,
     archive: Option<ArchiveWorker>,
     backups: Option<BackupSchedule>,
+    problem_log: ProblemLog,
 }
 
 impl Runner {
@@ -338,7 +348,6 @@ impl Runner {
         let mut supervisor = self.supervise_at(&location, note, &mut host);
         host.archive = self.archive.take();
         let mut log = ReadinessLog::default();
-        let mut problem_log = ProblemLog::default();
         let (is_killed, failure) = loop {
             let mut state = shared.state.lock();
             let stop = state.stop;
@@ -390,8 +399,7 @@ impl Runner {
             host.look_at_folder();
             self.inform_member(&host, &supervisor, &readiness);
             shared.set_readiness(readiness);
-            let member = host.node.as_ref().map(|node| &**node.member());
-            problem_log.look(member, || shared.problems(), clock.now());
+            self.log_problems(&host);
             self.addresses.look(&location, &mut supervisor, &mut host, clock.now());
             shared.pause();
         };
@@ -400,6 +408,11 @@ impl Runner {
         }
         let closed = end_member(&mut host, is_killed, &shared);
         failure.or(shared.switch.failure()).map_or(closed, Err)
+    }
+
+    fn log_problems(&mut self, host: &ProcessHost) {
+        let member = host.node.as_ref().map(|node| &**node.member());
+        self.problem_log.look(member, || self.shared.problems(), self.shared.client.now());
     }
 
     /// Gives the member what it shows of its replica to the console and in its metrics.

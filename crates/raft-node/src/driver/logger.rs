@@ -4,6 +4,7 @@
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_transport::events::defer;
@@ -27,6 +28,8 @@ pub(super) struct Logger {
     syncs: Throttle,
     applies: Throttle,
     refusals: Throttle,
+    /// The snapshot transfers that have failed in a row.
+    failed_transfers: AtomicU32,
 }
 
 /// The time that a request took, and where it was spent.
@@ -41,7 +44,15 @@ pub(super) struct TimeSpent {
 impl Logger {
     pub(super) fn new(member: MemberId, slow: Duration) -> Self {
         let [requests, syncs, applies, refusals] = std::array::from_fn(|_| Throttle::new(PAUSE));
-        Self { member, slow, requests, syncs, applies, refusals }
+        Self {
+            member,
+            slow,
+            requests,
+            syncs,
+            applies,
+            refusals,
+            failed_transfers: AtomicU32::new(0),
+        }
     }
 
     pub(super) fn role(&self, change: &RoleChange) {
@@ -118,7 +129,7 @@ impl Logger {
         let Some(left_out) = self.refusals.pass(now) else { return };
         let reason = counters.last_refusal.unwrap_or_default();
         let member = self.member;
-        // A member that has just been removed or replaced causes that. Rivals are problems.
+        // A member that has just been removed causes that. Rivals are problems.
         defer(Level::DEBUG, move || {
             debug!(%member, reason, left_out, "rejected a message from a peer");
         });
@@ -133,25 +144,23 @@ impl Logger {
         });
     }
 
-    pub(super) fn snapshot_ended(&self, peer: MemberId, is_outgoing: bool, size: u64, ok: bool) {
-        if ok {
-            let member = self.member;
-            defer(Level::INFO, move || {
-                info!(%member, %peer, is_outgoing, size, "snapshot transfer completed");
-            });
-        } else {
-            let member = self.member;
-            defer(Level::WARN, move || {
-                warn!(%member, %peer, is_outgoing, size, "{SNAPSHOT_FAILED}");
-            });
-        }
+    pub(super) fn snapshot_ended(&self, peer: MemberId, is_outgoing: bool, size: u64) {
+        self.failed_transfers.store(0, Ordering::Relaxed);
+        let member = self.member;
+        defer(Level::INFO, move || {
+            info!(%member, %peer, is_outgoing, size, "snapshot transfer completed");
+        });
     }
 
-    pub(super) fn snapshot_not_received(&self, peer: MemberId, size: u64, cause: String) {
+    /// A few failures in a row are no warning, because a peer may stop during an update.
+    pub(super) fn snapshot_failed(&self, peer: MemberId, is_outgoing: bool, cause: String) {
         let member = self.member;
-        defer(Level::WARN, move || {
-            warn!(%member, %peer, is_outgoing = false, size, %cause, "{SNAPSHOT_FAILED}");
-        });
+        let text = "snapshot transfer failed, so its receiver stays behind";
+        if self.failed_transfers.fetch_add(1, Ordering::Relaxed) < FAILED_TRANSFERS_USUAL_MAX {
+            defer(Level::INFO, move || info!(%member, %peer, is_outgoing, cause, "{text}"));
+        } else {
+            defer(Level::WARN, move || warn!(%member, %peer, is_outgoing, cause, "{text}"));
+        }
     }
 
     pub(super) fn stopped(&self, cause: &StopCause) {
@@ -170,7 +179,7 @@ impl Logger {
     }
 }
 
-const SNAPSHOT_FAILED: &str = "snapshot transfer failed; its receiver stays behind until the next";
+const FAILED_TRANSFERS_USUAL_MAX: u32 = 3;
 
 /// The shortest time between two events of a kind.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -19,6 +19,8 @@ use crate::core::{MemberResources, Observations, RoleChange};
 /// The monitor of a member; clones share everything.
 #[derive(Clone)]
 pub(super) struct Monitor {
+    /// When the member first knew a leader.
+    first_led: std::sync::OnceLock<Instant>,
     pub(super) clock: Clock,
     pub(super) metrics: Arc<LiveMetrics>,
     pub(super) logger: Arc<Logger>,
@@ -88,6 +90,7 @@ impl Monitor {
         let logger = Arc::new(Logger::new(member, slow_request));
         Self {
             clock,
+            first_led: std::sync::OnceLock::new(),
             metrics: Arc::default(),
             // A lone voter calls wakers directly: no peer waits for it, and the switch of threads
             // would be a large part of its latency.
@@ -148,7 +151,8 @@ impl Monitor {
 
     fn look_at(&self, begun: &CallStart, now: Instant) {
         let total = now.saturating_since(begun.at);
-        if self.logger.is_slow(total) {
+        // A request from before the first leader has waited for the start of the cluster.
+        if self.logger.is_slow(total) && self.first_led.get().is_some_and(|at| *at <= begun.at) {
             let before = self.effort_before(begun.at);
             let after = self.effort(now);
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);
@@ -196,6 +200,7 @@ impl Monitor {
             self.leaderless_since.store(self.clock.now().as_nanos(), Ordering::Relaxed);
         }
         if change.leader.is_some() {
+            self.first_led.get_or_init(|| self.clock.now());
             self.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
         }
         self.logger.role(change);

@@ -168,8 +168,8 @@ impl<R> SnapshotExchange<R> {
         let collected = self.collect(from, source, &mut received);
         let part = received.as_ref().map(|it| it.staged.part()).unwrap_or_default();
         match &collected {
-            Ok(_) => self.monitor.logger.snapshot_ended(from, false, part.size, true),
-            Err(cause) => self.monitor.logger.snapshot_not_received(from, part.size, cause.clone()),
+            Ok(_) => self.monitor.logger.snapshot_ended(from, false, part.size),
+            Err(cause) => self.monitor.logger.snapshot_failed(from, false, cause.clone()),
         }
         if received.is_none() {
             self.mailbox.send(CoreEvent::SnapshotFailed);

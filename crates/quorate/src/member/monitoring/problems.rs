@@ -261,7 +261,7 @@ impl Problem {
             Self::MemberCopied { .. } => Kind::MemberCopied,
             Self::OtherCluster { .. } => Kind::OtherCluster,
             Self::HistoryForked { .. } => Kind::HistoryForked,
-            Self::Alarm(alarm) if alarm.alarm() == AlarmType::NoSpace => Kind::StoreFull,
+            Self::Alarm(alarm) if alarm.alarm == i32::from(AlarmType::NoSpace) => Kind::StoreFull,
             Self::Alarm(_) => Kind::DataDiffer,
             Self::MemoryShort { time_left: Some(Duration::ZERO), .. }
             | Self::SpaceShort { time_left: Some(Duration::ZERO), .. } => Kind::StoreFull,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_client::monitoring::ProblemKind;
 use quorate_supervisor::Readiness;
 use quorate_types::Instant;
 use tracing::{info, warn};
@@ -12,6 +13,8 @@ use crate::member::monitoring::problems::Problem;
 pub(super) struct ReadinessLog {
     logged: Option<LoggedReadiness>,
     waiting_since: Option<Instant>,
+    /// The problem of the present wait, and since when it has been that one.
+    problem: Option<(ProblemKind, Instant)>,
 }
 
 struct LoggedReadiness {
@@ -25,6 +28,7 @@ impl ReadinessLog {
         let is_new = self.logged.as_ref().is_none_or(|logged| logged.readiness != *readiness);
         let Readiness::Waiting(cause) = readiness else {
             self.waiting_since = None;
+            self.problem = None;
             if is_new {
                 self.log(readiness, None, now);
             }
@@ -32,8 +36,10 @@ impl ReadinessLog {
         };
         let waited = now.saturating_since(*self.waiting_since.get_or_insert(now));
         // A wait is a warning once it has lasted longer than its cause does in normal work.
-        let row = Problem::of_wait(cause).kind().row();
-        let problem = Some(row.name).filter(|_| waited >= row.after);
+        let kind = Problem::of_wait(cause).kind();
+        self.problem.take_if(|(known, _)| *known != kind);
+        let (_, since) = *self.problem.get_or_insert((kind, now));
+        let problem = Some(kind.row().name).filter(|_| now >= since + kind.row().after);
         let is_due = self.logged.as_ref().is_none_or(|logged| {
             let is_news = is_new || logged.is_warning != problem.is_some();
             now >= logged.at + if is_news { QUIET_TIME } else { REPETITION_INTERVAL }

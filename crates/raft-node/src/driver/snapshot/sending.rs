@@ -107,7 +107,12 @@ impl<R: Send + 'static> SnapshotExchange<R> {
         let transit = self.monitor.stream_begun(transit, (to, true), after, Some(size_max));
         let is_sent = self.send_blocks(source, &mut *sink, to, &transit, size_max)?;
         let has_arrived = is_sent && sink.finish().is_ok();
-        self.monitor.logger.snapshot_ended(to, true, transit.done().bytes(), has_arrived);
+        let size = transit.done().bytes();
+        if has_arrived {
+            self.monitor.logger.snapshot_ended(to, true, size);
+        } else {
+            self.monitor.logger.snapshot_failed(to, true, format!("it broke after {size} bytes"));
+        }
         opened.transit = Some(transit);
         Ok(if has_arrived { SnapshotEnd::Delivered } else { SnapshotEnd::Broken })
     }

@@ -62,22 +62,20 @@ fn check_log(read: usize) -> usize {
     count
 }
 
-/// Checks the processes that have run for a while without any acknowledged write.
-fn check_writes(stalled: &mut Lasting<(ProcessId, usize, usize)>, is_idle: bool) {
+/// Checks the processes that have run for a while without an acknowledged write, and without a
+/// problem that explains that.
+fn check_writes(stalled: &mut Lasting<(ProcessId, usize)>, is_idle: bool) {
     let count = ledger(|ledger| ledger.revisions.len());
-    let serves = |pod: &usize| {
-        matches!(pods::readiness(*pod), Readiness::Ready(_) | Readiness::Waiting(_)) && !is_idle
-    };
-    let running = machines::select(|machine| machine.kind == MachineKind::Replica);
-    let running = running.into_iter().filter(serves);
-    let present = running.filter_map(|pod| Some((machines::process(pod)?, pod, count)));
-    let waiting = stalled.update(present, STALL_TOLD_WITHIN);
-    if waiting.is_empty() {
-        return;
+    let mut running = machines::select(|machine| machine.kind == MachineKind::Replica);
+    running
+        .retain(|pod| matches!(pods::readiness(*pod), Readiness::Ready(_) | Readiness::Waiting(_)));
+    let explains = |kind: ProblemKind| kind.stops_writes() || kind == ProblemKind::DiskStuck;
+    if is_idle || running.iter().flat_map(|pod| kinds_at(*pod)).any(explains) {
+        running.clear();
     }
-    let kinds = Vec::from_iter(waiting.into_iter().flat_map(|(_, pod, _)| kinds_at(pod)));
-    let is_named = kinds.iter().any(|kind| kind.stops_writes() || *kind == ProblemKind::DiskStuck);
-    ensure(is_named, "a problem names the cause of writes that stall", kinds);
+    let present = running.into_iter().filter_map(|pod| Some((machines::process(pod)?, count)));
+    let silent = stalled.update(present, STALL_REPORTED_WITHIN);
+    ensure(silent.is_empty(), "a problem names the cause of writes that stall", silent);
 }
 
 /// Checks a leader that has had a voter without a process for a while.
@@ -95,4 +93,4 @@ fn check_voters(absent: &mut Lasting<(ProcessId, usize, u64)>) {
     }
 }
 
-const STALL_TOLD_WITHIN: Duration = secs(20);
+const STALL_REPORTED_WITHIN: Duration = secs(20);

@@ -1,6 +1,6 @@
 //! Follows the oldest job of a queue that has begun, and is neither done nor dead.
 //!
-//! The state of a job has no time, and each attempt writes it anew. So its age comes from the
+//! The state of a job has no time, and each attempt replaces it. So its age comes from the
 //! history, once, and this process then counts on.
 
 use std::time::Duration;

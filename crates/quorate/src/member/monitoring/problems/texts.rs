@@ -48,9 +48,9 @@ impl Problem {
                 let advice = last_backup::advice(newest.as_ref());
                 format!("no running member has an intact state; start one, or {advice}")
             }
-            Self::ArchiveBehind { cause, .. } => format!(
-                "the archive needs attention: {cause}; a stop or a crash of all pods may lose writes"
-            ),
+            Self::ArchiveBehind { cause, .. } => {
+                format!("the archive needs attention: {cause}; the end of all pods may lose writes")
+            }
             Self::BackupOverdue { age: Some(age), cause } => {
                 format!("the newest backup is {} min old: {cause}", age.as_secs() / 60)
             }

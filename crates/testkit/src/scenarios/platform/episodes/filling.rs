@@ -106,8 +106,8 @@ async fn await_fullness(load: Load) {
     journal::log(0, format!("the store is full at {sizes:?}"));
     if load != Load::Overwrites && !load.expires() {
         let says_so = || wanted().any(|pod| kinds_at(pod).contains(&ProblemKind::StoreFull));
-        let is_told = reaches(secs(10), says_so).await;
-        ensure(is_told, "a full store is a problem", Vec::from_iter(wanted().map(kinds_at)));
+        let is_reported = reaches(secs(10), says_so).await;
+        ensure(is_reported, "a full store is a problem", Vec::from_iter(wanted().map(kinds_at)));
     }
 }
 
