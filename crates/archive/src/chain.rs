@@ -54,13 +54,16 @@ impl OpenArchive {
         self.read_head(head.name())
     }
 
-    /// Seals the chain of a generation if it is open, also while its cluster still ships.
+    /// Seals the chain of a generation if it is open, also while its cluster still ships, or is
+    /// about to begin with that.
     ///
     /// # Errors
     ///
     /// Those of [`Self::append`].
     pub fn seal(&self, generation: u64) -> Result<(), ArchiveError> {
-        let mut last = self.catalog_with(generation)?.heads.remove(&generation);
+        let catalog = self.catalog_with(generation)?;
+        let unbegun = || catalog.chain_end().filter(|end| end.generation == generation);
+        let mut last = catalog.heads.get(&generation).cloned().or_else(unbegun);
         // A cluster waits between its segments, so a seal soon comes first.
         while let Some(open) = last.filter(SegmentHead::is_open) {
             last = Some(self.append(open.sealed(false), &[])?);
@@ -112,19 +115,14 @@ impl OpenArchive {
         Ok(())
     }
 
-    /// Returns the plan that takes a backup, and all chains that lead on from it up to the next
-    /// generation with a backup.
+    /// Returns the plan that takes a backup, and the last chain that leads on from it.
     ///
     /// # Errors
     ///
     /// [`ArchiveError::Store`], [`ArchiveError::NewerFormat`].
     pub fn plan_from(&self, backup: BackupName) -> Result<RestorePlan, ArchiveError> {
-        let names = self.list()?;
-        let backups = sorted(&names, BackupName::parse);
-        let next = backups.iter().find(|later| later.generation > backup.generation);
-        let last = next.map_or(u64::MAX, |next| next.generation);
-        let mut segments = sorted(&names, SegmentName::parse);
-        segments.retain(|name| backup.generation < name.generation && name.generation <= last);
+        let mut segments = sorted(&self.list()?, SegmentName::parse);
+        segments.retain(|name| name.generation > backup.generation);
         let alone = RestorePlan::of_backup(backup);
         for chain in chains_in(&segments).rev() {
             match self.read_head(chain[0]) {
@@ -171,7 +169,12 @@ impl OpenArchive {
             if let Some(missing) = missing.filter(|_| is_restored) {
                 catalog.damage = Some(format!("{missing} is missing"));
             }
-            // A cluster that runs then writes a new base, from which it could restore itself.
+            let has_start = catalog.backups.iter().any(|backup| head.may_continue(backup));
+            if is_restored && head.saved_index > 0 && !has_start {
+                let generation = head.generation;
+                catalog.damage = Some(format!("the backup for generation {generation} is missing"));
+            }
+            // The chain is not whole, so a cluster that runs writes a new base.
             let lacks_base = head.base().is_none_or(|base| !catalog.backups.contains(&base));
             if lacks_base || missing.is_some() || self.has_only_other_keys(&head) {
                 head.base.clear();

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use crate::catalog::{BackupName, Catalog, Claim, object_of};
@@ -21,6 +21,8 @@ pub struct OpenArchive {
     pub(crate) retention: Retention,
     /// Whether two create-only puts of one name have succeeded, and no long test has passed since.
     pub(crate) is_suspect: AtomicBool,
+    /// For a folder: whether a listing has shown a claim.
+    pub(crate) was_claimed: Option<AtomicBool>,
 }
 
 impl OpenArchive {
@@ -135,7 +137,16 @@ impl OpenArchive {
     }
 
     pub(crate) fn list(&self) -> Result<Vec<String>, ArchiveError> {
-        self.store.list().map_err(|error| ArchiveError::store("list", &self.name, error))
+        let failed = |error| ArchiveError::store("list", &self.name, error);
+        let names = self.store.list().map_err(failed)?;
+        // The point at which a volume was mounted looks like a new archive, on the pod's own disk.
+        if let Some(was_claimed) = &self.was_claimed {
+            let has_claim = names.iter().any(|name| Claim::generation_in(name).is_some());
+            if was_claimed.fetch_or(has_claim, Ordering::Relaxed) && !has_claim {
+                return Err(failed(io::Error::other(LOST_CLAIMS)));
+            }
+        }
+        Ok(names)
     }
 
     fn find_claim(&self, generation: u64) -> Result<Option<Claim>, ArchiveError> {
@@ -193,3 +204,6 @@ pub(crate) fn seconds_since_1970() -> u64 {
 }
 
 const CLAIM_SIZE_MAX: u64 = 65_536;
+
+const LOST_CLAIMS: &str = "the folder has lost its claims; mount its volume again, or replace the \
+                           replicas one by one if it was emptied on purpose";

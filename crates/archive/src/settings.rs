@@ -219,6 +219,7 @@ impl Archive {
             keys,
             retention: self.retention,
             is_suspect: false.into(),
+            was_claimed: matches!(self.location, Location::Folder(_)).then(|| false.into()),
         })
     }
 }

@@ -25,21 +25,25 @@ pub(super) fn run(arguments: &ArchiveArguments, out: &mut Output) -> Result<(), 
             let config = member.config(data);
             let options = Restore { bump_revision: *bump_revision };
             let spinner = progress::spinner("restoring");
-            let (name, info) = if backup.is_some() {
+            let (name, info, obstacle) = if backup.is_some() {
                 let name = select(&archive, backup.as_deref())?.pop().expect("one is selected");
-                (name, backup::restore(archive.read(&name)?, &config, &options)?)
+                (name, backup::restore(archive.read(&name)?, &config, &options)?, None)
             } else {
                 let end = until.unwrap_or_default();
                 let plan = plan_until(&archive, end)?;
                 let reader = PlanReader { archive: &archive, plan, end, go_on: &|| Ok(()) };
-                (plan.backup, reader.restore(&config, &options)?)
+                let restored = reader.restore(&config, &options)?;
+                (plan.backup, restored.info, restored.obstacle)
             };
             drop(spinner);
             let mut text = format!("{} has been created from {}", data.display(), describe(&info));
             if matches!(until, Some(ReplayEnd::Revision(wanted)) if info.revision < *wanted) {
                 text += "\nThe archive has nothing nearer to that revision.";
             }
-            out.say(&text, &record(&info).with("name", name.to_string()))
+            if let Some(obstacle) = &obstacle {
+                text += &format!("\nWARNING: the log leads no further: {obstacle}.");
+            }
+            out.say(&text, &record(&info).with("name", name.to_string()).with("damage", obstacle))
         }
         ArchiveAction::Continue { archive, yes } => {
             continuing::run(&open(archive, arguments)?, *yes, out)
@@ -55,12 +59,20 @@ fn plan_until(archive: &OpenArchive, end: ReplayEnd) -> Result<RestorePlan, Fail
         ReplayEnd::Revision(revision) => backup.revision <= revision,
         ReplayEnd::Time(time) => backup.time <= time,
     };
-    let Some(plan) = archive.catalog()?.plan(is_before) else {
+    let catalog = archive.catalog()?;
+    let Some(plan) = catalog.plan(is_before) else {
         let failure = Failure::new("the archive has no backup from before that point");
         return Err(failure.advice("`quorate archive list` shows its backups."));
     };
-    // The log after an older backup may have been deleted. The result says how far it has led.
-    Ok(if matches!(end, ReplayEnd::Never) { plan } else { archive.plan_from(plan.backup)? })
+    let lacks_saved = catalog.heads.values().any(|head| head.saved_revision > plan.revision);
+    match (end, catalog.damage) {
+        (ReplayEnd::Never, Some(damage)) if lacks_saved => {
+            Err(Failure::new(damage).advice(TAKE_INTACT))
+        }
+        (ReplayEnd::Never, _) => Ok(plan),
+        // The log after an older backup may have been deleted. The result says how far it has led.
+        _ => Ok(archive.plan_from(plan.backup)?),
+    }
 }
 
 /// Returns whether the archive has all writes of its last generation.
@@ -112,7 +124,8 @@ fn list(archive: &OpenArchive, out: &mut Output) -> Result<(), Failure> {
     if let Some(damage) = &catalog.damage {
         text += &format!("\nWARNING: {damage}, so a restore does not reach all writes.");
     } else if let Some((plan, time)) = plan.zip(saved_at.as_ref()) {
-        text += &format!("\nA restore reaches revision {}, as of {time}.", plan.revision);
+        text += &format!("\nA restore reaches revision {}, as of {time}", plan.revision);
+        text += ", unless `quorate archive verify` finds damage.";
     }
     let summary = Record::default()
         .with("last_generation", generation)
@@ -140,7 +153,11 @@ fn verify(archive: &OpenArchive, only: Option<&str>, out: &mut Output) -> Result
     for name in select(archive, only)? {
         let row = Record::default().with("name", name.to_string());
         match check(&name) {
-            Ok(info) => out.say(&format!("{name} is valid"), &row.with_all(record(&info)))?,
+            Ok(info) => {
+                let has_log = newest.is_some_and(|plan| plan.backup == name && plan.index > 0);
+                let log = if has_log { ", and so is the log after it" } else { "" };
+                out.say(&format!("{name} is valid{log}"), &row.with_all(record(&info)))?
+            }
             Err(failure) => {
                 out.say(
                     &format!("{name}: {}", failure.message().replace(&name.to_string(), "it")),
@@ -171,9 +188,7 @@ impl From<RestoreError> for Failure {
         match error {
             RestoreError::Archive(error) => error.into(),
             RestoreError::Backup(error) => error.into(),
-            broken @ RestoreError::BrokenLog { .. } => {
-                Self::new(broken).advice("`restore --until 0s` takes what is intact.")
-            }
+            broken @ RestoreError::BrokenLog { .. } => Self::new(broken).advice(TAKE_INTACT),
         }
     }
 }
@@ -182,10 +197,11 @@ impl From<ArchiveError> for Failure {
     fn from(error: ArchiveError) -> Self {
         match error {
             ArchiveError::InvalidSetting { .. } => Self::usage(error),
-            ArchiveError::WrongKey { .. } => {
-                Self::new(error).advice("The file of --key-file needs that key.")
-            }
+            ArchiveError::WrongKey { .. } => Self::new(error)
+                .advice("Give that key in the file of --key-file, or in $QUORATE_ARCHIVE_KEY."),
             other => Self::new(other),
         }
     }
 }
+
+const TAKE_INTACT: &str = "`restore --until 0s` takes what is intact.";

@@ -35,8 +35,8 @@ pub enum RestoreError {
     #[error(transparent)]
     Backup(#[from] BackupError),
     /// The segments do not lead from the backup to the end of the plan.
-    #[error("the log after {backup} ends at entry {reached} of {wanted}: {cause}")]
-    BrokenLog { backup: BackupName, reached: u64, wanted: u64, cause: String },
+    #[error("the log after {backup} ends at revision {reached} of {wanted}: {cause}")]
+    BrokenLog { backup: BackupName, reached: i64, wanted: i64, cause: String },
 }
 
 /// A plan in an archive.
@@ -60,8 +60,12 @@ pub(crate) struct Succession {
 }
 
 /// The result of a restore.
-pub(crate) struct Restored {
-    info: BackupInfo,
+#[derive(Debug)]
+pub struct Restored {
+    /// The data before they became those of the new cluster.
+    pub info: BackupInfo,
+    /// Why the log has led no further, if that is damage.
+    pub obstacle: Option<String>,
     /// How a later restore can get the same state; `None` for one that is not from an archive.
     pub(crate) inheritance: Option<Inheritance>,
 }
@@ -95,12 +99,12 @@ impl PlanReader<'_> {
     /// # Errors
     ///
     /// [`RestoreError`].
-    pub fn restore(&self, config: &Config, options: &Restore) -> Result<BackupInfo, RestoreError> {
+    pub fn restore(&self, config: &Config, options: &Restore) -> Result<Restored, RestoreError> {
         check(config).map_err(BackupError::from)?;
         let cluster = config.described_cluster();
         let bump_revision = options.bump_revision;
         let succession = Succession { cluster, how: Continuation::default(), bump_revision };
-        Ok(self.restore_as(config, succession)?.info)
+        self.restore_as(config, succession)
     }
 
     pub(crate) fn restore_as(
@@ -173,7 +177,7 @@ pub(crate) fn restore(
     let identity = identity.succeeding(Predecessor::Restored(head.cluster_id));
     data.folder.give_to(identity, data.data_id).map_err(BackupError::from)?;
     data.folder.seal(None).map_err(BackupError::from)?;
-    Ok(Restored { info: head.info(size), inheritance })
+    Ok(Restored { info: head.info(size), obstacle: trace.obstacle, inheritance })
 }
 
 /// Reads the header of a backup, which must be that of the name.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_runtime::clock::Clock;
@@ -20,7 +20,7 @@ use crate::core::{MemberResources, Observations, RoleChange};
 #[derive(Clone)]
 pub(super) struct Monitor {
     /// When the member first knew a leader.
-    first_led: std::sync::OnceLock<Instant>,
+    first_led: Arc<OnceLock<Instant>>,
     pub(super) clock: Clock,
     pub(super) metrics: Arc<LiveMetrics>,
     pub(super) logger: Arc<Logger>,
@@ -90,7 +90,7 @@ impl Monitor {
         let logger = Arc::new(Logger::new(member, slow_request));
         Self {
             clock,
-            first_led: std::sync::OnceLock::new(),
+            first_led: Arc::default(),
             metrics: Arc::default(),
             // A lone voter calls wakers directly: no peer waits for it, and the switch of threads
             // would be a large part of its latency.

@@ -85,6 +85,11 @@ impl Continuation {
         self.lost_after.is_some()
     }
 
+    /// Returns whether a later catalog has writes that this decision did not know of.
+    pub fn is_outdated_by(&self, catalog: &Catalog) -> bool {
+        self.lost_after.is_some_and(|known| catalog.revision() > known)
+    }
+
     /// Returns by how much the revision of the data is raised.
     ///
     /// The lost writes had revisions that no replica knows, and those may be fencing tokens in use.

@@ -134,6 +134,11 @@ impl ArchiveState {
         self.broken.is_some_and(|(known, _)| Some(known) == self.plan())
     }
 
+    /// Returns whether a restore is known to end before the plan does.
+    pub(crate) fn is_known_damaged(&self) -> bool {
+        self.is_plan_broken() || self.catalog().is_some_and(|catalog| catalog.damage.is_some())
+    }
+
     /// Returns whether a start from the archive loses nothing.
     pub(crate) fn is_complete(&self) -> bool {
         self.end() == ArchiveEnd::Complete
@@ -298,6 +303,10 @@ impl ArchiveState {
             self.verified = result.is_ok().then_some(plan);
             match result.as_ref().err().and_then(|fault| fault.damage) {
                 Some(Damage::Backup) => _ = self.damaged.insert(plan.backup, now),
+                // A later backup may not need the damaged segment.
+                Some(Damage::Log) if self.has_later_backup(plan) => {
+                    self.damaged.insert(plan.backup, now);
+                }
                 Some(Damage::Log) => self.broken = Some((plan, now)),
                 None => {}
             }
@@ -322,6 +331,14 @@ impl ArchiveState {
             }
             _ => false,
         });
+    }
+
+    /// Returns whether another backup than that of a plan leads to the same end, and is newer.
+    fn has_later_backup(&self, plan: RestorePlan) -> bool {
+        let is_later =
+            |backup: &BackupName| *backup > plan.backup && !self.damaged.contains_key(backup);
+        let other = self.catalog().and_then(|catalog| catalog.plan(is_later));
+        other.is_some_and(|other| (other.generation, other.index) == (plan.generation, plan.index))
     }
 
     fn note_failure(&mut self, task: ArchiveTask, cause: &str, now: Instant) {

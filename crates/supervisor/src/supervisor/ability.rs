@@ -88,9 +88,24 @@ impl Supervisor {
             .list_fault
             .clone()
             .or_else(|| self.own_archive_conflict())
+            .or_else(|| self.lacks_claim_of_leader(now).then(|| NOT_SHARED.to_owned()))
             .or_else(|| archive.key_fault.clone())
             .or_else(|| self.would_write_in_clear().then(|| NO_KEY.to_owned()))
             .or_else(|| hangs.then(|| "the store does not respond".to_owned()))
+    }
+
+    /// Returns whether the replica finds no claim where its leader has saved the data.
+    fn lacks_claim_of_leader(&self, now: Instant) -> bool {
+        let has_saved = |health: &ArchiveHealth| health.is_usable() && health.saved_revision > 0;
+        self.archive.catalog().is_some_and(|catalog| catalog.claim.is_none())
+            && self.shares_archive_with_leader(now)
+            && self.archive_at_other_leader(now).is_some_and(has_saved)
+    }
+
+    /// Returns whether the settings of its leader name the same archive as its own.
+    pub(super) fn shares_archive_with_leader(&self, now: Instant) -> bool {
+        self.of_cluster(FRESH, now)
+            .any(|other| other.leads() && other.archive_id == self.own.archive_id)
     }
 
     /// Returns whether the data must be encrypted, as far as this replica knows.
@@ -210,6 +225,8 @@ impl Supervisor {
 }
 
 const NO_SETTING: &str = "the settings name no archive; to end it, state without_archive";
+const NOT_SHARED: &str =
+    "it is empty here, but not at the leader; give all replicas the same volume or endpoint";
 const NO_KEY: &str =
     "it is encrypted, and the settings have no key; to end that, state unencrypted";
 

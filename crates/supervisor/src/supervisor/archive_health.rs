@@ -8,6 +8,7 @@ use quorate_types::Instant;
 use super::Supervisor;
 use super::archiving::standing_of;
 use crate::archive::comparison::ChainRelation;
+use crate::archive::inheritance::PARTS_MAX;
 use crate::archive::shipping::IDLE_INTERVAL;
 use crate::host::{ArchiveTask, MemberView};
 use crate::report::ArchiveAbility;
@@ -26,6 +27,7 @@ impl Supervisor {
             .or_else(|| self.shipping_fault(now))
             .or_else(|| self.lasting_archive_fault(now))
             .or_else(|| self.missing_base_fault(now))
+            .or_else(|| self.long_inheritance_fault())
             .or_else(|| self.second_archive_fault(now))
             .or_else(|| self.overdue_fault(age, interval, now))
             .or_else(|| self.slow_stop_fault(view, now));
@@ -84,6 +86,17 @@ impl Supervisor {
         let lacks_base = self.own_head().is_some_and(|head| !head.is_whole());
         (lacks_base && now >= begun + SHIPMENT_LATE_AFTER)
             .then(|| "it saves no new write until the running backup has ended".to_owned())
+    }
+
+    /// Describes a service whose replicas keep ending before their first backup is complete.
+    fn long_inheritance_fault(&self) -> Option<String> {
+        let count = self.own_head()?.parts().len();
+        (count > PARTS_MAX / 8).then(|| {
+            format!(
+                "{count} generations have begun since the last backup, and after {PARTS_MAX} each \
+                 stop needs a whole one; let the replicas run until a backup is complete"
+            )
+        })
     }
 
     /// Describes a replica that names another archive. That may be an update, or a typing error.

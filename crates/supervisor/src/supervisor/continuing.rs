@@ -27,11 +27,11 @@ impl Supervisor {
             Ok(ContinuedData::Own(how)) => self.force_new_cluster(how, step),
             Ok(ContinuedData::Archived(how)) => {
                 warn!("continuing from the archive, and giving up what it lacks");
-                // After a loss, the log is replayed as far as it goes.
-                let is_complete = self.archive.is_complete();
+                // The order accepts only the damage that the readiness has named.
+                let is_damaged = self.archive.is_known_damaged();
+                let as_far_as_intact = |plan| RestorePlan { index: 0, ..plan };
                 let plan = self.archive.plan();
-                let plan =
-                    plan.map(|it| if is_complete { it } else { RestorePlan { index: 0, ..it } });
+                let plan = if is_damaged { plan.map(as_far_as_intact) } else { plan };
                 if self.forget_cluster(Disposal::Keep, step) {
                     self.begin_restore(plan, how, step);
                 }

@@ -219,7 +219,8 @@ impl Supervisor {
         let leader = others.find(|other| other.cluster == self.own.cluster && other.leads());
         drop(others);
         let Some(standing) = leader.map(standing_of) else { return };
-        if standing.generation.is_open() {
+        // A leader that names it has claimed it, and this replica then sees something else.
+        if standing.generation.is_open() && !self.shares_archive_with_leader(step.now) {
             let number = standing.generation.number.max(1);
             let claim = standing.new_archive_claim(number, self.service(), self.archive.revision);
             self.archive.offer(ArchiveTask::Claim(claim), step.host, step.now);

@@ -6,6 +6,7 @@ use quorate_archive::{Catalog, SegmentHead};
 use quorate_kv_api::generation::{Generation, Phase};
 use quorate_types::Instant;
 
+use super::archiving::standing_of;
 use super::{Step, Supervisor};
 use crate::archive::comparison::ChainRelation;
 use crate::archive::inheritance::Inheritance;
@@ -156,7 +157,7 @@ impl Supervisor {
             cluster: self.own.cluster,
             generation: view.generation.number,
             last: self.own_head().cloned(),
-            inheritance: self.inheritance(),
+            inheritance: self.inheritance().cloned(),
             saved_generation: self
                 .archive
                 .last_catalog
@@ -196,9 +197,12 @@ impl Supervisor {
     }
 
     /// Returns what the replica's generation may lead on from, until its chain has begun.
-    pub(super) fn inheritance(&self) -> Option<Inheritance> {
+    fn inheritance(&self) -> Option<&Inheritance> {
         let catalog = self.archive.last_catalog.as_ref().filter(|_| self.own_head().is_none())?;
-        Inheritance::of(self.own_history(), self.archive.restored.as_ref(), catalog)
+        self.archive
+            .restored
+            .as_ref()
+            .filter(|way| way.is_usable_by(standing_of(&self.own), catalog))
     }
 
     /// Gives the member what it needs of the archive: how much log to keep, and the lease.

@@ -123,8 +123,10 @@ impl Supervisor {
         else {
             return self.advice_without_quorum(now);
         };
-        // The replica is about to follow a cluster that was restored from its own.
-        if other.origin != 0 && other.origin == self.own.cluster && !self.is_stuck(now) {
+        // The replica is about to follow a cluster that was made from its own.
+        let is_restored = other.origin != 0 && other.origin == self.own.cluster;
+        let is_continued = other.predecessors.contains(&self.own.cluster);
+        if is_continued || !other.generation.is_open() || (is_restored && !self.is_stuck(now)) {
             return WaitCause::Joining;
         }
         let cause = format!(
@@ -208,7 +210,7 @@ impl Supervisor {
             doubt = Some(format!("the replicas would do that by themselves, but {objection}"));
         }
         let mut loss = match self.archive.plan() {
-            Some(plan) if self.archive.is_plan_broken() || catalog.damage.is_some() => {
+            Some(plan) if self.archive.is_known_damaged() => {
                 let revision = plan.backup.revision;
                 format!("the writes after the damage, at worst all after revision {revision}")
             }

@@ -158,22 +158,30 @@ fn a_replay_through_several_generations_makes_the_same_state() {
     fleet.stop(2);
     remove_backups_after(archive.path(), 1);
     fleet.start(3);
-    assert_eq!(fleet.client(3).hash(continued).wait().unwrap(), hash);
-
-    // A cluster that returns with its folder leads on from its own chain.
-    fleet.stop(3);
-    fleet.start(3);
-    let last = work(&fleet, 3, "returned");
-    let hash = fleet.client(3).hash(last).wait().unwrap();
-    fleet.stop(3);
-    remove_backups_after(archive.path(), 4);
-    fleet.start(4);
-    let db = fleet.client(4);
-    assert_eq!(db.hash(last).wait().unwrap(), hash);
-    assert_eq!(work(&fleet, 4, "restored"), last + 2);
-    assert_eq!(db.get("paid").wait().unwrap().unwrap().value, "20");
+    let db = fleet.client(3);
+    assert_eq!(db.hash(continued).wait().unwrap(), hash);
+    assert_eq!(work(&fleet, 3, "restored"), continued + 2);
+    assert_eq!(db.get("paid").wait().unwrap().unwrap().value, "15");
     assert!(db.range(Range::key("k").revision(before_gap)).wait().is_ok());
     assert!(db.range(Range::key("k").revision(before_gap + 1)).wait().is_err());
+}
+
+#[test]
+fn a_missing_base_of_an_inherited_way_is_named() {
+    let archive = tempdir().unwrap();
+    let mut fleet = fleet_at(archive.path(), 1);
+    for pod in 0..3 {
+        fleet.start(pod);
+        save(&fleet, pod, "k", "v");
+        // With a base of its own, the next generation inherits only this one.
+        let opened = Archive::folder(archive.path()).open().unwrap();
+        let base_segment = || opened.catalog().unwrap().last_head().map(|head| head.base_segment);
+        eventually(base_segment, |number| *number > Some(0));
+        fleet.stop(pod);
+    }
+    remove_backups_after(archive.path(), 1);
+    fleet.start(3);
+    fleet.await_cause(3, |cause| cause.to_string().contains("backup for generation 3 is missing"));
 }
 
 #[test]
@@ -221,6 +229,30 @@ fn an_outage_is_a_problem_and_delays_a_wait_but_no_request() {
     fs::rename(&away, &path).unwrap();
     archived.recv_timeout(WAIT_MAX).unwrap().unwrap();
     eventually(|| problems(fleet.replica(0)), Vec::is_empty);
+}
+
+#[test]
+fn an_empty_mount_point_does_not_pass_for_the_archive() {
+    let root = tempdir().unwrap();
+    let [path, away] = ["archive", "away"].map(|name| root.path().join(name));
+    fs::create_dir(&path).unwrap();
+    let mut fleet = fleet_at(&path, 1);
+    fleet.start(0);
+    save(&fleet, 0, "k", "v");
+    fs::rename(&path, &away).unwrap();
+    fs::create_dir(&path).unwrap();
+    let revision = fleet.client(0).put("k", "w").wait().unwrap().header.revision;
+    let is_named = |problem: &Problem| problem.to_string().contains("mount its volume");
+    eventually(|| problems(fleet.replica(0)), |all| all.iter().any(is_named));
+    assert!(files(&path, ".claim").is_empty() && files(&path, ".backup").is_empty());
+
+    fs::rename(&path, root.path().join("hidden")).unwrap();
+    fs::rename(&away, &path).unwrap();
+    fleet.replica(0).on_archived(revision).unwrap().wait().unwrap();
+    fleet.kill(0);
+    fleet.start(1);
+    order_to_continue(&fleet, 1);
+    assert_eq!(fleet.client(1).get("k").wait().unwrap().unwrap().value, "w");
 }
 
 #[test]

@@ -24,8 +24,11 @@ pub(super) fn run(archive: &OpenArchive, is_wanted: bool, out: &mut Output) -> R
         return out.say(&text, &record.with("done", false));
     }
     let (Some(plan), Some(last)) = (catalog.plan(|_| true), catalog.chain_end()) else {
-        let failure = Failure::new("the archive has no generation with a backup to continue from");
-        return Err(failure.advice("The readiness of a replica says how to start without one."));
+        let failure =
+            Failure::new("the archive lacks a claim or a backup, and so cannot be sealed");
+        return Err(
+            failure.advice("Create the file CONTINUE that the readiness of a replica names.")
+        );
     };
     let alive = last.time.max(plan.time);
     let silent = catalog.time.saturating_sub(alive);
@@ -36,8 +39,7 @@ pub(super) fn run(archive: &OpenArchive, is_wanted: bool, out: &mut Output) -> R
         plan.revision
     );
     if last.number == 0 {
-        text +=
-            "WARNING: this cluster gives no signs of life but its backups, and may still run.\n";
+        text += "WARNING: this generation has no segment, so its cluster may be newer, and still run.\n";
     } else if silent <= SILENT_SECONDS_MIN {
         text += "WARNING: an idle cluster gives a sign only once a minute, so it may still run.\n";
     }
@@ -54,7 +56,7 @@ pub(super) fn run(archive: &OpenArchive, is_wanted: bool, out: &mut Output) -> R
         let failure = Failure::new("the cluster has just written to the archive, so it still runs");
         return Err(failure.advice("Nothing was changed. Stop its replicas first."));
     }
-    text += "Done: replicas start from the archive";
+    text += "Done: replicas start from the archive unless they find damage";
     if last.lease_seconds > 0 {
         text +=
             &format!(", and serve after the former cluster's lease of {} s", last.lease_seconds);

@@ -130,7 +130,7 @@ impl RunningTask<'_> {
                 return self.read(plan, |reader| reader.verify().map(drop));
             }
             ArchiveTask::Restore(plan, how) => match (self.prepare_restore(how), plan) {
-                (Err(error), _) => Err(error.into()),
+                (Err(cause), _) => return Err(ArchiveFault { cause, damage: None }),
                 (Ok(()), None) => self.create_empty(how),
                 (Ok(()), Some(plan)) => {
                     let succession = self.succession(how);
@@ -144,12 +144,17 @@ impl RunningTask<'_> {
         result.map_err(|error| ArchiveFault { cause: error.to_string(), damage: None })
     }
 
-    fn prepare_restore(&self, how: Continuation) -> Result<(), ArchiveError> {
+    fn prepare_restore(&self, how: Continuation) -> Result<(), String> {
+        let text = |error: ArchiveError| error.to_string();
         // A replica that could not claim must leave the start to one that can.
-        self.archive.test_put(draw_number())?;
+        self.archive.test_put(draw_number()).map_err(text)?;
+        if !how.gives_up_writes() {
+            return Ok(());
+        }
         // The former cluster must report no revision as archived that the restore misses.
-        if how.gives_up_writes() {
-            self.archive.seal(how.generation.number)?;
+        self.archive.seal(how.generation.number).map_err(text)?;
+        if how.is_outdated_by(&self.archive.catalog().map_err(text)?) {
+            return Err("the former cluster has saved more until it was sealed".to_owned());
         }
         Ok(())
     }

@@ -30,6 +30,8 @@ pub(super) struct ReplayTrace {
     pub(super) parts: Vec<ChainPart>,
     /// The head of the last segment with a new entry.
     pub(super) last: Option<SegmentHead>,
+    /// Why it has not gone further.
+    pub(super) obstacle: Option<String>,
 }
 
 pub(super) struct Replay<'r, 's> {
@@ -41,8 +43,6 @@ pub(super) struct Replay<'r, 's> {
     trace: ReplayTrace,
     /// Whether it has come to the revision or the time that was asked for.
     is_at_end: bool,
-    /// Why it has not gone further.
-    obstacle: Option<String>,
 }
 
 /// What a segment adds.
@@ -65,22 +65,23 @@ impl<'r, 's> Replay<'r, 's> {
             revision: backup.revision,
             ..ChainPart::default()
         };
-        let trace = ReplayTrace { parts: vec![first], last: None };
+        let trace = ReplayTrace { parts: vec![first], ..ReplayTrace::default() };
         let is_at_end = matches!(reader.end, ReplayEnd::Revision(end) if backup.revision >= end);
-        Self { reader, state, position: after, trace, is_at_end, obstacle: None }
+        Self { reader, state, position: after, trace, is_at_end }
     }
 
     /// Goes as far as the entries follow each other, and fails if that is less than the plan says.
     pub(super) fn run(mut self) -> Result<(Option<LoadedState<'s>>, ReplayTrace), RestoreError> {
         let plan = self.reader.plan;
         self.follow_chains()?;
-        let ChainPart { generation, index: reached, .. } = self.part();
-        let is_complete = generation == plan.generation && reached >= plan.index;
+        let ChainPart { generation, index, revision: reached, .. } = self.part();
+        let is_complete = generation == plan.generation && index >= plan.index;
         if is_complete || plan.index == 0 || self.is_at_end {
             return Ok((self.state, self.trace));
         }
-        let cause = self.obstacle.unwrap_or_else(|| "its further segments are missing".to_owned());
-        Err(RestoreError::BrokenLog { backup: plan.backup, reached, wanted: plan.index, cause })
+        let cause =
+            self.trace.obstacle.unwrap_or_else(|| "its further segments are missing".to_owned());
+        Err(RestoreError::BrokenLog { backup: plan.backup, reached, wanted: plan.revision, cause })
     }
 
     fn follow_chains(&mut self) -> Result<(), RestoreError> {
@@ -92,7 +93,7 @@ impl<'r, 's> Replay<'r, 's> {
             }
             if self.state.is_some() && reached.revision != wanted.revision {
                 let generation = wanted.generation;
-                self.obstacle = Some(format!("generation {generation} had another history"));
+                self.trace.obstacle = Some(format!("generation {generation} had another history"));
                 return Ok(());
             }
         }
@@ -122,7 +123,7 @@ impl<'r, 's> Replay<'r, 's> {
             let Segment { head, body } = match segments.next() {
                 Some(Ok(segment)) => segment,
                 Some(Err(error)) if error.is_loss() => {
-                    self.obstacle.get_or_insert(error.to_string());
+                    self.trace.obstacle.get_or_insert(error.to_string());
                     continue;
                 }
                 Some(Err(error)) => return Err(error.into()),
@@ -137,7 +138,7 @@ impl<'r, 's> Replay<'r, 's> {
                 Ok(addition) if self.skips_wanted_revision(&addition) => self.is_at_end = true,
                 Ok(addition) => self.add(head, addition)?,
                 Err(detail) => {
-                    self.obstacle.get_or_insert(format!("{} {detail}", head.name()));
+                    self.trace.obstacle.get_or_insert(format!("{} {detail}", head.name()));
                     break;
                 }
             }
@@ -164,7 +165,7 @@ impl<'r, 's> Replay<'r, 's> {
         if !follows {
             return Err("does not follow the entries before it".to_owned());
         }
-        let succession = if begins_chain { decode_succession(succession)? } else { None };
+        let succession = begins_chain.then(|| decode_succession(succession)).transpose()?;
         entries.retain(|entry| index < entry.position.index && entry.position.index.get() <= last);
         let has_earlier_term = entries.first().is_some_and(|first| first.position.term < term);
         // A restored cluster has a lineage of its own.
@@ -202,7 +203,7 @@ impl<'r, 's> Replay<'r, 's> {
         if let Some(record) = succession {
             self.state = self.state.take().map(|state| state.succeeded_by(record)).transpose()?;
         }
-        let mut revision = head.revision;
+        let mut revision = head.revision.max(self.part().revision);
         if let Some(state) = &mut self.state {
             if let ReplayEnd::Revision(wanted) = self.reader.end {
                 state.store.end_replay_at(wanted);
@@ -211,7 +212,7 @@ impl<'r, 's> Replay<'r, 's> {
             revision = state.revision();
         }
         self.is_at_end = matches!(self.reader.end, ReplayEnd::Revision(it) if revision >= it);
-        self.obstacle = None;
+        self.trace.obstacle = None;
         self.trace.note(head, self.position.index.get(), revision);
         Ok(())
     }
@@ -237,9 +238,7 @@ impl ReplayTrace {
     }
 }
 
-fn decode_succession(record: Bytes) -> Result<Option<SuccessionRecord>, &'static str> {
-    if record.is_empty() {
-        return Ok(None);
-    }
-    SuccessionRecord::decode(record).map(Some).map_err(|_| "has a malformed record of a restore")
+fn decode_succession(record: Bytes) -> Result<SuccessionRecord, &'static str> {
+    let decoded = SuccessionRecord::decode(record.clone()).ok().filter(|_| !record.is_empty());
+    decoded.ok_or("has no record of the restore before it")
 }

@@ -68,7 +68,7 @@ pub(super) async fn outlast_lease() {
     let has_stopped = count == ledger(|it| it.revisions.len());
     ensure(has_stopped, "a cluster without its lease acknowledges nothing", states());
     // A holder that has just left the members shows no count.
-    let has_ended_one = granted.zip(lease_count()).is_some_and(|(before, now)| now < before);
+    let has_ended_one = granted.zip(lease_count()).is_some_and(|(before, now)| now < before.max(1));
     ensure(!has_ended_one, "no lease expires while its renewals are refused", granted);
     let are_killed = chance(30);
     if are_killed {

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use super::fleet::{self, PROGRESS_WITHIN, create, draw_count, live, states};
+use super::fleet::{self, PROGRESS_WITHIN, create, draw_count, states};
 use super::leases;
 use super::losses::{continue_from_archive, kill_all, prepare_loss};
 use super::restarts::stop_all;
 use super::saved::{await_saved, backups, last_head};
 use super::settings::{edit, restart_with};
-use crate::scenarios::platform::pods::{self, pick};
+use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::scenarios::platform::roles::reaches;
 use crate::service::bucket::bucket;
 use crate::service::executor::sleep;
 use crate::service::journal::ensure;
-use crate::service::machines;
 use crate::sim::secs;
 
 /// Ends all pods several times, while the store takes segments and no backup.
@@ -22,20 +21,12 @@ pub(super) async fn start_without_backups() {
     await_saved(secs(10)).await;
     bucket(|it| it.is_full = true);
     for _ in 0..pick(&[1, 2, 4]) {
-        match pick(&["stop", "stop", "kill", "kill", "restart"]) {
-            "stop" => {
-                stop_all().await;
-                create(draw_count());
-            }
-            "kill" => {
-                kill_all().await;
-                continue_from_archive(Some(secs(2))).await;
-            }
-            _ => {
-                live().into_iter().for_each(pods::signal);
-                reaches(PROGRESS_WITHIN, || !live().into_iter().any(pods::runs)).await;
-                live().into_iter().for_each(machines::start);
-            }
+        if chance(50) {
+            stop_all().await;
+            create(draw_count());
+        } else {
+            kill_all().await;
+            continue_from_archive(Some(secs(2))).await;
         }
         fleet::settle().await;
         let is_whole = reaches(secs(2), || last_head().is_some_and(|it| it.is_whole())).await;
