@@ -48,6 +48,10 @@ spec:
     metadata:
       labels:
         app: shop
+      # Prometheus scrapes each pod, also one that is not ready, for the rules of alerts.yaml.
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "8080"
     spec:
       # Covers the pause below, running handlers, and the hand-over.
       terminationGracePeriodSeconds: 60

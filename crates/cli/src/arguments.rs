@@ -1,6 +1,7 @@
 //! The command line. The comments of these types are the text of `--help`.
 
 pub(crate) mod archive;
+pub(crate) mod data;
 pub(crate) mod running;
 
 use std::ffi::OsString;
@@ -11,9 +12,10 @@ use quorate::security::{Tls, TlsConfig};
 use quorate::settings::Engine;
 use quorate::{Cluster, Config};
 
+use crate::failure::Failure;
 use crate::source::frugal;
 
-/// Members, their status, undo, backups, inspection, and migration from and to etcd.
+/// Status, keys, jobs and undo in a running cluster; backups, inspection, and migration.
 #[derive(Parser)]
 #[command(name = "quorate", version = &*quorate_member::version().leak(), after_help = EXIT_STATUS)]
 pub(crate) struct Arguments {
@@ -98,6 +100,25 @@ pub(crate) enum Command {
     ///
     /// The exit status is 1 if there is no quorum, or a severe problem.
     Status(running::RunningCluster),
+    /// Print the value of a key in a running cluster.
+    #[command(after_help = running::POINTS)]
+    Get(data::Get),
+    /// Store a value in a running cluster.
+    Put(data::Put),
+    /// Delete a key in a running cluster, or all keys with a prefix.
+    Delete(data::Delete),
+    /// List keys of a running cluster, with the start of their values.
+    #[command(after_help = running::POINTS)]
+    List(data::List),
+    /// Print the changes of keys in a running cluster as they happen.
+    #[command(after_help = running::POINTS)]
+    Watch(data::Watch),
+    /// Write the keys and values of one revision as JSON lines, for jq or SQLite.
+    #[command(after_help = running::POINTS)]
+    Dump(data::Dump),
+    /// List, retry or cancel the jobs of a running cluster.
+    #[command(subcommand)]
+    Jobs(data::JobsAction),
     /// List the revisions of a running cluster with their user, time and counts, newest first.
     #[command(after_help = running::POINTS)]
     History(running::History),
@@ -279,6 +300,17 @@ impl NewMember {
         }
         let cluster = Cluster::new(self.token.as_deref().unwrap_or("etcd-cluster"));
         config.cluster(self.members.iter().fold(cluster, |it, (name, url)| it.member(name, url)))
+    }
+}
+
+impl ClusterAccess {
+    /// Returns the name and the password of the user.
+    pub(crate) fn login(&self) -> Result<Option<(&str, String)>, Failure> {
+        let Some(user) = &self.user else { return Ok(None) };
+        let from_environment = || Some((&user[..], std::env::var("QUORATE_PASSWORD").ok()?));
+        let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
+        let missing = "--user needs NAME:PASSWORD, or the password in QUORATE_PASSWORD";
+        given.or_else(from_environment).map(Some).ok_or_else(|| Failure::usage(missing))
     }
 }
 

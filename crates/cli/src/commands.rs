@@ -3,9 +3,12 @@
 mod archive;
 mod backups;
 mod bench;
+mod dump;
 mod history;
 mod import;
 mod inspect;
+mod jobs;
+mod keys;
 mod repair;
 mod status;
 
@@ -44,6 +47,13 @@ pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Fa
         Command::DetachCopy { data, yes } => repair::detach_copy(&data, yes, out),
         Command::ConvertEngine { data, engine } => repair::convert_engine(&data, engine, out),
         Command::Status(cluster) => return status::run(&cluster, out),
+        Command::Get(arguments) => keys::get(&arguments, out),
+        Command::Put(arguments) => keys::put(&arguments, out),
+        Command::Delete(arguments) => keys::deleting::delete(&arguments, out),
+        Command::List(arguments) => keys::list(&arguments, out),
+        Command::Watch(arguments) => keys::watch(&arguments, out),
+        Command::Dump(arguments) => dump::run(&arguments, scratch, out),
+        Command::Jobs(action) => jobs::run(&action, out),
         Command::History(arguments) => history::history(&arguments, out),
         Command::Diff(arguments) => history::diff(&arguments, out),
         Command::Undo(arguments) => history::undo(&arguments, out),

@@ -8,12 +8,15 @@ use std::process::ExitCode;
 
 use quorate::OpenError;
 use quorate::backup::BackupError;
+use quorate::error::RemoteError;
 use quorate::migration::FileError;
 use quorate::repair::RepairError;
-use quorate_kv_api::KvError;
+use quorate_kv_api::{AuthError, KvError};
 use quorate_mvcc::{RequestError, StoreError};
 use quorate_storage::StorageError;
 use serde_json::json;
+
+use crate::terminal::{json_line, without_controls};
 
 /// What went wrong, and what to do about it.
 #[derive(Debug)]
@@ -67,15 +70,60 @@ impl Failure {
     /// Writes the error to standard error, and returns the exit status.
     pub(crate) fn show(&self, is_json: bool) -> ExitCode {
         let Self { message, advice, status } = self;
+        // It may quote a key, or a server.
+        let shown = message.lines().map(without_controls).collect::<Vec<_>>().join("\n");
         let text = match (is_json, advice) {
             _ if *status == 0 => String::new(),
-            (true, _) => format!("{}\n", json!({ "error": message, "advice": advice })),
-            (false, Some(advice)) => format!("quorate: {message}\n{advice}\n"),
-            (false, None) => format!("quorate: {message}\n"),
+            (true, _) => json_line(&json!({ "error": message, "advice": advice }).to_string()),
+            (false, Some(advice)) => format!("quorate: {shown}\n{advice}\n"),
+            (false, None) => format!("quorate: {shown}\n"),
         };
         // There is no other place to report this error.
         let _ = io::stderr().write_all(text.as_bytes());
         ExitCode::from(*status)
+    }
+}
+
+impl From<quorate::Error> for Failure {
+    fn from(error: quorate::Error) -> Self {
+        use quorate::Error::{Refused, Remote};
+        let advice = match &error {
+            Remote(RemoteError::Refused { reason, .. }) => Some(advice_for_refusal(reason)),
+            Remote(RemoteError::Unreachable { .. }) => Some(
+                "Give the port on which replicas talk to each other. While they have no data, only \
+                 their log tells why.",
+            ),
+            Refused(KvError::Auth(AuthError::LoginFailed | AuthError::NoUser)) => {
+                Some("Give a valid --user, or a certificate.")
+            }
+            _ if error.is_permission_denied() => {
+                Some("Give a prefix for which the user has rights, or another --user.")
+            }
+            Refused(KvError::NoSpace) => Some("`quorate delete` makes room, and always works."),
+            Refused(KvError::Compacted { .. }) => {
+                Some("Choose a later point. `quorate dump` reads earlier ones from an archive.")
+            }
+            _ if error.is_retryable() => Some(LOOK_AT_STATUS),
+            _ => None,
+        };
+        Self { advice, ..Self::of(&error) }
+    }
+}
+
+fn advice_for_refusal(reason: &str) -> &'static str {
+    if reason.contains("expects no encryption") {
+        "Leave out --secret-file and --cacert, and unset QUORATE_SECRET."
+    } else if reason.contains("expects TLS")
+        || !reason.contains("secret") && reason.contains("cert")
+    {
+        "Give the authority of the members as --cacert, with --cert and --key or with --user."
+    } else if reason.contains("secret") {
+        "Give the secret of the replicas in --secret-file or $QUORATE_SECRET; that of their \
+         workers, if those have one."
+    } else if reason.contains("serves no") {
+        "Give a replica that has the data, or a DNS name for all. Other members must allow workers."
+    } else {
+        "Give the port on which replicas talk to each other, and use the `quorate` of their release."
     }
 }
 
@@ -176,6 +224,7 @@ fn advice_for_io(error: &io::Error) -> Option<&'static str> {
     }
 }
 
+pub(crate) const LOOK_AT_STATUS: &str = "`quorate status ADDRESS` shows whether there is a quorum.";
 pub(crate) const STOP_IT: &str = "Stop the process that uses the folder. \
     To copy the data of a running member: quorate export URL FILE";
 const KNOWN_FILES: &str =

@@ -1,14 +1,17 @@
-//! The program `quorate`: members, backups, inspection, and migration from and to etcd. See
-//! `docs/cli.md`. This library only serves the program and its alias.
+//! The program `quorate`: running clusters, backups, inspection, and migration from and to etcd.
+//! See `docs/cli.md`. This library only serves the program and its alias.
 
 mod arguments;
 mod commands;
 mod compat;
+mod direct;
 mod failure;
+mod operations;
 mod progress;
 mod remote;
 mod report;
 mod source;
+mod terminal;
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -67,8 +67,7 @@ impl Remote {
 
     /// Creates a client that has sent nothing yet.
     fn new(urls: &str, access: &ClusterAccess) -> Result<Self, Failure> {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.map_err(|it| Failure::new(format!("cannot start a thread: {it}")))?;
+        let runtime = runtime()?;
         let urls: Vec<String> = urls.split(',').map(|url| url.trim().to_owned()).collect();
         let connection = connection(&runtime, &urls[0], access)?;
         Ok(Self { connection, runtime, urls, access: access.clone() })
@@ -154,8 +153,10 @@ impl Remote {
         let failure = Failure::new(format!("{}: {text}", self.url()));
         let is_denied = ["user name", "auth", "permission"].iter().any(|it| text.contains(it));
         if cause.is_some() {
-            failure
-                .advice("Check that it is a client URL, its scheme, and --cacert, --cert, --key.")
+            failure.advice(
+                "Check that it is a client URL, its scheme, and --cacert, --cert, --key. The port \
+                 of replicas is given as HOST:PORT, without a scheme.",
+            )
         } else if is_denied {
             failure.advice("Give --user, or a certificate, of a user with the role root.")
         } else {
@@ -164,12 +165,7 @@ impl Remote {
     }
 
     fn log_in(&mut self) -> Result<(), StopReason> {
-        if let Some(user) = &self.access.user {
-            let from_environment = || Some((&user[..], std::env::var("QUORATE_PASSWORD").ok()?));
-            let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
-            let (name, password) = given.or_else(from_environment).ok_or_else(|| {
-                Failure::usage("--user needs NAME:PASSWORD, or the password in QUORATE_PASSWORD")
-            })?;
+        if let Some((name, password)) = self.access.login()? {
             let login = self.connection.log_in(name, &password);
             self.connection = self.within(CALL_TIMEOUT, login).unwrap_or_else(timed_out)?;
         }
@@ -216,6 +212,11 @@ impl From<quorate::backup::BackupError> for StopReason {
     fn from(error: quorate::backup::BackupError) -> Self {
         Self::Failed(error.into())
     }
+}
+
+pub(crate) fn runtime() -> Result<Runtime, Failure> {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    runtime.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))
 }
 
 fn connection(runtime: &Runtime, url: &str, access: &ClusterAccess) -> Result<Connection, Failure> {

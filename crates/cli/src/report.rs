@@ -1,6 +1,6 @@
 //! Results, as text for people or as JSON for programs.
 
-use std::io::{self, BufWriter, Stdout, Write as _};
+use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use crate::commands::describe_backup;
 use crate::failure::Failure;
+use crate::terminal::{escaped, json_line, without_controls};
 
 /// Named values in the order in which they are shown.
 #[derive(Default)]
@@ -23,6 +24,8 @@ pub(crate) enum Field {
     Size(u64),
     /// A key or a value. In JSON its name ends with `_base64` unless it is UTF-8.
     Bytes(Bytes),
+    /// The same, but as text only its start is shown.
+    Excerpt(Bytes),
     Table(Vec<Record>),
 }
 
@@ -65,7 +68,7 @@ impl Record {
         self
     }
 
-    fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut object = Map::new();
         for (name, field) in &self.0 {
             let mut name = (*name).to_owned();
@@ -73,7 +76,7 @@ impl Record {
                 Field::Plain(value) => value.clone(),
                 Field::Size(size) => (*size).into(),
                 Field::Table(rows) => rows.iter().map(Self::to_json).collect(),
-                Field::Bytes(bytes) => str::from_utf8(bytes).map_or_else(
+                Field::Bytes(bytes) | Field::Excerpt(bytes) => str::from_utf8(bytes).map_or_else(
                     |_| {
                         name += "_base64";
                         STANDARD.encode(bytes).into()
@@ -128,7 +131,12 @@ impl Field {
         match self {
             Self::Plain(value) => plain_text(value),
             Self::Size(size) => BinaryBytes(*size).to_string(),
-            Self::Bytes(bytes) => escaped(bytes),
+            Self::Excerpt(bytes) if bytes.len() > EXCERPT_SIZE_MAX => {
+                let is_inside_letter = |end: &usize| bytes[*end] & 0xc0 == 0x80;
+                let end = (1..=EXCERPT_SIZE_MAX).rev().find(|end| !is_inside_letter(end));
+                escaped(&bytes[..end.unwrap_or(EXCERPT_SIZE_MAX)]) + "…"
+            }
+            Self::Bytes(bytes) | Self::Excerpt(bytes) => escaped(bytes),
             Self::Table(_) => "none".to_owned(),
         }
     }
@@ -142,7 +150,7 @@ impl Output {
     /// Writes `text`, or `record` if JSON is wanted.
     pub(crate) fn either(&mut self, text: &[u8], record: &Record) -> Result<(), Failure> {
         let written = match self.is_json {
-            true => writeln!(self.out, "{}", record.to_json()),
+            true => self.out.write_all(json_line(&record.to_json().to_string()).as_bytes()),
             false => self.out.write_all(text),
         };
         written.map_err(Failure::output)?;
@@ -162,14 +170,38 @@ impl Output {
     pub(crate) fn row(&mut self, record: &Record) -> Result<(), Failure> {
         let mut line = String::new();
         if self.is_json {
-            line = record.to_json().to_string();
+            line = json_line(&record.to_json().to_string());
         } else {
             if !std::mem::replace(&mut self.has_header, true) {
                 line = record.names().join("\t") + "\n";
             }
-            line += &record.cells().join("\t");
+            line += &(record.cells().join("\t") + "\n");
         }
-        writeln!(self.out, "{line}").map_err(Failure::output)
+        self.line(&line)
+    }
+
+    /// Writes a line that has its end, and only text.
+    pub(crate) fn line(&mut self, line: &str) -> Result<(), Failure> {
+        self.out.write_all(line.as_bytes()).map_err(Failure::output)
+    }
+
+    /// Writes a value: as text to a terminal, and else byte for byte. Or `record`, as JSON.
+    pub(crate) fn value(&mut self, value: &[u8], record: &Record) -> Result<(), Failure> {
+        if !self.out.get_ref().is_terminal() {
+            return self.either(value, record);
+        }
+        let line =
+            |line: &[u8]| str::from_utf8(line).map_or_else(|_| escaped(line), without_controls);
+        let lines: Vec<String> = value.split(|byte| *byte == b'\n').map(line).collect();
+        self.say(&lines.join("\n"), record)
+    }
+
+    /// Writes a remark for people to standard error, after the results so far.
+    pub(crate) fn remark(&mut self, text: &str) -> Result<(), Failure> {
+        self.flush()?;
+        // There is no other place to report this error.
+        let _ = writeln!(io::stderr(), "{text}");
+        Ok(())
     }
 
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
@@ -182,30 +214,11 @@ pub(crate) fn items(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
 
-/// Returns bytes as one line that a terminal shows and does not interpret.
-pub(crate) fn escaped(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '"' | '\'' => text.push(letter),
-                _ if letter.is_ascii() => {
-                    text.extend((letter as u8).escape_ascii().map(char::from))
-                }
-                _ => text.extend(letter.escape_debug()),
-            }
-        }
-        text += &chunk.invalid().escape_ascii().to_string();
-    }
-    text
-}
-
 pub(crate) fn plain_text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
-        Value::String(text) if text.contains(char::is_control) => escaped(text.as_bytes()),
-        Value::String(text) => text.clone(),
+        Value::String(text) => without_controls(text),
         Value::Array(items) if items.is_empty() => "-".to_owned(),
         Value::Array(items) => items.iter().map(plain_text).collect::<Vec<_>>().join(", "),
         Value::Number(_) | Value::Object(_) => value.to_string(),
@@ -228,3 +241,5 @@ fn aligned(indent: &str, lines: &[Vec<String>]) -> String {
 
 /// One long key should not widen all lines.
 const COLUMN_WIDTH_MAX: usize = 60;
+
+const EXCERPT_SIZE_MAX: usize = 200;

@@ -14,6 +14,7 @@ mod keys;
 mod leases;
 mod members;
 pub(crate) mod operations;
+pub(crate) mod outside;
 mod recipes;
 mod repairs;
 mod samples;
@@ -23,6 +24,7 @@ pub(crate) mod settings;
 mod spans;
 mod tenants;
 mod undo;
+mod vantage;
 mod visitor;
 mod watch;
 mod wire;
@@ -47,6 +49,7 @@ use self::operations::Operations;
 use self::samples::Samples;
 use self::sessions::LoginSessions;
 use self::settings::ConsoleSettings;
+use self::vantage::Vantage;
 use self::visitor::{GuardVerdict, Visitor};
 use self::wire::parse;
 use crate::browsers::BrowserPolicy;
@@ -149,7 +152,9 @@ impl Console {
             "children" => keys::children(visitor, parse(body)?).await,
             "count" => keys::count(visitor, parse(body)?).await,
             "get" => keys::get(client, parse(body)?).await,
-            "history" => history::history(host, visitor, parse(body)?).await,
+            "history" => {
+                history::history(&Vantage::Host(host.clone()), visitor, parse(body)?).await
+            }
             "watch" => watch::watch(visitor, parse(body)?).await,
             "leases" => leases::leases(host, visitor, parse(body)?).await,
             "queues" => leases::queues(host, visitor, parse(body)?).await,

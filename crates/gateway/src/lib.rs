@@ -41,6 +41,7 @@ mod version;
 pub use builder::{Builder, GrpcChannel};
 #[expect(deprecated, reason = "its released path")]
 pub use compat::Bounds;
+pub use console::outside::operate;
 pub use console::settings::ConsoleSettings;
 pub use login::jwt::Jwt;
 pub use login::settings::{AuthSettings, AuthSettingsError};

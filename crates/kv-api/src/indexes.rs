@@ -19,6 +19,10 @@ pub const TRACKED_MAX: usize = 50_000;
 
 /// Follows the prefix of the indexes of a collection in the keys of their records and flags.
 pub const STATES: &str = "%index/state/";
+/// Follows it in the keys of the marks.
+pub const MARKS: &str = "%index/marks/";
+/// Follows it in the keys of further values with the term of a unique entry.
+pub const SHARED_ENTRIES: &str = "%index/shared/";
 
 /// A flag, whose key follows that of a record: some values may have marks.
 pub const MARKED: &str = "marked";
@@ -78,4 +82,23 @@ impl KeptIndex {
 /// Returns a prefix with the rest of a key.
 pub fn joined(prefix: &[u8], rest: impl AsRef<[u8]>) -> Bytes {
     [prefix, rest.as_ref()].concat().into()
+}
+
+/// Returns whether a key has the form of a record, a flag, a mark or a shared entry.
+pub fn is_bookkeeping(key: &[u8]) -> bool {
+    [STATES, MARKS, SHARED_ENTRIES].iter().any(|part| position_of(part, key).is_some())
+}
+
+/// Returns the prefix of the entries of the index to which a record or a flag belongs.
+pub fn entries_of_state(key: &[u8]) -> Option<Bytes> {
+    let (prefix, rest) = key.split_at(position_of(STATES, key)?);
+    let mut parts = str::from_utf8(&rest[STATES.len()..]).ok()?.split('/');
+    let folder = parts.next()?;
+    let (_kind, shape) = parts.next()?.split_once('-')?;
+    let separator = if shape.is_empty() { "" } else { "%%" };
+    Some(joined(prefix, format!("{folder}{separator}{shape}/")))
+}
+
+fn position_of(part: &str, key: &[u8]) -> Option<usize> {
+    key.windows(part.len()).position(|window| window == part.as_bytes())
 }

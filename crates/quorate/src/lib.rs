@@ -173,6 +173,7 @@ pub mod gateway {
     pub use crate::member::gateway_calls::{MemberFigures, UsedResources};
     pub use crate::replica::gateway_host::GatewayHost;
     pub use crate::replica::gateway_host::remote_read::RemoteReadTurn;
+    pub use crate::replica::gateway_host::serving_member::ServingMember;
     pub use crate::replica::monitoring::ProcessMetrics;
 }
 

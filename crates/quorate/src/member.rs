@@ -154,9 +154,9 @@ impl Member {
         self.driver.stop_cause().map(Error::Stopped)
     }
 
-    /// Proposes a command, to be replicated and applied.
+    /// Proposes a command of the member itself, to be replicated and applied.
     pub(crate) fn propose(&self, command: &Command, timeout: Duration) -> PendingCommand {
-        self.driver.propose(command.name(), command.to_payload(), timeout)
+        self.driver.propose_own(command.name(), command.to_payload(), timeout)
     }
 
     /// Returns the state, unless the member was closed. The state stays open until the guard is

@@ -6,6 +6,7 @@ mod engines;
 pub(super) mod fleet;
 mod old_copies;
 mod peers;
+mod problems;
 mod shipping;
 
 use std::fs;

@@ -1,5 +1,6 @@
 //! Runners of jobs and ticks with the default times: their stop, their claims and their reports.
 
+mod problems;
 mod rollouts;
 mod schedules;
 
@@ -31,6 +32,13 @@ async fn beside<T>(work: impl Future<Output: std::fmt::Debug>, test: impl Future
 async fn faults_after(db: &Client, seconds: u64) -> Vec<WorkFault> {
     sleep(secs(seconds)).await;
     db.work_report().problems().into_iter().map(|it| it.cause).collect()
+}
+
+/// Returns the first value of a metric of this worker.
+fn gauge(db: &Client, start: &str) -> f64 {
+    let page = db.client_metrics().render_prometheus();
+    let line = page.lines().find(|line| line.starts_with(start)).expect(&page);
+    line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
 async fn take(seconds: u64) -> Result<(), Error> {
@@ -192,9 +200,8 @@ fn the_age_of_a_waiting_job_and_an_ended_runner_are_reported() {
         tokio::try_join!(jobs.enqueue(&0), jobs.enqueue(&0), take(100))?;
         beside(jobs.work(async |_| pending::<Result<(), Error>>().await), async {
             assert!(faults_after(&db, 1).await.is_empty());
-            let page = db.work_report().render_prometheus();
-            let age: f64 = page.trim().rsplit(' ').next().unwrap().parse()?;
-            assert!((97.0..102.0).contains(&age), "{page}");
+            let age = gauge(&db, "quorate_jobs_oldest_seconds");
+            assert!((97.0..102.0).contains(&age), "{age}");
             Ok(())
         })
         .await
@@ -323,11 +330,7 @@ fn a_stuck_group_and_a_change_that_was_moved_aside_are_reported() {
         ));
         beside(jobs.work(async |_| take(0).await), async {
             sleep(secs(60)).await;
-            let page = db.work_report().render_prometheus();
-            assert!(
-                page.trim().rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 55.0,
-                "{page}"
-            );
+            assert!(gauge(&db, "quorate_jobs_oldest_seconds") > 55.0);
         })
         .await;
         Ok(())

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate::archive::ReplayEnd;
+use quorate::history::At;
 
 use super::NewMember;
-use super::running::point;
+use super::running::at;
 
 #[derive(Args)]
 pub(crate) struct ArchiveArguments {
@@ -42,8 +42,8 @@ pub(crate) enum ArchiveAction {
         #[arg(long, value_name = "NAME", conflicts_with = "until")]
         backup: Option<String>,
         /// Stop at a revision, at a time such as 2027-01-04T09:30:00Z, or at an age such as 10m.
-        #[arg(long, value_name = "POINT", value_parser = replay_end)]
-        until: Option<ReplayEnd>,
+        #[arg(long, value_name = "POINT", value_parser = at)]
+        until: Option<At>,
         #[command(flatten)]
         member: NewMember,
         /// Raise the revision by this much, so that watchers of the old cluster start again.
@@ -58,12 +58,4 @@ pub(crate) enum ArchiveAction {
         #[arg(long)]
         yes: bool,
     },
-}
-
-fn replay_end(text: &str) -> Result<ReplayEnd, &'static str> {
-    let point = point(text)?;
-    Ok(match point.as_i64() {
-        Some(revision) => ReplayEnd::Revision(revision),
-        None => ReplayEnd::Time(point["time"].as_u64().expect("a point is one of the two") / 1_000),
-    })
 }

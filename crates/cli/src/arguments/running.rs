@@ -1,19 +1,33 @@
 //! The arguments of the commands for a running cluster.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
+use quorate::history::At;
 use serde_json::{Value, json};
 
 use super::ClusterAccess;
 
 #[derive(Args)]
 pub(crate) struct RunningCluster {
-    /// The client URLs of members, separated by commas.
-    pub(crate) url: String,
+    /// HOST:PORT of replicas or members, separated by commas. A DNS name stands for all its records.
+    ///
+    /// status, history, diff and undo also take the http:// or https:// URLs of gateways.
+    pub(crate) address: String,
     #[command(flatten)]
-    pub(crate) access: ClusterAccess,
+    pub(crate) access: DirectAccess,
+}
+
+/// The credentials for the port of the members, or for a gateway.
+#[derive(Args)]
+pub(crate) struct DirectAccess {
+    /// A file with the secret of the replicas or of workers. It can also be in $QUORATE_SECRET.
+    #[arg(long, value_name = "FILE", conflicts_with = "cacert")]
+    pub(crate) secret_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) identity: ClusterAccess,
 }
 
 #[derive(Args)]
@@ -105,6 +119,13 @@ pub(super) fn point(text: &str) -> Result<Value, &'static str> {
     };
     let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).ok_or(POINTS)?;
     Ok(json!({ "time": since.as_millis() as u64 }))
+}
+
+/// Reads a point of the history, as a client takes it.
+pub(super) fn at(text: &str) -> Result<At, &'static str> {
+    let point = point(text)?;
+    let time = point["time"].as_u64().map(|ms| At::Time(UNIX_EPOCH + Duration::from_millis(ms)));
+    point.as_i64().map(At::Revision).or(time).ok_or(POINTS)
 }
 
 /// A time without a zone is refused, because an undo must not guess it.

@@ -2,8 +2,13 @@
 
 mod continuing;
 
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use quorate::Config;
 use quorate::archive::{PlanReader, ReplayEnd, RestoreError};
-use quorate::backup::{self, Restore};
+use quorate::backup::{self, BackupInfo, Restore};
+use quorate::history::At;
 use quorate_archive::{
     Archive, ArchiveError, BackupName, Catalog, OpenArchive, RestorePlan, SegmentKind,
 };
@@ -14,41 +19,80 @@ use crate::failure::Failure;
 use crate::progress;
 use crate::report::{Output, Record};
 
+/// What a restore has reached.
+pub(super) struct RestoredArchive {
+    /// The backup that it has begun with.
+    name: BackupName,
+    pub(super) info: BackupInfo,
+    /// The damage at which it has ended.
+    obstacle: Option<String>,
+    /// Sentences about what it lacks.
+    pub(super) warnings: Vec<String>,
+}
+
 pub(super) fn run(arguments: &ArchiveArguments, out: &mut Output) -> Result<(), Failure> {
+    let key_file = arguments.key_file.as_deref();
     match &arguments.action {
-        ArchiveAction::List { archive } => list(&open(archive, arguments)?, out),
+        ArchiveAction::List { archive } => list(&open(archive, key_file)?, out),
         ArchiveAction::Verify { archive, backup } => {
-            verify(&open(archive, arguments)?, backup.as_deref(), out)
+            verify(&open(archive, key_file)?, backup.as_deref(), out)
         }
         ArchiveAction::Restore { archive, data, backup, until, member, bump_revision } => {
-            let archive = open(archive, arguments)?;
+            let archive = open(archive, key_file)?;
             let config = member.config(data);
             let options = Restore { bump_revision: *bump_revision };
-            let spinner = progress::spinner("restoring");
-            let (name, info, obstacle) = if backup.is_some() {
-                let name = select(&archive, backup.as_deref())?.pop().expect("one is selected");
-                (name, backup::restore(archive.read(&name)?, &config, &options)?, None)
-            } else {
-                let end = until.unwrap_or_default();
-                let plan = plan_until(&archive, end)?;
-                let reader = PlanReader { archive: &archive, plan, end, go_on: &|| Ok(()) };
-                let restored = reader.restore(&config, &options)?;
-                (plan.backup, restored.info, restored.obstacle)
+            let restored = match backup {
+                Some(name) => restore_backup(&archive, name, &config, &options)?,
+                None => restore(&archive, *until, &config, &options)?,
             };
-            drop(spinner);
-            let mut text = format!("{} has been created from {}", data.display(), describe(&info));
-            if matches!(until, Some(ReplayEnd::Revision(wanted)) if info.revision < *wanted) {
-                text += "\nThe archive has nothing nearer to that revision.";
-            }
-            if let Some(obstacle) = &obstacle {
-                text += &format!("\nWARNING: the log leads no further: {obstacle}.");
-            }
+            let RestoredArchive { name, info, obstacle, warnings } = restored;
+            let created = format!("{} has been created from {}", data.display(), describe(&info));
+            let text = [vec![created], warnings].concat().join("\n");
             out.say(&text, &record(&info).with("name", name.to_string()).with("damage", obstacle))
         }
         ArchiveAction::Continue { archive, yes } => {
-            continuing::run(&open(archive, arguments)?, *yes, out)
+            continuing::run(&open(archive, key_file)?, *yes, out)
         }
     }
+}
+
+/// Creates a data folder from the newest data that are not after `until`.
+pub(super) fn restore(
+    archive: &OpenArchive,
+    until: Option<At>,
+    config: &Config,
+    options: &Restore,
+) -> Result<RestoredArchive, Failure> {
+    let _spinner = progress::spinner("restoring");
+    let end = match until {
+        Some(At::Revision(revision)) => ReplayEnd::Revision(revision),
+        Some(At::Time(time)) => {
+            ReplayEnd::Time(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
+        }
+        _ => ReplayEnd::Never,
+    };
+    let plan = plan_until(archive, end)?;
+    let restored = PlanReader { archive, plan, end, go_on: &|| Ok(()) }.restore(config, options)?;
+    let mut warnings = Vec::new();
+    if matches!(end, ReplayEnd::Revision(wanted) if restored.info.revision < wanted) {
+        warnings.push("The archive has nothing nearer to that revision.".to_owned());
+    }
+    let obstacle = restored.obstacle;
+    warnings.extend(obstacle.iter().map(|it| format!("WARNING: the log leads no further: {it}.")));
+    Ok(RestoredArchive { name: plan.backup, info: restored.info, obstacle, warnings })
+}
+
+/// Creates a data folder from one backup, without the log after it.
+fn restore_backup(
+    archive: &OpenArchive,
+    name: &str,
+    config: &Config,
+    options: &Restore,
+) -> Result<RestoredArchive, Failure> {
+    let _spinner = progress::spinner("restoring");
+    let name = select(archive, Some(name))?.pop().expect("one is selected");
+    let info = backup::restore(archive.read(&name)?, config, options)?;
+    Ok(RestoredArchive { name, info, obstacle: None, warnings: Vec::new() })
 }
 
 /// Returns the way to the newest data that are not after `end`.
@@ -85,10 +129,10 @@ fn is_sealed(catalog: &Catalog) -> bool {
     catalog.last_head().is_some_and(|head| head.kind() == SegmentKind::Seal)
 }
 
-fn open(location: &str, arguments: &ArchiveArguments) -> Result<OpenArchive, Failure> {
+pub(super) fn open(location: &str, key_file: Option<&Path>) -> Result<OpenArchive, Failure> {
     let archive =
         if location.contains("://") { Archive::url(location)? } else { Archive::folder(location) };
-    let key = match &arguments.key_file {
+    let key = match key_file {
         // The argument may be the key itself, so the message does not show it.
         Some(file) => Some(
             std::fs::read_to_string(file)

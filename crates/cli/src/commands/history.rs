@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use crate::arguments::running::{Diff, History, Selection, Subject, Undo};
 use crate::failure::Failure;
-use crate::remote::Remote;
+use crate::operations::Operations;
 use crate::report::{Field, Output, Record, items};
 
 pub(super) fn history(arguments: &History, out: &mut Output) -> Result<(), Failure> {
-    let (remote, mut request) = select(&arguments.selection)?;
+    let (cluster, mut request) = select(&arguments.selection)?;
     if arguments.count {
-        let totals = remote.operate("totals", &request)?;
+        let totals = cluster.operate("totals", &request)?;
         let record = Record::default()
             .with("revisions", totals["count"].clone())
             .with("first", totals["range"][0].clone())
@@ -22,7 +22,7 @@ pub(super) fn history(arguments: &History, out: &mut Output) -> Result<(), Failu
     }
     let mut left = arguments.limit.unwrap_or(usize::MAX);
     while left > 0 {
-        let page = remote.operate("revisions", &request)?;
+        let page = cluster.operate("revisions", &request)?;
         for row in items(&page["rows"]).take(left) {
             let change = &row["change"];
             let record = Record::default()
@@ -41,18 +41,18 @@ pub(super) fn history(arguments: &History, out: &mut Output) -> Result<(), Failu
 }
 
 pub(super) fn diff(arguments: &Diff, out: &mut Output) -> Result<(), Failure> {
-    let (remote, mut request) = connect(&arguments.subject)?;
+    let (cluster, mut request) = connect(&arguments.subject)?;
     request["from"] = arguments.from.clone();
     request["to"] = json!(arguments.to);
     if arguments.count {
-        let page = remote.operate("diff", &request)?;
+        let page = cluster.operate("diff", &request)?;
         let record = Record::default().with_copies(&page, &["from", "to"]);
         return out.report(&record.with_all(tally(&page["tally"])));
     }
     request["isWhole"] = true.into();
     request["start"] = "".into();
     while !request["start"].is_null() {
-        let page = remote.operate("diff", &request)?;
+        let page = cluster.operate("diff", &request)?;
         for difference in items(&page["differences"]) {
             let record = Record::default()
                 .with_copies(difference, &["kind"])
@@ -74,9 +74,9 @@ pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
     if arguments.selection.subject.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
         return Err(Failure::usage("the prefix is empty").advice("--all selects all keys."));
     }
-    let (remote, mut request) = select(&arguments.selection)?;
+    let (cluster, mut request) = select(&arguments.selection)?;
     request["ranges"] = json!(arguments.revisions);
-    let plan = remote.operate("plan", &request)?;
+    let plan = cluster.operate("plan", &request)?;
     if plan["target"].is_null() {
         let failure = Failure::new("no such revision has changed these keys");
         return Err(failure.advice("`quorate history` lists the revisions."));
@@ -95,7 +95,7 @@ pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
     };
     if arguments.yes {
         let request = json!({ "target": plan["target"], "conflicts": arguments.conflicts });
-        return out.report(&record(&remote.operate("undo", &request)?));
+        return out.report(&record(&cluster.operate("undo", &request)?));
     }
     let needs_rule = plan["conflictCount"] != 0 && arguments.conflicts.is_none();
     let rule = if needs_rule { " and --conflicts skip or overwrite" } else { "" };
@@ -105,19 +105,19 @@ pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
 }
 
 /// Connects to the cluster, and returns a request about the subject.
-fn connect(subject: &Subject) -> Result<(Remote, Value), Failure> {
+fn connect(subject: &Subject) -> Result<(Operations, Value), Failure> {
     let key = BASE64_STANDARD.encode(subject.prefix.clone().unwrap_or_default().as_encoded_bytes());
     let request = json!({ "key": key, "isPrefix": !subject.exact });
-    Ok((Remote::connect(&subject.cluster.url, &subject.cluster.access)?, request))
+    Ok((Operations::connect(&subject.cluster)?, request))
 }
 
-fn select(selection: &Selection) -> Result<(Remote, Value), Failure> {
-    let (remote, mut request) = connect(&selection.subject)?;
+fn select(selection: &Selection) -> Result<(Operations, Value), Failure> {
+    let (cluster, mut request) = connect(&selection.subject)?;
     request["after"] = json!(selection.after);
     request["until"] = json!(selection.until);
     request["user"] = json!(selection.by);
     request["hasDeletions"] = selection.deletions.into();
-    Ok((remote, request))
+    Ok((cluster, request))
 }
 
 fn tally(tally: &Value) -> Record {

@@ -13,8 +13,9 @@ use quorate_mvcc::{Reader, WatchQuery};
 use crate::arguments::{Inspect, InspectSubject};
 use crate::failure::Failure;
 use crate::progress;
-use crate::report::{Field, Output, Record, escaped};
+use crate::report::{Field, Output, Record};
 use crate::source::{Kind, OpenSource, Scratch};
+use crate::terminal::escaped;
 
 pub(super) fn run(arguments: &Inspect, scratch: &Scratch, out: &mut Output) -> Result<(), Failure> {
     let kind = Kind::of(&arguments.source)?;
@@ -80,7 +81,7 @@ fn get(reader: &Reader, request: &RangeRequest, out: &mut Output) -> Result<(), 
         let failure = Failure::new(format!("there is no key \"{}\"", escaped(&request.key)));
         return Err(failure.advice("`history` shows deleted keys, and `keys` those that exist."));
     };
-    out.either(&kv.value, &attributes(&kv).with_field("value", Field::Bytes(kv.value.clone())))
+    out.value(&kv.value, &attributes(&kv).with_field("value", Field::Bytes(kv.value.clone())))
 }
 
 fn history(reader: &Reader, keys: &RangeRequest, out: &mut Output) -> Result<(), Failure> {
@@ -106,7 +107,7 @@ fn hash(reader: &Reader, revision: Option<i64>, out: &mut Output) -> Result<(), 
     out.report(&record.with("compact_revision", hash.compact_revision))
 }
 
-fn attributes(kv: &KeyValue) -> Record {
+pub(super) fn attributes(kv: &KeyValue) -> Record {
     Record::default()
         .with_field("key", Field::Bytes(kv.key.clone()))
         .with("create_revision", kv.create_revision)

@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use crate::arguments::running::RunningCluster;
 use crate::failure::Failure;
-use crate::remote::Remote;
+use crate::operations::Operations;
 use crate::report::{Field, Output, Record, items, plain_text};
 
 pub(super) fn run(cluster: &RunningCluster, out: &mut Output) -> Result<ExitCode, Failure> {
-    let view = Remote::cluster(cluster)?;
+    let view = Operations::cluster(cluster)?;
     let verdict = &view["verdict"];
     let plans = &view["replicas"]["plans"];
     let mut text = String::new();

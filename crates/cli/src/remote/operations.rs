@@ -8,16 +8,17 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::{CALL_TIMEOUT, LONG_TIMEOUT, Remote, StopReason, timed_out};
-use crate::arguments::running::RunningCluster;
+use crate::arguments::ClusterAccess;
 use crate::failure::Failure;
+use crate::operations::{CHOOSE_RULE, UNDO_UNKNOWN};
 
 impl Remote {
     /// Returns the cluster as the first member with a quorum sees it, or else the first that
     /// responds.
-    pub(crate) fn cluster(cluster: &RunningCluster) -> Result<Value, Failure> {
+    pub(crate) fn cluster(urls: &str, access: &ClusterAccess) -> Result<Value, Failure> {
         let (sender, receiver) = mpsc::channel();
-        for (url, index) in cluster.url.split(',').zip(0..) {
-            let mut remote = Self::new(url, &cluster.access)?;
+        for (url, index) in urls.split(',').zip(0..) {
+            let mut remote = Self::new(url, access)?;
             let sender = sender.clone();
             thread::spawn(move || {
                 thread::sleep(HEAD_START * index);
@@ -41,9 +42,9 @@ impl Remote {
     /// Makes one call, and never repeats it.
     pub(crate) fn operate(&self, call: &str, request: &Value) -> Result<Value, Failure> {
         self.send(call, request).map_err(|status| match StopReason::from(status) {
-            stop if call == "undo" && stop.is_temporary() => self
-                .failure(stop)
-                .advice("The undo may have been made; `quorate history` shows it."),
+            stop if call == "undo" && stop.is_temporary() => {
+                self.failure(stop).advice(UNDO_UNKNOWN)
+            }
             stop => self.explained(stop),
         })
     }
@@ -69,7 +70,7 @@ impl Remote {
             Code::InvalidArgument | Code::Unauthenticated if is_about_user => {
                 failure.advice("Give a valid --user, or a certificate.")
             }
-            Code::Aborted => failure.advice("Add --conflicts skip, or --conflicts overwrite."),
+            Code::Aborted => failure.advice(CHOOSE_RULE),
             _ => failure,
         }
     }

@@ -1,9 +1,13 @@
 //! Runs the program `quorate`, alone and with every etcd of this machine.
 
 mod backups;
+mod direct;
+mod dumping;
 mod following;
 mod importing;
 mod inspecting;
+mod jobs;
+mod keys;
 mod ownership;
 #[path = "../../../../tests/common/ports.rs"]
 mod ports;
@@ -11,3 +15,4 @@ mod program;
 mod round_trips;
 mod running;
 mod servers;
+mod service;

@@ -58,6 +58,7 @@ impl Site {
         let mut command = Command::new(program.as_ref());
         command.args(line.split_whitespace()).current_dir(self.0.path());
         command.env("TMPDIR", self.path("scratch")).env("ETCDCTL_API", "3");
+        command.env_remove("QUORATE_SECRET");
         command
     }
 

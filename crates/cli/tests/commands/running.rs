@@ -14,7 +14,7 @@ use crate::program::{Site, WORKS, assert_contains};
 use crate::servers::{TestServer, with_each_etcd};
 
 /// Adds the users `root` and `app`, whose passwords are their names.
-fn add_users(client: &Client) {
+pub(crate) fn add_users(client: &Client) {
     let auth = client.auth();
     for name in ["root", "app"] {
         let password = PasswordHash::with_cost(name, 4).expect(WORKS);
@@ -26,7 +26,7 @@ fn add_users(client: &Client) {
 }
 
 /// Repeats `status` until its summary is this one. Returns the result and the exit status.
-fn status_when(site: &Site, arguments: &str, summary: &str) -> (Value, Option<i32>) {
+pub(crate) fn status_when(site: &Site, arguments: &str, summary: &str) -> (Value, Option<i32>) {
     for _ in 0..2000 {
         let output = site.quorate(&format!("status --json {arguments}")).output().expect(WORKS);
         let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();

@@ -1,19 +1,23 @@
 //! The state of the cluster: which members respond, and how many more can fail.
 
 mod findings;
+mod reported;
 
 use std::time::{Duration, Instant};
 
-use quorate::gateway::{GatewayHost, MemberFigures};
+use quorate::gateway::{MemberFigures, ServingMember};
 use quorate::members::{Member, MemberHealth};
 use quorate::monitoring::{InquiryResult, MemberProfile, Problem, ReplicaOutlook};
 use quorate::{Client, Error, MemberId};
+use quorate_kv_api::AuthQuery;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::inquiries::Inquiries;
 use super::members::origin;
+use super::vantage::Vantage;
 use super::wire;
+use crate::login::require;
 
 /// All that is known of the members.
 struct ClusterView {
@@ -41,14 +45,14 @@ enum Handicap {
 
 /// Describes all members, and the store of this member.
 pub(super) async fn describe(
-    host: &GatewayHost,
+    vantage: &Vantage,
     inquiries: &Inquiries,
     client: &Client,
 ) -> Result<Value, Failure> {
-    let client = host.inspector(client);
+    let client = vantage.inspector(client);
     let mut members = client.health().await?;
     let asked = Instant::now();
-    let results = inquiries.ask(host, &members).await;
+    let results = inquiries.ask(vantage, &members).await;
     // What the leader said before a long wait is outdated.
     if asked.elapsed() > UNREACHABLE_SILENCE_MAX {
         for newer in client.health().await? {
@@ -57,12 +61,12 @@ pub(super) async fn describe(
             }
         }
     }
-    let own = host.own();
+    let own = vantage.own();
     let status = own.status().await?;
     let consensus = status.consensus.clone().map_err(Error::Stopped)?;
-    let store = own.figures().await?;
-    let member = host.member();
-    let mut problems = host.problems();
+    let store = ServingMember(&own).figures().await?;
+    let member = vantage.member();
+    let mut problems = vantage.problems();
     problems.extend(store.alarms.iter().filter(|_| member.is_none()).cloned().map(Problem::Alarm));
     let members = members.into_iter().zip(results);
     let mut view = ClusterView {
@@ -75,6 +79,7 @@ pub(super) async fn describe(
     view.members.sort_by_key(MemberView::name);
 
     let space = findings::Space { size: store.size, quota: store.quota };
+    let findings = view.findings(&problems, space, is_root(&client, &view).await);
     let replicas = view.outlook_of(view.leader).map(|outlook| {
         // The finding about a silent member has its plan.
         let is_shown = |id| view.member(id).is_none_or(|member| view.is_alive(member));
@@ -93,9 +98,9 @@ pub(super) async fn describe(
         "term": consensus.term.get(),
         "revision": store.revision,
         "compacted": store.compact_revision.max(0),
-        "size": space.size,
+        "size": store.size,
         "logSize": consensus.log_size.bytes(),
-        "quota": space.quota,
+        "quota": store.quota,
         "memoryBudget": store.memory_budget,
         "memoryParts": Vec::from_iter(&store.memory_parts),
         "leases": store.leases,
@@ -104,8 +109,15 @@ pub(super) async fn describe(
         "isOfReplicas": member.is_none_or(|it| it.is_of_replica()),
         "replicas": replicas,
         "members": view.members.iter().map(|it| view.describe(it, &store)).collect::<Value>(),
-        "problems": view.findings(&problems, space),
+        "problems": findings,
     }))
+}
+
+/// Returns whether the visitor may see the problems of runners, which name keys. That is not asked
+/// without a quorum, where it would wait.
+async fn is_root(client: &Client, view: &ClusterView) -> bool {
+    let client = client.with_timeout(RIGHTS_TIMEOUT);
+    view.tolerance().is_some() && require(&client, AuthQuery::MayAdminister).await.is_ok()
 }
 
 impl ClusterView {
@@ -234,3 +246,5 @@ const BEHIND_NORMAL_MAX: u64 = 1000;
 
 /// A member that cannot be reached either counts as failed sooner: after two missed reports.
 const UNREACHABLE_SILENCE_MAX: Duration = Duration::from_millis(1100);
+
+const RIGHTS_TIMEOUT: Duration = Duration::from_secs(2);

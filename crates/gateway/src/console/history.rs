@@ -2,20 +2,20 @@
 
 use futures_util::TryStreamExt as _;
 use quorate::KeyValue;
-use quorate::gateway::GatewayHost;
 use quorate::history::{At, Change, ChangeKind, Difference};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::selection::{ChangeReader, Point, RevisionSummary, Selection, Subject, Tally};
+use super::vantage::Vantage;
 use super::visitor::Visitor;
 use super::wire::{self, Binary};
 
 /// Returns a page of revisions with their counts, the newest first, and the `until` of the next
 /// page. A page may be empty although more follow.
 pub(super) async fn revisions(
-    host: &GatewayHost,
+    vantage: &Vantage,
     visitor: &Visitor,
     selection: Selection,
 ) -> Result<Value, Failure> {
@@ -32,7 +32,7 @@ pub(super) async fn revisions(
             rows.push(json!({ "change": describe_change(&change), "tally": tally.describe() }));
         }
     }
-    Ok(json!({ "rows": rows, "next": reader.revision(), "compacted": compacted(host).await }))
+    Ok(json!({ "rows": rows, "next": reader.revision(), "compacted": vantage.compacted().await }))
 }
 
 /// Counts all selected revisions and their changes.
@@ -70,7 +70,7 @@ struct PageCursor {
 
 /// Returns a page of changes, the newest first.
 pub(super) async fn history(
-    host: &GatewayHost,
+    vantage: &Vantage,
     visitor: &Visitor,
     page: HistoryPage,
 ) -> Result<Value, Failure> {
@@ -96,11 +96,7 @@ pub(super) async fn history(
         }
         changes.push(describe_change(&change));
     }
-    Ok(json!({ "changes": changes, "next": next, "compacted": compacted(host).await }))
-}
-
-async fn compacted(host: &GatewayHost) -> i64 {
-    host.figures().await.map_or(0, |store| store.compact_revision.max(0))
+    Ok(json!({ "changes": changes, "next": next, "compacted": vantage.compacted().await }))
 }
 
 fn describe_change(change: &Change) -> Value {

@@ -6,10 +6,12 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use quorate::gateway::GatewayHost;
+use quorate::gateway::ServingMember;
 use quorate::members::{Member, MemberHealth};
 use quorate::monitoring::InquiryResult;
 use tokio::time::{Instant, timeout_at};
+
+use super::vantage::Vantage;
 
 /// The latest inquiry at each member. All callers share it.
 #[derive(Default)]
@@ -29,11 +31,12 @@ impl Inquiries {
     /// Returns the result and the zone of each member. Silent ones delay only the first call.
     pub(super) async fn ask(
         &self,
-        host: &GatewayHost,
+        vantage: &Vantage,
         members: &[MemberHealth],
     ) -> Vec<(InquiryResult, Option<String>)> {
         self.0.lock().retain(|id, _| members.iter().any(|it| it.member.id == *id));
-        let begun: Vec<Inquiry> = members.iter().map(|it| self.begin(host, &it.member)).collect();
+        let begun: Vec<Inquiry> =
+            members.iter().map(|it| self.begin(vantage, &it.member)).collect();
         let mut results = Vec::new();
         for Inquiry { begun, result, was_silent, zone } in begun {
             let wait = if was_silent { REPEATED_WAIT } else { FIRST_WAIT };
@@ -45,7 +48,7 @@ impl Inquiries {
         results
     }
 
-    fn begin(&self, host: &GatewayHost, member: &Member) -> Inquiry {
+    fn begin(&self, vantage: &Vantage, member: &Member) -> Inquiry {
         let mut all = self.0.lock();
         let mut was_silent = false;
         let mut zone = None;
@@ -56,11 +59,11 @@ impl Inquiries {
             zone = zone_after(&result, last.zone.clone());
             was_silent = age < 2 * TIMEOUT && result == InquiryResult::Silent;
         }
-        let host = host.clone();
+        let client = vantage.own();
         let asked = member.clone();
-        let task = match host.member() {
+        let task = match vantage.member() {
             Some(own) => tokio::task::spawn_blocking(move || own.inquire(&asked, TIMEOUT)),
-            None => tokio::spawn(async move { host.inquire(asked.id).await }),
+            None => tokio::spawn(async move { ServingMember(&client).inquire(asked.id).await }),
         };
         let result = task.map(|result| result.unwrap_or(InquiryResult::Silent)).boxed().shared();
         let inquiry = Inquiry { begun: Instant::now(), result, was_silent, zone };

@@ -18,6 +18,7 @@ use tower::{Service, service_fn};
 
 use super::failure::Failure;
 use super::inquiries::Inquiries;
+use super::vantage::Vantage;
 use super::visitor::Visitor;
 use super::wire::parse;
 use super::{check_quorum, cluster, history, read_turn, undo};
@@ -45,15 +46,7 @@ impl Operations {
         visitor: &Visitor,
         body: &[u8],
     ) -> Result<Value, Failure> {
-        match call {
-            "cluster" => cluster::describe(&self.host, &self.inquiries, &visitor.client).await,
-            "revisions" => history::revisions(&self.host, visitor, parse(body)?).await,
-            "totals" => history::totals(visitor, parse(body)?).await,
-            "diff" => history::diff(visitor, parse(body)?).await,
-            "plan" => undo::plan(visitor, parse(body)?).await,
-            "undo" => undo::undo(&visitor.client, parse(body)?).await,
-            _ => Err(Failure::invalid("there is no such call")),
-        }
+        run(&Vantage::Host(self.host.clone()), &self.inquiries, call, visitor, body).await
     }
 
     async fn serve(&self, call: &str, request: Request<Bytes>) -> Result<Response<String>, Status> {
@@ -61,6 +54,24 @@ impl Operations {
         check_quorum(&self.host, call)?;
         let _turn = read_turn(&self.host, &client, call).await?;
         Ok(Response::new(self.run(call, &Visitor::of(client), &body).await?.to_string()))
+    }
+}
+
+pub(super) async fn run(
+    vantage: &Vantage,
+    inquiries: &Inquiries,
+    call: &str,
+    visitor: &Visitor,
+    body: &[u8],
+) -> Result<Value, Failure> {
+    match call {
+        "cluster" => cluster::describe(vantage, inquiries, &visitor.client).await,
+        "revisions" => history::revisions(vantage, visitor, parse(body)?).await,
+        "totals" => history::totals(visitor, parse(body)?).await,
+        "diff" => history::diff(visitor, parse(body)?).await,
+        "plan" => undo::plan(visitor, parse(body)?).await,
+        "undo" => undo::undo(&visitor.client, parse(body)?).await,
+        _ => Err(Failure::invalid("there is no such call")),
     }
 }
 

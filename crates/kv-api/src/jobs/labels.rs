@@ -12,6 +12,8 @@ pub const BLOCKED: &str = "blocked/";
 
 /// The records of groups.
 pub const GROUP: &str = "group/";
+/// The ids of jobs, by their unique keys.
+pub const UNIQUE: &str = "unique/";
 
 /// The longest name of a group, and the longest unique key.
 pub const NAME_SIZE_MAX: usize = 1_024;
@@ -128,7 +130,7 @@ pub fn blocked_key(folder: &[u8], group: &str, id: &[u8]) -> Bytes {
 
 /// Returns the key that has the id of the job with a unique key.
 pub fn unique_key(folder: &[u8], unique: &str) -> Bytes {
-    named(folder, "unique/", unique, b"")
+    named(folder, UNIQUE, unique, b"")
 }
 
 /// The length keeps names apart that begin alike, and the dot keeps one from ending like a kind.

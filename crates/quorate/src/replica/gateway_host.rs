@@ -6,6 +6,7 @@
 //! For the crate `quorate-gateway`; applications must not use these items.
 
 pub(crate) mod remote_read;
+pub(crate) mod serving_member;
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::protocol::Command;
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Caller, Credentials, KvError, Login, Secret};
 use quorate_mvcc::AuthState;
@@ -22,19 +23,17 @@ use quorate_supervisor::{Readiness, WaitCause};
 use quorate_types::{ClusterId, MemberId};
 
 use self::remote_read::RemoteReadTurn;
+use self::serving_member::ServingMember;
 use super::Replica;
 use super::monitoring::ProcessMetrics;
 use super::process::Shared;
 use crate::client::Client;
 use crate::config::Config;
 use crate::error::Error;
-use crate::member::gateway_calls::{
-    GatewayCall, GatewayQuery, HoldsReply, InquiryReply, MemberFigures, UsersCall, UsersReply,
-};
+use crate::member::gateway_calls::{GatewayCall, HoldsReply, MemberFigures, UsersCall, UsersReply};
 use crate::member::memory::MemoryPools;
 use crate::member::memory::pool::UnsentResponses;
 use crate::member::memory::requests::RequestAccount;
-use crate::member::monitoring::inquiry::InquiryResult;
 use crate::member::monitoring::problems::Problem;
 use crate::member::operator::{Operator, PeerPages};
 use crate::member::tokens::{LiveToken, TokenStore};
@@ -326,17 +325,7 @@ impl GatewayHost {
     ///
     /// Those of every request.
     pub async fn figures(&self) -> Result<MemberFigures, Error> {
-        self.ask(GatewayCall::Figures(())).await
-    }
-
-    /// Lets that member ask another one about itself.
-    pub async fn inquire(&self, member: u64) -> InquiryResult {
-        match self.ask(GatewayCall::Inquire(member)).await {
-            Ok(InquiryReply { profile: Some(profile), .. }) => InquiryResult::Profile(profile),
-            Ok(InquiryReply { is_silent: true, .. }) => InquiryResult::Silent,
-            Ok(_) => InquiryResult::Refused,
-            Err(_) => InquiryResult::Unsupported,
-        }
+        ServingMember(self).figures().await
     }
 
     /// Returns the position key of each delivery, and its prefix if that is known.
@@ -359,23 +348,7 @@ impl GatewayHost {
     }
 
     async fn ask<Reply: Message + Default>(&self, call: GatewayCall) -> Result<Reply, Error> {
-        let call = Bytes::from(GatewayQuery { call: Some(call) }.encode_to_vec());
-        let deadline = self.now() + self.timeout();
-        loop {
-            let left = deadline.saturating_since(self.now());
-            match self.backend().query(Query::Gateway(call.clone()), left).await {
-                // A new or updated cluster reaches the version within moments.
-                Err(Error::Refused(KvError::NotKnownToAll)) if left > VERSION_INTERVAL => {
-                    self.after(VERSION_INTERVAL).await?
-                }
-                Err(Error::Refused(KvError::NotKnownToAll)) => return Err(Error::TimedOut),
-                Err(error) => return Err(error),
-                Ok(Response::Gateway(reply)) => {
-                    return Ok(Reply::decode(reply).map_err(|_| KvError::MalformedCommand)?);
-                }
-                Ok(_) => return Err(KvError::MalformedCommand.into()),
-            }
-        }
+        ServingMember(self).ask(call).await
     }
 
     fn replica(&self) -> Option<&Shared> {
@@ -411,5 +384,3 @@ impl std::fmt::Debug for GatewayHost {
         f.debug_tuple("GatewayHost").field(&self.member()).finish()
     }
 }
-
-const VERSION_INTERVAL: Duration = Duration::from_millis(20);

@@ -380,20 +380,16 @@ impl Runner {
             }
             let output = supervisor.step(clock.now(), &mut host);
             shared.follow_archive(&mut supervisor);
-            let awaits_work = clock.has_work() && supervisor.note().generation.is_open();
+            let is_open = supervisor.note().generation.is_open();
+            let awaits_work = clock.has_work() && is_open;
             if let Some(outcome) = output.outcome.filter(|end| end.is_err() || !awaits_work) {
                 // A closing member would wait for a quorum that has gone.
-                let is_last = outcome.is_err() || !supervisor.note().generation.is_open();
+                let is_last = outcome.is_err() || !is_open;
                 let cause = outcome.err().map(|detail| StopCause::NotHandedOver { detail });
                 break (is_last, cause.map(Error::Stopped));
             }
             host.follow(output.route, output.is_disputed);
-            if shared.switch.failure().is_some() {
-                // The folder may end with the process, and have the only copy of the data.
-                clock.stop_work(clock.now());
-                let hands_over = shared.is_without_volume;
-                shared.order(if hands_over { StopMode::HandOver } else { StopMode::Close });
-            }
+            self.stop_if_client_has_failed();
             let readiness = self.explain(output.readiness, host.listen());
             log.note(&readiness, clock.now());
             host.look_at_folder();
@@ -408,6 +404,16 @@ impl Runner {
         }
         let closed = end_member(&mut host, is_killed, &shared);
         failure.or(shared.switch.failure()).map_or(closed, Err)
+    }
+
+    fn stop_if_client_has_failed(&self) {
+        let shared = &self.shared;
+        if shared.switch.failure().is_some() {
+            shared.client.stop_work(shared.client.now());
+            // The folder may end with the process, and have the only copy of the data.
+            let hands_over = shared.is_without_volume;
+            shared.order(if hands_over { StopMode::HandOver } else { StopMode::Close });
+        }
     }
 
     fn log_problems(&mut self, host: &ProcessHost) {

@@ -120,7 +120,7 @@ impl Logger {
         let Some(left_out) = self.applies.pass(now) else { return };
         let member = self.member;
         defer(Level::WARN, move || {
-            warn!(%member, ?took, entries, left_out, "slow state change, which delays all requests");
+            warn!(%member, ?took, entries, left_out, "slow state change, which delays requests");
         });
     }
 

@@ -123,7 +123,28 @@ impl<R: Send + 'static> Driver<R> {
         payload: Bytes,
         timeout: Duration,
     ) -> Completion<Result<R, ProposeError>> {
-        let begun = CallStart { what, at: self.clock.now(), span: Default::default() };
+        self.propose_since(CallStart::new(what, self.clock.now()), payload, timeout)
+    }
+
+    /// Proposes a command of the member itself. No caller waits for it, so it is not reported as
+    /// slow. Applications must not use this.
+    #[doc(hidden)]
+    pub fn propose_own(
+        &self,
+        what: &'static str,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Completion<Result<R, ProposeError>> {
+        let begun = CallStart { has_caller: false, ..CallStart::new(what, self.clock.now()) };
+        self.propose_since(begun, payload, timeout)
+    }
+
+    fn propose_since(
+        &self,
+        begun: CallStart,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Completion<Result<R, ProposeError>> {
         let deadline = begun.at + timeout;
         let callers = match (self.is_urgent)(&payload) {
             true => &self.urgent_callers,
@@ -179,7 +200,7 @@ impl<R: Send + 'static> Driver<R> {
         by_clock: bool,
     ) -> Option<Completion<Result<(), ProposeError>>> {
         let lease_end = self.monitor.lease_end.load(Ordering::SeqCst);
-        let begun = CallStart { what: "read", at: self.clock.now(), span: Default::default() };
+        let begun = CallStart::new("read", self.clock.now());
         let has_lease = by_clock && begun.at.as_nanos() < lease_end;
         let is_current = has_lease || self.monitor.serves_reads_at_once.load(Ordering::SeqCst);
         if is_current && self.on_callers != Some(false) && self.signal.cause().is_none() {

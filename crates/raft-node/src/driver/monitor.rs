@@ -74,6 +74,14 @@ pub(super) struct CallStart {
     /// The caller owns its span, because closing one calls the subscriber, which may block.
     pub(super) span: std::sync::Weak<tracing::Span>,
     pub(super) at: Instant,
+    /// False for the member's own work.
+    pub(super) has_caller: bool,
+}
+
+impl CallStart {
+    pub(super) fn new(what: &'static str, at: Instant) -> Self {
+        Self { what, span: Weak::new(), at, has_caller: true }
+    }
 }
 
 /// The time that a member had spent in log syncs and state changes up to `at`, in nanoseconds.
@@ -152,7 +160,8 @@ impl Monitor {
     fn look_at(&self, begun: &CallStart, now: Instant) {
         let total = now.saturating_since(begun.at);
         // A request from before the first leader has waited for the start of the cluster.
-        if self.logger.is_slow(total) && self.first_led.get().is_some_and(|at| *at <= begun.at) {
+        let had_leader = || self.first_led.get().is_some_and(|at| *at <= begun.at);
+        if self.logger.is_slow(total) && begun.has_caller && had_leader() {
             let before = self.effort_before(begun.at);
             let after = self.effort(now);
             let since = |nanos: u64, before: u64| Duration::from_nanos(nanos - before).min(total);

@@ -179,6 +179,8 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("remote_error::is_outcome_unknown", "inspects an error"),
     exempt("conversions::seen", "for members; a part of client::status"),
     exempt("work_report::add_to", "for members; the samples of work_report::render_prometheus"),
+    exempt("work_report::kind", "selects a row of the table of problems"),
+    exempt("work_report::cause_text", "for members; a part of the text of a problem"),
     exempt("members::into_member", "for members; a part of change_members"),
     exempt("members::members_to_change", "for members; a part of change_members"),
     exempt("members::change_membership", "for members; a part of change_members"),

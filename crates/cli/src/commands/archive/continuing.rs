@@ -39,7 +39,8 @@ pub(super) fn run(archive: &OpenArchive, is_wanted: bool, out: &mut Output) -> R
         plan.revision
     );
     if last.number == 0 {
-        text += "WARNING: this generation has no segment, so its cluster may be newer, and still run.\n";
+        text += "WARNING: this generation has no segment, so its cluster may be newer, and \
+                 still run.\n";
     } else if silent <= SILENT_SECONDS_MIN {
         text += "WARNING: an idle cluster gives a sign only once a minute, so it may still run.\n";
     }

@@ -16,7 +16,8 @@ use crate::commands::inspect::{for_each_page, with_prefix};
 use crate::failure::Failure;
 use crate::progress;
 use crate::remote::{Remote, StopReason};
-use crate::report::{Output, Record, escaped};
+use crate::report::{Output, Record};
+use crate::terminal::escaped;
 
 /// The place in a running cluster that keys are copied to.
 pub(super) struct MergeTarget {

@@ -10,7 +10,8 @@ use quorate_types::backports::floor_char_boundary;
 use quorate_types::lineage::Era;
 
 use crate::failure::Failure;
-use crate::report::{Output, Record, escaped};
+use crate::report::{Output, Record};
+use crate::terminal::escaped;
 
 /// Writes one row for each command, and for each entry without commands.
 pub(super) fn list(content: &Inspection, from: u64, out: &mut Output) -> Result<(), Failure> {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use quorate_kv_api::indexes::{IndexLayout, STATES, joined};
+use quorate_kv_api::indexes::{IndexLayout, MARKS, SHARED_ENTRIES, STATES, joined};
 
 use super::Malformed;
 use crate::client::Client;
@@ -74,7 +74,7 @@ impl IndexKeys {
         };
         // No escaped name has "%i" or "%%".
         let own = |part| key(&[prefix, part, &folder, "/", kind, "-", shape, "/"]);
-        let [marks, record, shared] = ["%index/marks/", STATES, "%index/shared/"].map(own);
+        let [marks, record, shared] = [MARKS, STATES, SHARED_ENTRIES].map(own);
         let entries = key(&[prefix, &folder, if shape.is_empty() { "" } else { "%%" }, shape, "/"]);
         Self {
             name: name.to_owned(),

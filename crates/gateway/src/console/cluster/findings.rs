@@ -32,7 +32,7 @@ pub(super) struct Space {
 }
 
 impl Finding {
-    fn new(is_severe: bool, text: impl Into<String>, advice: impl Into<String>) -> Self {
+    pub(super) fn new(is_severe: bool, text: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             is_severe,
             text: text.into(),
@@ -102,7 +102,12 @@ impl ClusterView {
     }
 
     /// Returns what the verdict does not say, the severe findings first.
-    pub(super) fn findings(&self, problems: &[Problem], space: Space) -> Vec<Finding> {
+    pub(super) fn findings(
+        &self,
+        problems: &[Problem],
+        space: Space,
+        shows_work: bool,
+    ) -> Vec<Finding> {
         let mut findings = Vec::new();
         findings.extend(self.damage(problems));
         let disk = self.full_disk(problems);
@@ -118,7 +123,7 @@ impl ClusterView {
             let alive = self.members.iter().filter(|it| self.is_alive(it));
             findings.extend(alive.filter_map(|member| self.handicap(member, problems)));
         }
-        findings.extend(problems.iter().filter_map(single));
+        findings.extend(self.reported(problems, shows_work));
         for finding in &mut findings {
             for member in &self.members {
                 let id = wire::id(member.health.member.id);
@@ -165,7 +170,11 @@ impl ClusterView {
         let mut advice: String =
             used.iter().map(|it| format!("This member uses {it} % of its quota. ")).collect();
         advice.extend(history);
+        let is_of_replicas = self.outlook_of(self.leader).is_some();
         advice += match alarm {
+            Some(_) if is_of_replicas => {
+                "Delete keys, or give the store more room. The alarm then ends by itself."
+            }
             Some(_) if !lacks_space => "There is room again, so clear the alarm.",
             Some(_) => "Delete keys and compact, or raise the quota. Then clear the alarm.",
             None => "Delete keys and compact, or give the store more room.",
@@ -256,47 +265,14 @@ impl ClusterView {
     }
 }
 
-/// Returns the finding about a problem that shares its cause with no other.
-fn single(problem: &Problem) -> Option<Finding> {
-    let (is_severe, advice) = match problem {
-        Problem::NoLeader
-        | Problem::Waiting { .. }
-        | Problem::Alarm(_)
-        | Problem::Damage(_)
-        | Problem::NeedsBackup { .. }
-        | Problem::DiskFull
-        | Problem::NoRoomForSnapshot
-        | Problem::HistoryGrows { .. }
-        | Problem::MemberDown { .. } => return None,
-        // It names a key, which not every visitor may read. The pages of the recipes show it.
-        Problem::Work(_) => return None,
-        Problem::Stopped(_) => (true, "Read its log, remove the cause, and start it again."),
-        Problem::Repaired(_) => (false, "Check the disk. Replace it if this happens again."),
-        Problem::Behind { .. } => (false, "If it does not catch up, check its disk."),
-        Problem::ClockDiffers { .. } => (false, "Synchronize the clocks."),
-        Problem::HistoryForked { .. } | Problem::StartedEmpty { .. } => (true, ""),
-        Problem::ArchiveBehind { .. } => (true, "Keep replicas running until that is corrected."),
-        Problem::MemoryShort { .. }
-        | Problem::SpaceShort { .. }
-        | Problem::HistoryShortened { .. }
-        | Problem::HoldsReleased { .. }
-        | Problem::EngineNotChanged { .. }
-        | Problem::DataAsideFillsDisk { .. }
-        | Problem::MemberCopied { .. }
-        | Problem::MemberLostData { .. } => (false, ""),
-        _ => (true, "Read the log of the member."),
-    };
-    Some(Finding::new(is_severe, problem.to_string(), advice))
-}
-
 /// Returns "a, b and c".
-fn listed(names: impl Iterator<Item = String>) -> String {
+pub(super) fn listed(names: impl Iterator<Item = String>) -> String {
     let mut names: Vec<String> = names.collect();
     let last = names.pop().unwrap_or_default();
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }
 
-fn sentence(message: &str) -> String {
+pub(super) fn sentence(message: &str) -> String {
     let mut letters = message.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).chain(['.']).collect()

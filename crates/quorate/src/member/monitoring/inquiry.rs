@@ -52,7 +52,7 @@ pub struct MemberProfile {
     /// Whether it knows its state to be damaged.
     #[prost(bool, tag = "9")]
     pub is_damaged: bool,
-    /// Its first problems, and those of the runners in its process.
+    /// Its most urgent problems, and those of the runners in its process.
     #[prost(message, repeated, tag = "10")]
     pub problems: Vec<ReportedProblem>,
 }
@@ -69,6 +69,9 @@ pub struct ReportedProblem {
     /// What a person does, unless the cause says that.
     #[prost(string, tag = "3")]
     pub remedy: String,
+    /// Two reports with the same name and subject are of the same problem.
+    #[prost(string, tag = "4")]
+    pub subject: String,
 }
 
 impl From<&Problem> for ReportedProblem {
@@ -77,6 +80,14 @@ impl From<&Problem> for ReportedProblem {
             name: problem.name().to_owned(),
             cause: problem.cause_text().chars().take(CAUSE_LENGTH_MAX).collect(),
             remedy: problem.remedy().unwrap_or_default().to_owned(),
+            subject: match problem {
+                Problem::Work(work) => work.name.chars().take(CAUSE_LENGTH_MAX).collect(),
+                Problem::ClockDiffers { member, .. }
+                | Problem::MemberLostData { member }
+                | Problem::MemberCopied { member }
+                | Problem::HistoryForked { member, .. } => member.to_string(),
+                _ => String::new(),
+            },
         }
     }
 }
@@ -164,6 +175,10 @@ impl Member {
         let Status { consensus, damage, .. } = self.status();
         let writing = consensus.ok().and_then(|consensus| consensus.writing_for);
         let is_repairing = self.reader().is_ok_and(|reader| reader.check_intact().is_err());
+        let mut problems = self.problems();
+        // Every member knows the alarms.
+        problems.retain(|problem| !matches!(problem, Problem::Alarm(_)));
+        problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity()));
         MemberProfile {
             member: self.member_id.get(),
             leader: probe.leader.map_or(0, MemberId::get),
@@ -174,7 +189,7 @@ impl Member {
             is_disk_full: self.is_own_disk_full(),
             is_disk_stuck: writing >= Some(self.election_timeout * 2),
             is_damaged: is_repairing || damage.is_some(),
-            problems: self.problems().iter().take(PROBLEMS_MAX).map(Into::into).collect(),
+            problems: problems.iter().take(PROBLEMS_MAX).map(Into::into).collect(),
         }
     }
 }

@@ -27,7 +27,8 @@ fn a_dead_voter_is_replaced_once_there_is_a_learner() {
             if *member == dead && replaced_in.is_zero())
     };
     let problem = eventually(|| a.problems().into_iter().find(is_overdue));
-    assert!(problem.to_string().ends_with("start it, or add a learner"), "{problem}");
+    let text = "no learner can replace it; start it again or add a replica";
+    assert!(problem.to_string().contains(text), "{problem}");
     assert_eq!(eventually(|| a.members().wait().ok()).members.len(), 3);
 
     eventually(|| a.add_member(NewMember::at("d").named("d").learner()).wait().ok());

@@ -111,7 +111,8 @@ fn alarm_changes_are_notified_and_reported_as_problems() {
     assert_eq!(changes.next().as_ref(), Some(&raised));
     let problems = node.problems();
     assert!(matches!(problems[..], [Problem::Alarm(alarm)] if alarm == raised[0]));
-    assert!(problems[0].to_string().ends_with("has no space left; writes are rejected"));
+    let text = problems[0].to_string();
+    assert!(text.contains("has no space left; writes are rejected; delete keys with"), "{text}");
     node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().expect("cleared");
     assert_eq!(changes.next(), Some(vec![]));
     assert!(node.problems().is_empty());

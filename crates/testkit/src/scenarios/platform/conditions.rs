@@ -30,8 +30,13 @@ thread_local! {
     pub(super) static WAS_DISTURBED: Cell<bool> = const { Cell::new(false) };
 }
 
-pub(super) fn disturb() {
+/// Notes a fault that may be reported, although callers must not notice it.
+pub(super) fn allow_warnings() {
     WAS_DISTURBED.set(true);
+}
+
+pub(super) fn disturb() {
+    allow_warnings();
     CALM_SINCE.set(Duration::MAX);
     READY_UNTIL.set(READY_UNTIL.get().min(now() + READY_FOR));
     set_dns_down(false);

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use quorate::api::AlarmMember;
-use quorate::monitoring::MemberProfile;
+use quorate::monitoring::{MemberProfile, ReportedProblem};
 use quorate::{Config, MemberId, MemoryData, Node};
 
 use super::*;
@@ -34,7 +34,7 @@ fn view(states: &str, leader: Option<u64>) -> ClusterView {
 }
 
 fn texts(view: &ClusterView, problems: &[Problem], space: Space) -> Vec<String> {
-    view.findings(problems, space).into_iter().map(|finding| finding.text).collect()
+    view.findings(problems, space, true).into_iter().map(|finding| finding.text).collect()
 }
 
 fn alarm(member_id: u64, alarm: AlarmType) -> Problem {
@@ -106,4 +106,32 @@ fn a_voter_that_cannot_store_writes_is_not_counted_on() {
         assert_eq!(texts(&whole, &[], ROOMY), [expected]);
         assert!(reduced.verdict().is_severe, "{expected}");
     }
+}
+
+#[test]
+fn what_several_members_report_is_one_finding_and_keys_are_for_root() {
+    let report = |name: &str, subject: &str| ReportedProblem {
+        name: name.to_owned(),
+        cause: format!("{subject} is ill"),
+        remedy: "heal it".to_owned(),
+        subject: subject.to_owned(),
+    };
+    let mut view = view("+++", Some(1));
+    let reports = [
+        vec![report("jobs_dead", "mails"), report("voter_missing", "")],
+        vec![report("jobs_dead", "mails"), report("jobs_dead", "parcels")],
+        vec![report("store_full", "it"), report("of_a_later_release", "x")],
+    ];
+    for (member, problems) in view.members.iter_mut().zip(reports) {
+        member.inquiry = InquiryResult::Profile(MemberProfile { problems, ..Default::default() });
+    }
+    let expected = [
+        "it is ill (store_full at c)",
+        "mails is ill (jobs_dead at a and b)",
+        "parcels is ill (jobs_dead at b)",
+        "x is ill (of_a_later_release at c)",
+    ];
+    assert_eq!(texts(&view, &[], ROOMY), expected);
+    let [finding] = &view.findings(&[], ROOMY, false)[..] else { panic!("one names no key") };
+    assert_eq!((finding.is_severe, finding.advice.as_str()), (true, "Heal it."));
 }

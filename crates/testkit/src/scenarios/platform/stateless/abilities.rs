@@ -4,7 +4,7 @@ use super::fleet::{self, Ending, PROGRESS_WITHIN, create, delete, is_ready, stat
 use super::restarts::stop_all;
 use super::saved::await_saved;
 use super::settings::{edit, redundant_voters};
-use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::conditions::{allow_warnings, disturb};
 use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::scenarios::platform::roles::reaches;
 use crate::service::bucket::{Operation, bucket};
@@ -17,6 +17,7 @@ use crate::sim::{millis, secs};
 pub(super) async fn deny_new_pod() {
     sleep(secs(4)).await;
     fleet::change_version();
+    allow_warnings();
     let lacks_setting = chance(20);
     edit(|_, own| own.has_archive = !lacks_setting);
     let pod = create(1)[0];

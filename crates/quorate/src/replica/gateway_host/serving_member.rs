@@ -1,0 +1,68 @@
+//! Questions to the member that serves a client, in this process or in another one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_kv_api::KvError;
+use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::receipts::RECEIPTS_VERSION;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::member::gateway_calls::{GatewayCall, GatewayQuery, InquiryReply, MemberFigures};
+use crate::member::monitoring::inquiry::InquiryResult;
+
+/// The member that serves this client. It responds only to root.
+#[derive(Clone, Copy, Debug)]
+pub struct ServingMember<'a>(pub &'a Client);
+
+impl ServingMember<'_> {
+    /// The cluster version from which it responds to another process.
+    pub const SINCE: u32 = RECEIPTS_VERSION + 1;
+
+    /// Describes the member.
+    ///
+    /// # Errors
+    ///
+    /// Those of every request.
+    pub async fn figures(self) -> Result<MemberFigures, Error> {
+        self.ask(GatewayCall::Figures(())).await
+    }
+
+    /// Lets it ask another member about itself.
+    pub async fn inquire(self, member: u64) -> InquiryResult {
+        match self.ask(GatewayCall::Inquire(member)).await {
+            Ok(InquiryReply { profile: Some(profile), .. }) => InquiryResult::Profile(profile),
+            Ok(InquiryReply { is_silent: true, .. }) => InquiryResult::Silent,
+            Ok(_) => InquiryResult::Refused,
+            Err(_) => InquiryResult::Unsupported,
+        }
+    }
+
+    pub(super) async fn ask<Reply: Message + Default>(
+        self,
+        call: GatewayCall,
+    ) -> Result<Reply, Error> {
+        let Self(client) = self;
+        let call = Bytes::from(GatewayQuery { call: Some(call) }.encode_to_vec());
+        let deadline = client.now() + client.timeout();
+        loop {
+            let left = deadline.saturating_since(client.now());
+            match client.backend().query(Query::Gateway(call.clone()), left).await {
+                // A new or updated cluster reaches the version within moments.
+                Err(Error::Refused(KvError::NotKnownToAll)) if left > VERSION_INTERVAL => {
+                    client.after(VERSION_INTERVAL).await?
+                }
+                Err(Error::Refused(KvError::NotKnownToAll)) => return Err(Error::TimedOut),
+                Err(error) => return Err(error),
+                Ok(Response::Gateway(reply)) => {
+                    return Ok(Reply::decode(reply).map_err(|_| KvError::MalformedCommand)?);
+                }
+                Ok(_) => return Err(KvError::MalformedCommand.into()),
+            }
+        }
+    }
+}
+
+const VERSION_INTERVAL: Duration = Duration::from_millis(20);

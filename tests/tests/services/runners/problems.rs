@@ -1,0 +1,74 @@
+//! Work that stays undone is a problem, and work that is merely late or planned is none.
+
+use std::cell::Cell;
+
+use quorate::recipes::{Delivery, Jobs, WorkFault};
+use quorate_testkit::secs;
+
+use super::{beside, check, faults_after, gauge, take};
+
+#[test]
+fn a_job_that_fails_without_end_is_a_problem_until_it_succeeds() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "charges").attempts_max(u32::MAX);
+        let is_repaired = Cell::new(false);
+        let work = jobs.runner().run(async |job| match job.payload() {
+            0 if !is_repaired.get() => Err("401: the key has expired"),
+            _ => Ok(()),
+        });
+        let problem = r#"quorate_problem{problem="job_failing"}"#;
+        beside(work, async {
+            let id = jobs.enqueue(&0).await?;
+            assert!(faults_after(&db, 500).await.is_empty());
+            assert_eq!(gauge(&db, problem), 0.0);
+            for _ in 0..5 {
+                // Sound jobs do not hide it.
+                jobs.enqueue(&1).await?;
+                assert!(matches!(faults_after(&db, 200).await[..], [WorkFault::Unfinished(_)]));
+            }
+            assert_eq!(gauge(&db, problem), 1.0);
+            let age = gauge(&db, "quorate_jobs_unfinished_seconds");
+            assert!((1_400.0..1_502.0).contains(&age), "{age}");
+            assert!(db.work_report().problems()[0].to_string().contains(&id));
+
+            is_repaired.set(true);
+            while jobs.status(&id).await?.is_some() {
+                take(10).await?;
+            }
+            assert!(faults_after(&db, 70).await.is_empty());
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn the_delay_of_a_job_is_no_part_of_its_age() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "reminders").attempts_max(u32::MAX);
+        jobs.enqueue_after(&0, secs(1_000)).await?;
+        beside(jobs.runner().run(async |_| Err::<(), _>("503")), async {
+            for _ in 0..15 {
+                assert!(faults_after(&db, 100).await.is_empty());
+            }
+            assert!(matches!(faults_after(&db, 300).await[..], [WorkFault::Unfinished(_)]));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_change_that_is_never_delivered_is_a_problem() {
+    check(async |db| {
+        let delivery = Delivery::new(&db, "mirror", "orders/").attempts_max(u32::MAX);
+        delivery.create().await?;
+        db.put("orders/1", "").await?;
+        beside(delivery.run_async(async |_| Err::<(), _>("503")), async {
+            assert!(faults_after(&db, 500).await.is_empty());
+            assert!(matches!(faults_after(&db, 300).await[..], [WorkFault::Undelivered(_)]));
+            Ok(())
+        })
+        .await
+    });
+}
