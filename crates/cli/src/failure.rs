@@ -90,12 +90,10 @@ impl From<quorate::Error> for Failure {
         let advice = match &error {
             Remote(RemoteError::Refused { reason, .. }) => Some(advice_for_refusal(reason)),
             Remote(RemoteError::Unreachable { .. }) => Some(
-                "Give the port on which replicas talk to each other. While they have no data, only \
-                 their log tells why.",
+                "Give the port on which replicas talk to each other, of a replica that has the \
+                 data. If all of them wait, their log says why.",
             ),
-            Refused(KvError::Auth(AuthError::LoginFailed | AuthError::NoUser)) => {
-                Some("Give a valid --user, or a certificate.")
-            }
+            Refused(KvError::Auth(AuthError::LoginFailed | AuthError::NoUser)) => Some(GIVE_USER),
             _ if error.is_permission_denied() => {
                 Some("Give a prefix for which the user has rights, or another --user.")
             }
@@ -110,21 +108,25 @@ impl From<quorate::Error> for Failure {
     }
 }
 
+/// Members of all releases give the reason as a text. The first phrase that it has decides.
 fn advice_for_refusal(reason: &str) -> &'static str {
-    if reason.contains("expects no encryption") {
-        "Leave out --secret-file and --cacert, and unset QUORATE_SECRET."
-    } else if reason.contains("expects TLS")
-        || !reason.contains("secret") && reason.contains("cert")
-    {
-        "Give the authority of the members as --cacert, with --cert and --key or with --user."
-    } else if reason.contains("secret") {
-        "Give the secret of the replicas in --secret-file or $QUORATE_SECRET; that of their \
-         workers, if those have one."
-    } else if reason.contains("serves no") {
-        "Give a replica that has the data, or a DNS name for all. Other members must allow workers."
-    } else {
-        "Give the port on which replicas talk to each other, and use the `quorate` of their release."
-    }
+    const GIVE_AUTHORITY: &str =
+        "Give the authority of the members as --cacert, with --cert and --key or with --user.";
+    const GIVE_SECRET: &str = "Give the secret of the replicas in --secret-file or \
+        $QUORATE_SECRET; that of their workers, if those have one.";
+    const ADVICE: [(&str, &str); 7] = [
+        ("expects no encryption", "Leave out --secret-file and --cacert; unset QUORATE_SECRET."),
+        ("expects TLS", GIVE_AUTHORITY),
+        ("secret", GIVE_SECRET),
+        ("cert", GIVE_AUTHORITY),
+        ("user", GIVE_USER),
+        ("authentication", GIVE_USER),
+        ("serves no", "A member that is no replica needs the setting remote_clients."),
+    ];
+    let found = ADVICE.iter().find(|(phrase, _)| reason.contains(phrase));
+    found.map_or("Give the port of the replicas, and use the `quorate` of their release.", |row| {
+        row.1
+    })
 }
 
 impl From<FileError> for Failure {
@@ -224,6 +226,7 @@ fn advice_for_io(error: &io::Error) -> Option<&'static str> {
     }
 }
 
+pub(crate) const GIVE_USER: &str = "Give a valid --user, or a certificate.";
 pub(crate) const LOOK_AT_STATUS: &str = "`quorate status ADDRESS` shows whether there is a quorum.";
 pub(crate) const STOP_IT: &str = "Stop the process that uses the folder. \
     To copy the data of a running member: quorate export URL FILE";

@@ -1,5 +1,5 @@
-//! The calls behind `status`, `history`, `diff` and `undo`. The same code runs them either way: in a
-//! gateway, or in this program with a connection to a member.
+//! The calls behind `status`, `history`, `diff` and `undo`. The same code runs them either way: in
+//! a gateway, or in this program with a connection to a member.
 
 use quorate::Client;
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ fn explained(call: &str, status: &Status) -> Failure {
         (Code::Unimplemented, _) => "Update all members, or give the URL of a gateway.",
         (Code::PermissionDenied, "cluster" | "search") => "This needs a user with the role root.",
         (Code::PermissionDenied, _) => "Give a prefix for which the user has rights.",
-        (Code::Unauthenticated, _) => "Give a valid --user, or a certificate.",
+        (Code::Unauthenticated, _) => crate::failure::GIVE_USER,
         (Code::Aborted, _) => CHOOSE_RULE,
         (Code::Unavailable, "undo") => UNDO_UNKNOWN,
         (Code::Unavailable, "cluster") => "Try the address of another member.",

@@ -12,7 +12,7 @@ use super::ClusterAccess;
 
 #[derive(Args)]
 pub(crate) struct RunningCluster {
-    /// HOST:PORT of replicas or members, separated by commas. A DNS name stands for all its records.
+    /// HOST:PORT of replicas or members, separated by commas. A DNS name stands for its records.
     ///
     /// status, history, diff and undo also take the http:// or https:// URLs of gateways.
     pub(crate) address: String,

@@ -39,7 +39,7 @@ fn output_of(site: &Site, program: &str, arguments: &[&str]) -> Option<String> {
 }
 
 #[test]
-fn jq_and_sqlite_answer_the_question_of_the_guide() {
+fn jq_and_sqlite_run_the_queries_of_the_guide() {
     let service = Service::new();
     let site = &service.site;
     store_orders(&service.client());
@@ -119,10 +119,14 @@ fn a_dump_has_one_revision_of_a_cluster_or_of_its_archive() {
         (config, replicas.voters(1).archive(Archive::folder(site.path("archive"))))
     });
     let (site, client) = (&service.site, service.client());
+    let await_archive = |revision| {
+        service.replicas[0].on_archived(revision).expect("it has an archive").wait().expect(WORKS)
+    };
+    // The archive has no point before its first backup.
+    await_archive(client.put("first", "").wait().expect(WORKS).header.revision);
     let stored = store_orders(&client);
     let before = site.text(&format!("dump {} shop/", service.access()));
-    let last = client.delete("shop/orders/2").wait().expect(WORKS).header.revision;
-    service.replicas[0].on_archived(last).expect("it has an archive").wait().expect(WORKS);
+    await_archive(client.delete("shop/orders/2").wait().expect(WORKS).header.revision);
 
     for source in [&service.access(), "archive"] {
         let rows = site.json_lines(&format!("dump {source} shop/orders/"));

@@ -49,22 +49,25 @@ fn the_table_of_metrics_has_those_that_are_served() {
         let names = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         served.extend(names.map(str::to_owned));
     }
-    served.extend(metrics_of_an_archive());
+    let [archive, backups] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+    let replicas = || Replicas::list(["a"]).voters(1);
+    let archive = replicas().archive(Archive::folder(archive.path()));
+    served.extend(metrics_of_a_replica(archive, "quorate_archive_age_seconds"));
+    let backups = replicas().backups(backups.path(), Duration::from_secs(1), 1);
+    served.extend(metrics_of_a_replica(backups, "quorate_backup_age_seconds"));
     assert_same(&listed, &served);
 }
 
-/// Returns the names of the metrics of a replica with an archive.
-fn metrics_of_an_archive() -> Vec<String> {
-    let archive = tempfile::tempdir().expect("a folder");
+/// Returns the names of the metrics of a replica, once it has the `late` one.
+fn metrics_of_a_replica(replicas: Replicas, late: &str) -> Vec<String> {
     let config = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
-    let replicas = Replicas::list(["a"]).voters(1).archive(Archive::folder(archive.path()));
     let replica = Replica::start(config, replicas).expect("it starts");
     let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         let page = replica.metrics().render_prometheus();
         let names = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         let own = Vec::from_iter(names.map(str::to_owned));
-        if own.iter().any(|it| it.contains("archive")) || std::time::Instant::now() > deadline {
+        if own.iter().any(|name| name == late) || std::time::Instant::now() > deadline {
             return own;
         }
         std::thread::park_timeout(Duration::from_millis(20));

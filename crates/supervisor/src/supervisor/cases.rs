@@ -43,6 +43,8 @@ pub(super) struct TestHost {
     /// What `b` says if it leads.
     pub(super) verdict: Verdict,
     has_leader: bool,
+    /// The archive that the settings of `b` name.
+    pub(super) leader_archive_id: u32,
     has_data: bool,
     generation: Generation,
     /// `None` if no request to the archive ever ends.
@@ -120,6 +122,8 @@ impl TestReplica {
         let encryption = Encryption::Unstated;
         let settings = ArchiveSettings { id: 1, interval, lease_seconds: 0, encryption };
         self.supervisor.settings.archive = (!matches!(text, "none" | "ended")).then_some(settings);
+        self.supervisor.own.archive_id = self.supervisor.settings.archive.map_or(0, |own| own.id);
+        self.host.leader_archive_id = self.supervisor.own.archive_id;
         self.supervisor.settings.ends_archive = text == "ended";
         self.host.is_read_only = text == "read-only";
         self.host.archive = match text {
@@ -350,6 +354,7 @@ impl ReplicaHost for TestHost {
             member: 2,
             members: voters(),
             generation: self.generation,
+            archive_id: self.leader_archive_id,
             state: DataState::Running(MemberActivity { contact, ..MemberActivity::default() }),
             ..Report::default()
         };

@@ -362,8 +362,16 @@ mod tests {
     fn any_replica_claims_an_empty_archive_for_its_running_cluster() {
         for (archive, actions) in [("", "claim 3"), ("own 3", ""), ("foreign 1", "")] {
             let mut replica = TestReplica::voter(Open).led().archive(archive);
+            replica.host.leader_archive_id = 0;
             replica.run_for(5);
             assert_eq!(replica.actions(), actions, "{archive}");
         }
+    }
+
+    #[test]
+    fn an_archive_that_the_leader_names_is_not_claimed_where_it_looks_empty() {
+        let mut replica = TestReplica::voter(Open).led().archive("");
+        replica.run_for(5);
+        assert_eq!(replica.actions(), "");
     }
 }

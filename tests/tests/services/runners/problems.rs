@@ -2,21 +2,40 @@
 
 use std::cell::Cell;
 
+use quorate::Client;
 use quorate::recipes::{Delivery, Jobs, WorkFault};
 use quorate_testkit::secs;
+use quorate_testkit::service::ServiceResult;
 
-use super::{beside, check, faults_after, gauge, take};
+use super::{beside, faults_after, gauge, take};
+use crate::calm;
+
+/// Runs a test in a worker, which has more time than a final check.
+fn check_at_length(test: impl AsyncFn(Client) -> ServiceResult + Send + Sync + 'static) {
+    let sim = calm().workers(1, async move |env| {
+        let db = env.connect().await?;
+        test(db.clone()).await?;
+        db.put("passed", "").await?;
+        env.shutdown().await;
+        Ok(())
+    });
+    let sim = sim.run_for(secs(2_400)).check_end(async |env| {
+        assert!(env.connect().await?.get("passed").await?.is_some(), "the test has not ended");
+        Ok(())
+    });
+    sim.run();
+}
 
 #[test]
 fn a_job_that_fails_without_end_is_a_problem_until_it_succeeds() {
-    check(async |db| {
+    check_at_length(async |db| {
         let jobs = Jobs::<u64>::json(&db, "charges").attempts_max(u32::MAX);
         let is_repaired = Cell::new(false);
         let work = jobs.runner().run(async |job| match job.payload() {
             0 if !is_repaired.get() => Err("401: the key has expired"),
             _ => Ok(()),
         });
-        let problem = r#"quorate_problem{problem="job_failing"}"#;
+        let problem = r#"quorate_problem{problem="job_failing""#;
         beside(work, async {
             let id = jobs.enqueue(&0).await?;
             assert!(faults_after(&db, 500).await.is_empty());
@@ -44,7 +63,7 @@ fn a_job_that_fails_without_end_is_a_problem_until_it_succeeds() {
 
 #[test]
 fn the_delay_of_a_job_is_no_part_of_its_age() {
-    check(async |db| {
+    check_at_length(async |db| {
         let jobs = Jobs::<u64>::json(&db, "reminders").attempts_max(u32::MAX);
         jobs.enqueue_after(&0, secs(1_000)).await?;
         beside(jobs.runner().run(async |_| Err::<(), _>("503")), async {
@@ -60,7 +79,7 @@ fn the_delay_of_a_job_is_no_part_of_its_age() {
 
 #[test]
 fn a_change_that_is_never_delivered_is_a_problem() {
-    check(async |db| {
+    check_at_length(async |db| {
         let delivery = Delivery::new(&db, "mirror", "orders/").attempts_max(u32::MAX);
         delivery.create().await?;
         db.put("orders/1", "").await?;

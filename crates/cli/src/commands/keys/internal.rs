@@ -73,9 +73,10 @@ fn is_of_job(key: &[u8]) -> bool {
     let has = |start: &[u8], kind: &str| {
         start.strip_suffix(kind.as_bytes()).is_some_and(|folder| folder.ends_with(b"/"))
     };
-    [PAYLOAD, READY, TAKEN, LATER, DEAD, LABEL].iter().any(|kind| has(start, kind))
-        || before_id(start).is_some_and(|before_turn| has(before_turn, READY))
-        || start.ends_with(b".") && split_named(start, BLOCKED).is_some()
+    let is_plain = [PAYLOAD, READY, TAKEN, LATER, DEAD, LABEL].iter().any(|kind| has(start, kind));
+    let has_turn = before_id(start).is_some_and(|before_turn| has(before_turn, READY));
+    let is_blocked = start.ends_with(b".") && split_named(start, BLOCKED).is_some();
+    is_plain || has_turn || is_blocked
 }
 
 /// Returns the start of a key that ends like the id of a job.

@@ -197,7 +197,7 @@ impl ClusterView {
                 }
                 _ => continue,
             };
-            causes.push(problem.to_string());
+            causes.push(problem.cause_text());
         }
         let alarm = (!alarmed.is_empty()).then_some(Alarm::Corrupt);
         let refusal = format!("the data of {alarmed} are damaged or differ, so writes are refused");
@@ -240,7 +240,7 @@ impl ClusterView {
             match problem {
                 Problem::MemberLostData { member } if member.get() == id => return None,
                 Problem::MemberDown { member, .. } if member.get() == id => {
-                    text = problem.to_string();
+                    text = problem.cause_text();
                     advice = "Once it is replaced, it cannot return with its data.";
                 }
                 _ => {}

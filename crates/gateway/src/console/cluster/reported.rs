@@ -29,7 +29,8 @@ impl ClusterView {
         let mut all: BTreeMap<(String, String), Witnesses> = BTreeMap::new();
         for (problem, member) in of_process.chain(of_members) {
             let kind = ProblemKind::named(&problem.name);
-            if kind.is_some_and(has_own_finding) || !shows_work && may_name_keys(kind) {
+            let is_secret = !shows_work && may_name_keys(kind);
+            if kind.is_some_and(has_own_finding) || is_secret {
                 continue;
             }
             let subject = (problem.name.clone(), problem.subject.clone());

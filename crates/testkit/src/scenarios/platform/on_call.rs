@@ -1,4 +1,4 @@
-//! What a person on call is told: each lasting harm, and nothing during orderly changes.
+//! Checks that each lasting harm is reported, and that orderly changes are not.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,9 +49,12 @@ pub(super) fn kinds_at(pod: usize) -> Vec<ProblemKind> {
 }
 
 /// Checks the lines after those that were read, and returns the number of all. A problem is logged
-/// before it fires an alert. The workloads cause warnings on purpose.
+/// before it fires an alert. The workloads cause warnings on purpose. A change of the voters can
+/// delay a request, which is rightly logged, and which has a limit of its own.
 fn check_log(read: usize) -> usize {
-    let is_warning = |text: &&String| text.starts_with("WARN") || text.starts_with("ERROR");
+    let is_warning = |text: &&String| {
+        (text.starts_with("WARN") || text.starts_with("ERROR")) && !text.contains(": slow request ")
+    };
     let (count, warning) = JOURNAL.with_borrow(|journal| {
         let lines = &journal.timeline.logs;
         (lines.len(), lines[read..].iter().map(|line| &line.text).find(is_warning).cloned())

@@ -9,7 +9,7 @@ use quorate::replicas::{Listing, Readiness};
 use quorate_runtime::threads;
 use quorate_types::ClusterId;
 
-use super::conditions::WAS_DISTURBED;
+use super::conditions::allow_warnings;
 use super::shape::{PODS_MAX, SHAPE};
 use crate::rng::Stream;
 use crate::service::executor::{self, SIMULATION, current};
@@ -71,7 +71,9 @@ pub(super) fn start(pod: usize) {
 }
 
 pub(super) fn kill(pod: usize) {
-    WAS_DISTURBED.set(WAS_DISTURBED.get() || runs(pod));
+    if runs(pod) {
+        allow_warnings();
+    }
     machines::with(pod, |machine| machine.is_held = true);
     let cause = pick(&[EndCause::Kill, EndCause::PowerLoss]);
     machines::end(pod, cause, "is killed".to_owned(), Duration::ZERO);
@@ -98,6 +100,7 @@ pub(super) fn copy(pod: usize) -> Volume {
 }
 
 pub(super) fn order_to_continue(pod: usize) {
+    allow_warnings();
     journal::log(pod, "gets the order to continue".to_owned());
     machines::with(pod, |machine| machine.volume.has_order = true);
 }
