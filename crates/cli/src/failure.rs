@@ -89,6 +89,11 @@ impl From<quorate::Error> for Failure {
         use quorate::Error::{Refused, Remote};
         let advice = match &error {
             Remote(RemoteError::Refused { reason, .. }) => Some(advice_for_refusal(reason)),
+            Remote(RemoteError::Unreachable { .. })
+                if error.to_string().contains("cannot serve") =>
+            {
+                Some("This replica does not serve, and its log says why. Try another one.")
+            }
             Remote(RemoteError::Unreachable { .. }) => Some(
                 "Give the port on which replicas talk to each other, of a replica that has the \
                  data. If all of them wait, their log says why.",

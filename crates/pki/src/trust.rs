@@ -182,7 +182,7 @@ fn remedy(error: &Error) -> &'static str {
     }
 }
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(

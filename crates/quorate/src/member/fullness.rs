@@ -166,7 +166,8 @@ impl Member {
             let kept = measured.map_or(ByteSize::new(0), |measured| measured.kept);
             Some(Problem::MemoryShort { size, limit, others, kept, time_left })
         } else {
-            Some(Problem::SpaceShort { size, limit, time_left })
+            let is_of_disk = limit.bytes() != self.memory.limit().size();
+            Some(Problem::SpaceShort { size, limit, time_left, is_of_disk })
         }
     }
 }

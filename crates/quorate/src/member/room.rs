@@ -237,6 +237,13 @@ impl Member {
         self.room.measured.lock().bytes().is_some_and(|bytes| bytes < FULL_BELOW)
     }
 
+    /// Returns the members that have reported no room on their disks.
+    pub(crate) fn members_with_full_disks(&self) -> Vec<MemberId> {
+        let mut members = self.driver.resources();
+        members.retain(|member| member.room.is_some_and(|room| room.bytes < FULL_BELOW));
+        members.into_iter().map(|member| member.member).collect()
+    }
+
     /// Returns whether this member's disk is too full for writes, or for the state of the others.
     pub(crate) fn is_own_disk_full(&self) -> bool {
         let measured = self.room.measured.lock();

@@ -211,6 +211,10 @@ impl Shared {
                 problems.extend(self.client.work_report().problems().into_iter().map(Problem::Work))
             }
         }
+        // The others may well have a leader, and their voters need no start.
+        if problems.iter().any(|problem| problem.kind() == ProblemKind::CannotReach) {
+            problems.retain(|problem| !matches!(problem, Problem::NoLeader));
+        }
         problems
     }
 }

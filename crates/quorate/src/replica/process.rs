@@ -44,7 +44,7 @@ use self::readiness_log::ReadinessLog;
 use self::routes::Routes;
 use crate::client::Client;
 use crate::config::{Config, Data, Network};
-use crate::error::{Error, OpenError, StartError, StopCause};
+use crate::error::{Error, OpenError, RemoteError, StartError, StopCause};
 use crate::ids::draw_number;
 use crate::member::audit_log::AuditLog;
 use crate::member::monitoring::problems::log::ProblemLog;
@@ -332,8 +332,14 @@ impl Runner {
         let message = "see the log".to_owned();
         let panicked = Error::Stopped(StopCause::Panic { thread: THREAD, message });
         let outcome = contain(|| self.run(folder, note)).unwrap_or(Err(panicked));
-        if let Err(error) = &outcome {
-            error!(%error, "the replica has stopped");
+        match &outcome {
+            Err(error @ Error::Remote(RemoteError::HistoryLost)) => error!(
+                %error,
+                "the replica has stopped, as it must after a restore or an order to continue; \
+                 start it again with the same folder"
+            ),
+            Err(error) => error!(%error, "the replica has stopped"),
+            Ok(()) => {}
         }
         shared.finish(outcome);
     }

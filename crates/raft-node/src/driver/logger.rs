@@ -147,8 +147,8 @@ impl Logger {
     pub(super) fn snapshot_ended(&self, peer: MemberId, is_outgoing: bool, size: u64) {
         self.failed_transfers.store(0, Ordering::Relaxed);
         let member = self.member;
-        defer(Level::INFO, move || {
-            info!(%member, %peer, is_outgoing, size, "snapshot transfer completed");
+        defer(Level::DEBUG, move || {
+            debug!(%member, %peer, is_outgoing, size, "snapshot transfer completed");
         });
     }
 

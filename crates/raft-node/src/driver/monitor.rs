@@ -159,8 +159,12 @@ impl Monitor {
 
     fn look_at(&self, begun: &CallStart, now: Instant) {
         let total = now.saturating_since(begun.at);
-        // A request from before the first leader has waited for the start of the cluster.
-        let had_leader = || self.first_led.get().is_some_and(|at| *at <= begun.at);
+        // A request from before the first leader has waited for the start of the cluster. The
+        // lack of a leader is reported once, and not with each request.
+        let had_leader = || {
+            self.first_led.get().is_some_and(|at| *at <= begun.at)
+                && self.leaderless_for().is_none()
+        };
         if self.logger.is_slow(total) && begun.has_caller && had_leader() {
             let before = self.effort_before(begun.at);
             let after = self.effort(now);

@@ -110,7 +110,7 @@ struct LogThrottle {
 
 impl Default for LogThrottle {
     fn default() -> Self {
-        Self { begun: Instant::now(), errors: Throttle::new(Duration::from_secs(1)) }
+        Self { begun: Instant::now(), errors: Throttle::new(Duration::from_secs(60)) }
     }
 }
 
@@ -154,7 +154,7 @@ impl TcpCounters {
         }
     }
 
-    /// Records `error` and logs it, unless another one was logged less than a second ago. The mere
+    /// Records `error` and logs it, unless another one was logged less than a minute ago. The mere
     /// absence of a peer is no warning: the member reports one that lasts.
     pub(super) fn note(&self, error: TransportError) {
         let now = quorate_types::Instant::ZERO + self.throttle.begun.elapsed();

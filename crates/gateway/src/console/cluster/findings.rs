@@ -145,8 +145,8 @@ impl ClusterView {
             names => format!("the disk is full at {names}"),
         };
         text += if refuses { ", so this member refuses writes" } else { "" };
-        let advice = "Free space there, or enlarge the disk. If the store fills it, delete keys \
-                      and compact.";
+        let advice = "Free space there, or enlarge the disk. If the store fills it, delete keys, \
+                      and keep less history.";
         Some(Finding { lacks_space: true, ..Finding::new(refuses, text, advice) })
     }
 

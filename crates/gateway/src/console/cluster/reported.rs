@@ -18,20 +18,23 @@ struct Witnesses {
 
 impl ClusterView {
     /// Returns one finding for each problem, however many processes have it. Those of runners name
-    /// keys, and so need `shows_work`.
+    /// keys, and the causes at other members may name paths, so both need `shows_work`.
     pub(super) fn reported(&self, own: &[Problem], shows_work: bool) -> Vec<Finding> {
-        let own = own.iter().filter(|problem| !matches!(problem, Problem::Alarm(_)));
-        let of_process = own.map(|problem| (ReportedProblem::from(problem), None));
+        let without_alarms = own.iter().filter(|problem| !matches!(problem, Problem::Alarm(_)));
+        let of_process = without_alarms.map(|problem| (ReportedProblem::from(problem), None));
         let of_members = self.members.iter().flat_map(|member| {
             let problems = member.profile().into_iter().flat_map(|profile| &profile.problems);
             problems.map(move |problem| (problem.clone(), Some(member)))
         });
         let mut all: BTreeMap<(String, String), Witnesses> = BTreeMap::new();
-        for (problem, member) in of_process.chain(of_members) {
+        for (mut problem, member) in of_process.chain(of_members) {
             let kind = ProblemKind::named(&problem.name);
             let is_secret = !shows_work && may_name_keys(kind);
-            if kind.is_some_and(has_own_finding) || is_secret {
+            if kind.is_some_and(|kind| has_own_finding(kind, own)) || is_secret {
                 continue;
+            }
+            if let Some(kind) = kind.filter(|_| member.is_some() && !shows_work) {
+                problem.cause = kind.row().meaning.to_owned();
             }
             let subject = (problem.name.clone(), problem.subject.clone());
             let witnesses = all.entry(subject).or_insert(Witnesses { problem, names: Vec::new() });
@@ -56,8 +59,12 @@ impl Witnesses {
 }
 
 /// Returns whether `findings` joins such problems with what else it knows of the members.
-fn has_own_finding(kind: ProblemKind) -> bool {
+fn has_own_finding(kind: ProblemKind, own: &[Problem]) -> bool {
     use ProblemKind as Kind;
+    if matches!(kind, Kind::HistoryGrows | Kind::Damaged | Kind::NeedsBackup) {
+        // It knows these only of this process.
+        return own.iter().any(|problem| problem.kind() == kind);
+    }
     matches!(
         kind,
         Kind::NoLeader
@@ -71,9 +78,6 @@ fn has_own_finding(kind: ProblemKind) -> bool {
             | Kind::DiskFull
             | Kind::DiskStuck
             | Kind::NoRoomForSnapshot
-            | Kind::HistoryGrows
-            | Kind::Damaged
-            | Kind::NeedsBackup
     )
 }
 

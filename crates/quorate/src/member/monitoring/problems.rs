@@ -197,6 +197,8 @@ pub enum Problem {
         limit: ByteSize,
         /// The time until growth is refused, at the rate of the last hour; zero if it is.
         time_left: Option<Duration>,
+        /// Whether the limit is that of a disk, and not the quota.
+        is_of_disk: bool,
     },
     /// Within the last ten minutes, the member has given up history for room that
     /// [`Config::keep_history`](crate::Config::keep_history) would have kept.

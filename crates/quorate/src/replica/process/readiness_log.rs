@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_client::monitoring::ProblemKind;
+use quorate_client::monitoring::{ProblemKind, ProblemRow, Severity};
 use quorate_supervisor::Readiness;
 use quorate_types::Instant;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::member::monitoring::problems::Problem;
 
@@ -39,7 +39,7 @@ impl ReadinessLog {
         let kind = Problem::of_wait(cause).kind();
         self.problem.take_if(|(known, _)| *known != kind);
         let (_, since) = *self.problem.get_or_insert((kind, now));
-        let problem = Some(kind.row().name).filter(|_| now >= since + kind.row().after);
+        let problem = Some(kind.row()).filter(|_| now >= since + kind.row().after);
         let is_due = self.logged.as_ref().is_none_or(|logged| {
             let is_news = is_new || logged.is_warning != problem.is_some();
             now >= logged.at + if is_news { QUIET_TIME } else { REPETITION_INTERVAL }
@@ -49,11 +49,14 @@ impl ReadinessLog {
         }
     }
 
-    fn log(&mut self, readiness: &Readiness, problem: Option<&str>, now: Instant) {
+    fn log(&mut self, readiness: &Readiness, problem: Option<&ProblemRow>, now: Instant) {
         let is_warning = problem.is_some();
         self.logged = Some(LoggedReadiness { readiness: readiness.clone(), at: now, is_warning });
         match problem {
-            Some(problem) => warn!(target: TARGET, problem, "the replica is {readiness}"),
+            Some(row) if row.severity == Severity::Critical => {
+                error!(target: TARGET, problem = row.name, "the replica is {readiness}")
+            }
+            Some(row) => warn!(target: TARGET, problem = row.name, "the replica is {readiness}"),
             None => info!(target: TARGET, "the replica is {readiness}"),
         }
     }

@@ -27,10 +27,11 @@ pub(super) fn describe(problem: &Problem) -> String {
             }
             text
         }
-        Problem::SpaceShort { size, limit, time_left } => format!(
-            "the state takes {}, and has room for {}{}",
+        Problem::SpaceShort { size, limit, time_left, is_of_disk } => format!(
+            "the state takes {}, and has room for {} {}{}",
             rounded(*size),
             rounded(*limit),
+            if *is_of_disk { OF_DISK } else { "by its quota" },
             describe_time_left(*time_left)
         ),
         Problem::HistoryShortened { revision } => {
@@ -68,7 +69,10 @@ pub(super) fn remedy(problem: &Problem) -> &'static str {
             "restart the process, or give it more memory"
         }
         Problem::MemoryShort { .. } => ProblemKind::MemoryShort.row().remedy,
-        _ => ProblemKind::SpaceShort.row().remedy,
+        Problem::SpaceShort { is_of_disk: true, .. } => {
+            "delete keys, or enlarge the disk or free space on it"
+        }
+        _ => "delete keys, or raise space_quota",
     }
 }
 
@@ -93,3 +97,5 @@ fn rounded(size: ByteSize) -> String {
         mib => format!("{mib} MiB"),
     }
 }
+
+const OF_DISK: &str = "on a disk, which also keeps room for its log and for copies of the state";

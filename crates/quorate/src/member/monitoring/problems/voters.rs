@@ -25,6 +25,8 @@ pub(crate) struct VoterWatch {
 struct VoterCensus {
     count: usize,
     silent: Vec<(MemberId, String)>,
+    /// Those that respond, and have room on their disks.
+    working_count: usize,
 }
 
 impl VoterWatch {
@@ -35,7 +37,7 @@ impl VoterWatch {
 
 impl VoterCensus {
     fn can_fail(&self) -> usize {
-        (self.count - self.silent.len()).saturating_sub(self.count / 2 + 1)
+        self.working_count.saturating_sub(self.count / 2 + 1)
     }
 }
 
@@ -79,7 +81,10 @@ impl Member {
             let id = MemberId::from_u64(voter.id).filter(|id| !health.is_alive(*id))?;
             Some((id, voter.name.clone()))
         };
+        let full = self.members_with_full_disks();
+        let ids = voters().filter_map(|voter| MemberId::from_u64(voter.id));
         let census = VoterCensus {
+            working_count: ids.filter(|id| health.is_alive(*id) && !full.contains(id)).count(),
             count: voters().count(),
             silent: voters().filter_map(if_silent).collect(),
         };
