@@ -81,7 +81,8 @@ pub(crate) fn live_with(after_failure: impl FnOnce()) {
         after_failure();
         match node.put("after", "a failure").wait() {
             Err(Error::Stopped(_)) => {}
-            Err(Error::Refused(_)) if matches!(error, Error::Refused(_)) => {}
+            // A refusal stops nothing, and this shorter write may fit.
+            Ok(_) | Err(Error::Refused(_)) if matches!(error, Error::Refused(_)) => {}
             other => say(&format!("accepted {other:?}")),
         }
     }
