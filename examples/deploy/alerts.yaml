@@ -11,6 +11,14 @@ groups:
         annotations:
           summary: "No process reports its problems, so no other alert can fire."
           description: "Start the pods, and let Prometheus scrape all of them, also those that are not ready. Delete this rule if the service scales to zero."
+      - alert: QuorateNothingReady
+        expr: max by (job, namespace) (quorate_ready) == 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No process is ready, so the service takes no requests."
+          description: "Follow the other alerts of these pods, or read the line `the replica is waiting` in their logs."
       - alert: QuorateNoLeader
         expr: quorate_problem{problem="no_leader"} == 1
         for: 1m
@@ -112,12 +120,12 @@ groups:
         for: 1m
         annotations:
           summary: "The data have three quarters of their quota or of a disk."
-          description: "Delete keys, or raise space_quota or enlarge the disk, whichever is less."
+          description: "Delete keys, or raise space_quota or enlarge the disk, whichever the log names."
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         for: 1m
         annotations:
-          summary: "The disk of a member is full, so writes that add data are refused."
+          summary: "The disk of a member is full, so it stores nothing more. Writes that add data are refused unless a quorum has room."
           description: "Free space to resume writes, or enlarge the disk."
       - alert: QuorateNoRoomForSnapshot
         expr: quorate_problem{problem="no_room_for_snapshot"} == 1
@@ -136,7 +144,7 @@ groups:
         for: 1m
         annotations:
           summary: "History was given up for room, so an undo reaches less far than the settings say."
-          description: "Keep less history, or give the store more room; with compact_when_full off, writes are refused instead."
+          description: "Give the store more room, or free a disk that is full, or keep less history; with compact_when_full off, writes are refused instead."
       - alert: QuorateChangesReleased
         expr: quorate_problem{problem="changes_released"} == 1
         for: 1m
@@ -245,6 +253,12 @@ groups:
         annotations:
           summary: "The last tick of a schedule is in the future, and none runs until then."
           description: "Run `quorate delete ADDRESS NAME/last` to start afresh."
+      - alert: QuorateTicksSkipped
+        expr: quorate_problem{problem="ticks_skipped"} == 1
+        for: 1m
+        annotations:
+          summary: "A tick was too late for the setting of its schedule, and has not run."
+          description: "Do its work by hand if that is needed, and allow later ticks if this happens again."
       - alert: QuorateDeliveryBehind
         expr: quorate_problem{problem="delivery_behind"} == 1
         for: 1m

@@ -244,9 +244,14 @@ async fn read_stock(State(shop): State<Shop>, Path(item): Path<String>) -> Reply
 async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
     let order = shop.orders.get(job.payload()).await?.ok_or("no such order")?.value;
     if let Some((http, url)) = &shop.carrier {
-        // A job may run again, so the carrier must recognize the repetition.
-        let request = http.post(format!("{url}/parcels")).header("Idempotency-Key", job.id());
-        request.body(serde_json::to_vec(&order)?).send().await?.error_for_status()?;
+        // A later attempt skips a step that is stored. One that is not may run again, and the
+        // carrier recognizes that by its key.
+        let parcel = serde_json::to_vec(&order)?;
+        let posting = job.step("parcel", async |key| {
+            let request = http.post(format!("{url}/parcels")).header("Idempotency-Key", key);
+            request.body(parcel).send().await?.error_for_status().map(drop)
+        });
+        posting.await?;
     }
     let shipped = add(format!("shipped/{}", order.item), order.quantity.get().into());
     job.acknowledging().then(shipped).commit().await?;

@@ -34,6 +34,16 @@ def case(rule: tuple[str, ...], severities: dict[str, str]) -> dict[str, Any]:
     return {"interval": "1m", "input_series": series, "alert_rule_test": checks}
 
 
+def case_of_readiness() -> dict[str, Any]:
+    """One pod is never ready, and the other one only for five minutes."""
+    values = {"a": "0x10", "b": "1x4 0x5"}
+    series = [{"series": f'quorate_ready{{job="shop",pod="{pod}"}}', "values": values[pod]} for pod in values]
+    expression = 'count(ALERTS{alertname="QuorateNothingReady",alertstate="firing"})'
+    moments = [(7, []), (8, [{"labels": "{}", "value": 1}])]
+    checks = [{"expr": expression, "eval_time": f"{at}m", "exp_samples": due} for at, due in moments]
+    return {"interval": "1m", "input_series": series, "promql_expr_test": checks}
+
+
 with new_site() as site:
     site.start_members()
     page = fetch(f"http://{site.monitors[0]}/metrics")
@@ -42,5 +52,6 @@ with new_site() as site:
     needed = {name for name, severity in severities.items() if severity != "notice"}
     assert needed and needed == {rule[1] for rule in rules}, (needed, rules)
     print(output("promtool", "check", "rules", "--lint-fatal", str(ALERTS)))
-    tests = {"rule_files": [str(ALERTS)], "tests": [case(rule, severities) for rule in rules]}
+    cases = [case(rule, severities) for rule in rules] + [case_of_readiness()]
+    tests = {"rule_files": [str(ALERTS)], "tests": cases}
     print(output("promtool", "test", "rules", site.write("tests.json", json.dumps(tests))))

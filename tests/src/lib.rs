@@ -58,6 +58,7 @@ mod guide {
         transactions: "transactions.md",
         changing_data: "changing_data.md",
         jobs: "jobs.md",
+        payment: "payment.md",
         schedules: "schedules.md",
         shards: "shards.md",
         permissions: "permissions.md",

@@ -129,6 +129,19 @@ seed! { in updating: mutant!(M437, unchanged.into_iter().fold(txn, Txn::when), t
 // client/work/runner/claim.rs
 seed! { in keep_renewing: mutant!(M482, RETRY_INTERVAL.min(interval), *timeout) }
 
+// client/work/jobs/steps.rs
+seed! { in key_of_step:
+    mutant!(
+        M510,
+        step_key(&self.queue.folder, self.id.as_bytes(), kind, name),
+        step_key(&self.queue.folder, self.id.as_bytes(), kind, &name[..1])
+    )
+}
+seed! { in store_in: mutant!(M511, tx.require(fence), drop(fence)) }
+
+// client/work/jobs/settling.rs
+seed! { in withdraw: mutant!(M512, self.claimant, 1) }
+
 // client/work/runner/attempt.rs
 seed! { in drop: mutant!(M483, self.end.take(), None) }
 

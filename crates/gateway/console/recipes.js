@@ -66,7 +66,7 @@ export function showJobs(page) {
  * @param {JobQueue} queue
  * @param {boolean} isWritable
  */
-function jobsCard({ name, ready, claimed, delayed, blocked, dead, deadJobs }, isWritable) {
+function jobsCard({ name, ready, claimed, delayed, blocked, dead, deadJobs, steps }, isWritable) {
   const rows = deadJobs.map(({ id, payload, attempts, reason }) => [
     h("span", "mono key", id),
     preview(payload),
@@ -75,6 +75,10 @@ function jobsCard({ name, ready, claimed, delayed, blocked, dead, deadJobs }, is
     isWritable && rowButton("Retry", id, () => askRetry(name, id, 1)),
   ]);
   const others = dead - rows.length;
+  const stepRows = steps.map(({ id, names }) => [
+    h("span", "mono key", id),
+    h("span", "key", names.join(", ")),
+  ]);
   return h("section", { class: "card jobs", "aria-label": name },
     h("header", "bar", h("h2", "mono key", name),
       isWritable && dead > 0
@@ -86,6 +90,7 @@ function jobsCard({ name, ready, claimed, delayed, blocked, dead, deadJobs }, is
       ["Blocked", number(blocked)],
       ["Dead", dead > 0 ? badge("bad", "error", number(dead)) : "0"],
     ])),
+    stepRows.length > 0 && table(["Unfinished job", "Stored steps"], stepRows),
     rows.length > 0 && table(["Dead job", "Payload", "Last error", ">Attempts", ">"], rows),
     others > 0 && h("footer", "muted small", `and ${number(others)} more`));
 }

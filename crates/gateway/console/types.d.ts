@@ -222,6 +222,7 @@ type RecipeKind = "jobs" | "schedules" | "shards";
 interface JobQueue extends Record<"ready" | "claimed" | "delayed" | "blocked" | "dead", number> {
   name: string;
   deadJobs: { id: string; payload: Excerpt; attempts: number; reason: string }[];
+  steps: { id: string; names: string[] }[];
 }
 
 interface Schedule {

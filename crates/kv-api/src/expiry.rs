@@ -60,7 +60,12 @@ impl CommandRequest for RenewRequest {
     }
 }
 
-pub(crate) fn check_ttl(ttl_ms: u64) -> Result<(), KvError> {
+/// Checks a time to live.
+///
+/// # Errors
+///
+/// [`KvError::InvalidTtl`].
+pub fn check_ttl(ttl_ms: u64) -> Result<(), KvError> {
     let limit_ms = Limits::LEASE_TTL_MAX.unsigned_abs() * 1_000;
     match (1..=limit_ms).contains(&ttl_ms) {
         true => Ok(()),

@@ -4,6 +4,7 @@
 
 use crate::command::Command;
 use crate::extended::visit_puts;
+use crate::jobs::steps;
 use crate::key_writes::KeyWrite;
 use crate::{
     CommandRequest, KvError, LeaseGrantRequest, Limits, PutRequest, TxnRequest, bookkeeping,
@@ -36,7 +37,8 @@ pub struct SessionGrantRequest {
 pub enum KeyPurpose {
     /// It is short, and ends with its holder: a lock, or the claim of a tick.
     Claim,
-    /// It is other bookkeeping: a shard, a schedule, the flag of an index, or a kept result.
+    /// It is other bookkeeping: a shard, a schedule, the flag of an index, the step of a job, or
+    /// a kept result.
     Record,
     /// It is the application's.
     Data,
@@ -133,6 +135,8 @@ impl KeyPurpose {
         } else if is_short && key == VOTERS_KEY.as_bytes() {
             // It lasts, but there is only one, and replicas cannot be scaled down without it.
             Self::Claim
+        } else if steps::is_record(key, value) {
+            Self::Record
         } else if !bookkeeping::is_marked(value) {
             Self::Data
         } else if is_short && key.ends_with(b"/claim") && bookkeeping::unmarked(value).is_empty() {

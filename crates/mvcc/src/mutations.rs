@@ -274,6 +274,13 @@ seed! { in owned_key: mutant!(M451, handle.user().is_some(), false) }
 
 // apply/jobs.rs
 seed! { in step_job: mutant!(M434, header.attributes.create_revision == request.token, true) }
+seed! { in claimed_keys: mutant!(M507, self.jobs.is_labelled(folder, id), false) }
+
+// apply/job_groups.rs
+seed! { in settle_job: mutant!(M508, label.has_steps, false) }
+
+// apply/job_groups/restored.rs
+seed! { in make_whole: mutant!(M509, states.into_iter(), Vec::new().into_iter()) }
 
 // apply/labelled_jobs.rs
 seed! { in settle_jobs: mutant!(M480, self.revision(), 1) }

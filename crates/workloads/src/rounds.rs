@@ -62,7 +62,8 @@ workloads! {
     keys: read, pipeline, watch, resume, scan, read_cut_off, notify;
     routes: change, pass_a_write, fail_over, reconnect;
     waiters: wake, time_out, line_up, give_up, succeed;
-    jobs: step_by_step, work, work_hindered, bury, visit_states, contend => audit;
+    jobs: step_by_step, work, work_hindered, bury, visit_states, roll_versions, step_late,
+        undo_a_job, lose_a_claim, contend => audit;
     runners: take_turns, keep_order, outlast_a_cut, drop_at_work, treat_handlers, shut_down;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
     registries: register, discover, crowd;

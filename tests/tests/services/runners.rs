@@ -1,8 +1,10 @@
 //! Runners of jobs and ticks with the default times: their stop, their claims and their reports.
 
+mod fates;
 mod problems;
 mod rollouts;
 mod schedules;
+mod steps;
 
 use std::cell::{Cell, RefCell};
 use std::future::pending;

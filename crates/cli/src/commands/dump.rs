@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::archive;
 use super::inspect::{attributes, for_each_page, with_prefix};
-use super::keys::internal::KeyFilter;
-use super::keys::{bytes_of, chosen_range};
+use super::keys::internal::{KeyFilter, KeyLookup};
+use super::keys::{bytes_of, chosen_range, exists};
 use crate::arguments::data::Dump;
 use crate::direct;
 use crate::failure::Failure;
@@ -49,7 +49,7 @@ impl Writer<'_> {
         let client = direct::connect(addresses, &self.arguments.access)?;
         let (range, revision) = chosen_range(&client, &self.arguments.keys)?;
         for kv in client.scan(range) {
-            self.write(&kv?)?;
+            self.write(&kv?, &|key| exists(&client, key, revision))?;
         }
         Ok(revision)
     }
@@ -79,12 +79,26 @@ impl Writer<'_> {
     fn of_reader(&mut self, reader: &Reader, revision: i64) -> Result<i64, Failure> {
         let prefix = bytes_of(self.arguments.keys.prefix.as_deref().unwrap_or_default());
         let request = RangeRequest { revision, ..with_prefix(prefix) };
-        for_each_page(reader, request, |page| page.iter().try_for_each(|kv| self.write(kv)))?;
+        let exists = |key| {
+            let mut is_found = false;
+            for_each_page(reader, RangeRequest { revision, ..RangeRequest::key(key) }, |page| {
+                is_found |= !page.is_empty();
+                Ok(())
+            })?;
+            Ok(is_found)
+        };
+        for_each_page(reader, request, |page| {
+            page.iter().try_for_each(|kv| self.write(kv, &exists))
+        })?;
         Ok(revision)
     }
 
-    fn write(&mut self, kv: &KeyValue) -> Result<(), Failure> {
-        if self.filter.shows(kv) { self.out.line(&json_line(&to_json(kv))) } else { Ok(()) }
+    fn write(&mut self, kv: &KeyValue, exists: KeyLookup<'_>) -> Result<(), Failure> {
+        if self.filter.shows(kv, exists)? {
+            self.out.line(&json_line(&to_json(kv)))
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 mod listing;
 
 use bytes::Bytes;
-use quorate::recipes::Jobs;
+use quorate::recipes::{JobCounts, Jobs};
 use quorate::{Client, Pending, Range};
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs;
@@ -37,6 +37,10 @@ fn change(
 ) -> Result<(), Failure> {
     let client = choice.cluster.connect()?;
     let queue = Jobs::new(&client, &choice.queue);
+    if choice.dead && queue.counts().wait()? == JobCounts::default() {
+        let failure = Failure::new(format!("the queue {:?} has no jobs", choice.queue));
+        return Err(failure.advice("`quorate jobs list ADDRESS` lists the queues that have some."));
+    }
     let count = match choice.dead {
         true => change_dead(&client, &choice.queue, |id| step(&queue, id))?,
         false => 0,

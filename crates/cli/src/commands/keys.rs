@@ -53,7 +53,7 @@ pub(super) fn list(arguments: &List, out: &mut Output) -> Result<(), Failure> {
         if Some(filter.shown()) == arguments.limit {
             break;
         }
-        if filter.shows(&kv) {
+        if filter.shows(&kv, &|key| exists(&client, key, revision))? {
             let record = Record::default()
                 .with_field("key", Field::Bytes(kv.key))
                 .with("mod_revision", kv.mod_revision)
@@ -92,6 +92,14 @@ pub(super) fn chosen_range(client: &Client, keys: &KeyChoice) -> Result<(Range, 
     as_of(client, Range::prefix(bytes_of(keys.prefix.as_deref().unwrap_or_default())), keys.at)
 }
 
+/// Returns whether a key exists at a revision. One that the user may not read does not.
+pub(super) fn exists(client: &Client, key: Bytes, revision: i64) -> Result<bool, Failure> {
+    match client.range(Range::key(key).revision(revision).count_only()).wait() {
+        Err(error) if error.is_permission_denied() => Ok(false),
+        found => Ok(found?.count > 0),
+    }
+}
+
 fn as_of(client: &Client, range: Range, at: Option<At>) -> Result<(Range, i64), Failure> {
     let revision = client.revision_at(at.unwrap_or(At::Now)).wait()?;
     Ok((range.revision(revision), revision))
@@ -123,6 +131,11 @@ fn standard_input() -> Result<Bytes, Failure> {
     let mut value = Vec::new();
     let read = std::io::stdin().take(VALUE_SIZE_MAX.bytes() + 1).read_to_end(&mut value);
     read.map_err(|error| Failure::io("read", "standard input".as_ref(), &error))?;
+    // The command before it in a script may have failed.
+    if value.is_empty() {
+        let failure = Failure::new("standard input is empty, so nothing was stored");
+        return Err(failure.advice("For an empty value, give '' in place of the dash."));
+    }
     if value.len() as u64 > VALUE_SIZE_MAX.bytes() {
         return Err(Failure::new(format!("the value has more than {VALUE_SIZE_MAX}")));
     }

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate::recipes::{Delivery, JobOptions, Jobs, Mutex, Session};
-use quorate::{Archive, Client, IdempotencyKey, put};
+use quorate::{Archive, Client, IdempotencyKey, put, put_next};
 use serde_json::{Value, json};
 
 use crate::program::{ENGINES, Site, WORKS, assert_contains, succeeded};
@@ -96,7 +96,16 @@ fn the_keys_of_recipes_are_there_only_on_request() {
         jobs.enqueue_with(&1, &options).wait().expect(WORKS);
     }
     jobs.claim().wait().expect(WORKS).bury("never").wait().expect(WORKS);
-    let _claimed = jobs.claim().wait().expect(WORKS);
+    let claimed = jobs.claim().wait().expect(WORKS);
+    let step = claimed.step("charge", async |_| Ok::<_, quorate::Error>(1));
+    tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect(WORKS)
+        .block_on(step)
+        .expect(WORKS);
+    let rows =
+        site.json_lines(&format!("jobs list {} shop/shipping --state claimed", service.access()));
+    assert_eq!(rows[0]["steps"], json!(["charge"]));
     let session = Session::open(&shop, 900).wait().expect(WORKS);
     let _guard = Mutex::new(&session, "locks/report").lock().wait().expect(WORKS);
     Delivery::new(&shop, "mirror", "orders/").create().wait().expect(WORKS);
@@ -110,6 +119,17 @@ fn the_keys_of_recipes_are_there_only_on_request() {
     let count = client.range(quorate::Range::prefix("")).wait().expect(WORKS).kvs.len();
     assert!(count > 25, "{count}");
     assert_eq!(site.json_lines(&format!("{dump} --internal")).len(), count);
+}
+
+#[test]
+fn keys_of_the_application_that_look_like_those_of_recipes_are_there() {
+    let service = Service::new();
+    let client = service.client();
+    let txn = client.txn().then(put_next("events/ready/", "1")).then(put_next("events/job/", "2"));
+    let txn = txn.then(put_next("audit/job/", "3")).then(put("orders/%index/marks/3", "{}"));
+    txn.commit().wait().expect(WORKS);
+    assert_eq!(service.site.json_lines(&format!("dump {}", service.access())).len(), 4);
+    assert!(!service.site.text(&format!("jobs list {}", service.access())).contains("audit"));
 }
 
 #[test]

@@ -73,5 +73,6 @@ fn dead_jobs_are_retried_or_cancelled() {
     assert_eq!(site.json(&format!("jobs cancel {queue} --dead --yes"))["cancelled"], 2);
     assert_eq!(ids.map(|id| state(&jobs, &id)), [Some(JobState::Ready), None, None, None]);
     assert_eq!(site.json(&format!("jobs retry {queue} --dead"))["retried"], 0);
+    site.refuses(&format!("jobs retry {queue}s --dead"), 1, &["\"shippings\" has no jobs"]);
     site.refuses(&format!("jobs retry {queue}"), 2, &["--dead"]);
 }

@@ -16,6 +16,7 @@ fn a_value_is_stored_read_at_two_revisions_and_deleted() {
     let first = site.json(&format!("put {access} stock -5 --if-revision 0"))["revision"].clone();
     site.refuses(&format!("put {access} stock 9 --if-revision 0"), 1, &["nothing was stored"]);
     site.text(&format!("put {access} stock 7 --if-revision {first}"));
+    site.refuses(&format!("put {access} stock -"), 1, &["standard input is empty"]);
     assert_eq!(site.text(&format!("get {access} stock")), "7");
     assert_eq!(site.text(&format!("get {access} stock --at {first}")), "-5");
     assert_eq!(site.json(&format!("get {access} stock"))["version"], 2);

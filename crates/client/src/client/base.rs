@@ -3,6 +3,7 @@
 
 pub mod backend;
 pub mod background;
+pub(crate) mod claim_endings;
 pub(crate) mod conversions;
 pub mod error;
 pub(crate) mod features;

@@ -1,5 +1,6 @@
 //! Keys as bytes: reads, writes, single transactions, watches, leases, history and namespaces.
 
+mod bad_values;
 // The page of `Client` lists its methods in the order of these modules.
 pub(crate) mod calls;
 

@@ -38,6 +38,8 @@
 //! Except for the first row, every object needs a name of its own, and no name may be the beginning
 //! of another one up to a slash.
 
+#[cfg(feature = "serde")]
+pub use super::work::jobs::JobResult;
 pub use crate::client::base::recipe_error::RecipeError;
 pub use crate::client::base::work_report::{WorkFault, WorkProblem, WorkReport};
 pub use crate::client::locks::barrier::Barrier;
@@ -63,6 +65,7 @@ pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, Shards}
 pub use crate::client::work::delivery::{Delivery, FailedChange, Lag};
 pub use crate::client::work::jobs::{
     DeadJob, EnqueuedJob, Job, JobCounts, JobOptions, JobState, JobStatus, JobTicket, Jobs,
+    ListedJob,
 };
 pub use crate::client::work::runner::Runner;
 pub use crate::client::work::schedule::{MissedTicks, Schedule, Tick};

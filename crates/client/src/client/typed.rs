@@ -332,6 +332,7 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
 
     fn reader(&self) -> ValueDecoder<E> {
         ValueDecoder {
+            client: self.client.clone(),
             prefix: self.prefix.len(),
             fields: self.fields.clone(),
             encoding: self.encoding.clone(),
@@ -378,6 +379,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static, E: Encoding> Typed<T, E> {
 /// Decodes stored values.
 #[derive(Clone)]
 struct ValueDecoder<E> {
+    client: Client,
     /// The length of the prefix in bytes.
     prefix: usize,
     fields: FieldRules,
@@ -399,7 +401,11 @@ impl<E: Encoding> ValueDecoder<E> {
         let name = self.name(&kv.key, revision)?;
         match self.decode(&kv.value) {
             Ok(value) => Ok(Entry { name, value, revision }),
-            Err(cause) => Err(malformed(kv.key, revision, cause)),
+            Err(cause) => {
+                let error = malformed(kv.key, revision, cause);
+                self.client.note_bad_value(&error);
+                Err(error)
+            }
         }
     }
 }

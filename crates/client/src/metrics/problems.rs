@@ -132,9 +132,10 @@ problems! {
          rocksdb, which converts each replica at its next start";
     SpaceShort: "space_short", Warning after 10,
         "The data have three quarters of their quota or of a disk",
-        "delete keys, or raise space_quota or enlarge the disk, whichever is less";
+        "delete keys, or raise space_quota or enlarge the disk, whichever the log names";
     DiskFull: "disk_full", Critical after 0,
-        "The disk of a member is full, so writes that add data are refused",
+        "The disk of a member is full, so it stores nothing more. Writes that add data are refused \
+         unless a quorum has room",
         "free space to resume writes, or enlarge the disk";
     NoRoomForSnapshot: "no_room_for_snapshot", Warning after 0,
         "The data of the others do not fit on the disk of this member, so it cannot take a vote",
@@ -144,8 +145,8 @@ problems! {
         "compact it, or set compact_when_full or keep_history";
     HistoryShortened: "history_shortened", Warning after 0,
         "History was given up for room, so an undo reaches less far than the settings say",
-        "keep less history, or give the store more room; with compact_when_full off, writes are \
-         refused instead";
+        "give the store more room, or free a disk that is full, or keep less history; with \
+         compact_when_full off, writes are refused instead";
     ChangesReleased: "changes_released", Warning after 0,
         "Deliveries held too much history, and may miss changes",
         "start their consumers, or remove them";
@@ -213,6 +214,9 @@ problems! {
     ScheduleAhead: "schedule_ahead", Warning after 0,
         "The last tick of a schedule is in the future, and none runs until then",
         "run `quorate delete ADDRESS NAME/last` to start afresh";
+    TicksSkipped: "ticks_skipped", Warning after 0,
+        "A tick was too late for the setting of its schedule, and has not run",
+        "do its work by hand if that is needed, and allow later ticks if this happens again";
     DeliveryBehind: "delivery_behind", Warning after 0,
         "A change has waited ten minutes for its delivery",
         "remove the cause of the failures that the log names, or make the handler faster";

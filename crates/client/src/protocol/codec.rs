@@ -101,6 +101,7 @@ proto_error! {
         13 => Malformed { 1: key, 2: revision, 3: cause },
         14 => Recipe(1: cause),
         15 => Remote(1: cause),
+        16 => StepFailed { 1: name, 2: cause },
     }
 }
 
@@ -125,6 +126,8 @@ proto_enum! {
         14 => InvalidSetting { 1: setting, 2: reason },
         15 => OtherNamespace,
         16 => IndexNotReady { 1: index, 2: reason },
+        17 => StepRepeated { 1: name },
+        18 => Asleep { 1: name },
     }
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },

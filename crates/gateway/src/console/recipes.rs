@@ -61,7 +61,23 @@ pub(super) async fn queue(client: &Client, name: String) -> Result<Value, Error>
         "blocked": counts.blocked,
         "dead": counts.dead,
         "deadJobs": dead.collect::<Value>(),
+        "steps": stored_steps(client, &name).await?,
     }))
+}
+
+/// Returns the oldest jobs that have stored steps, with the names of those in their order.
+async fn stored_steps(client: &Client, queue: &str) -> Result<Value, Error> {
+    let (start, end) = jobs::range(format!("{queue}/").as_bytes(), jobs::steps::STEP);
+    let first = quorate::Range::between(start, end).keys_only().without_count();
+    let mut keys = client.range(first.limit(STEPS_SHOWN_MAX)).await?.kvs;
+    keys.sort_by_key(|kv| kv.create_revision);
+    let mut names_by_id = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for (_, id, name) in keys.iter().filter_map(|kv| jobs::steps::split_step(&kv.key)) {
+        let names = names_by_id.entry(String::from_utf8_lossy(id)).or_default();
+        names.push(String::from_utf8_lossy(name));
+    }
+    let shown = names_by_id.into_iter().take(DEAD_SHOWN_MAX as usize);
+    Ok(shown.map(|(id, names)| json!({ "id": id, "names": names })).collect())
 }
 
 #[derive(Deserialize)]
@@ -221,3 +237,6 @@ const RETRIED_MAX: i64 = 256;
 
 /// Enough of a value for one line.
 const EXCERPT_SIZE_MAX: usize = 512;
+
+/// The last job that is shown may have further ones.
+const STEPS_SHOWN_MAX: i64 = 200;

@@ -12,15 +12,19 @@ pub const BLOCKED: &str = "blocked/";
 
 /// The records of groups.
 pub const GROUP: &str = "group/";
+/// The admitted jobs that the record of their group does not list, by group and id.
+pub const SEAT: &str = "seat/";
 /// The ids of jobs, by their unique keys.
 pub const UNIQUE: &str = "unique/";
 
 /// The longest name of a group, and the longest unique key.
 pub const NAME_SIZE_MAX: usize = 1_024;
-/// Each step in a group writes the list of its running jobs.
+/// A restore of a group reviews all its running jobs.
 pub const CONCURRENCY_MAX: u32 = 1_000;
+/// Each step in a group writes its record. So that lists only so many jobs, and others have seats.
+pub const LISTED_MAX: usize = 4;
 
-/// What a job has besides its payload. It never changes.
+/// What a job has besides its payload. Only its first step changes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct JobLabel {
     /// The name of its group.
@@ -32,17 +36,23 @@ pub struct JobLabel {
     /// Its unique key.
     #[prost(string, optional, tag = "3")]
     pub unique: Option<String>,
+    /// Whether it has stored a [step](super::steps).
+    #[prost(bool, tag = "4")]
+    pub has_steps: bool,
 }
 
 /// A group that has jobs.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GroupRecord {
-    /// The jobs that count for its concurrency.
+    /// The jobs that count for its concurrency, without those that have seats.
     #[prost(message, repeated, tag = "1")]
     pub admitted: Vec<AdmittedJob>,
     /// The id of its first blocked job. So no scan passes the deleted keys before that.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub front: Option<Bytes>,
+    /// The number of its seats.
+    #[prost(uint32, tag = "3")]
+    pub seat_count: u32,
 }
 
 /// A job that is ready, claimed, or waits without letting the next one start.
@@ -127,6 +137,14 @@ pub fn split_named<'a>(key: &'a [u8], kind: &str) -> Option<(&'a [u8], &'a str)>
 pub fn blocked_key(folder: &[u8], group: &str, id: &[u8]) -> Bytes {
     named(folder, BLOCKED, group, id)
 }
+
+/// Returns the key of the seat of an admitted job. Its value is [`SEAT_VALUE`].
+pub fn seat_key(folder: &[u8], group: &str, id: &[u8]) -> Bytes {
+    named(folder, SEAT, group, id)
+}
+
+/// The value of each seat.
+pub const SEAT_VALUE: Bytes = Bytes::from_static(MARK);
 
 /// Returns the key that has the id of the job with a unique key.
 pub fn unique_key(folder: &[u8], unique: &str) -> Bytes {

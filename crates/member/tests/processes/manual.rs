@@ -40,7 +40,14 @@ fn the_table_of_metrics_has_those_that_are_served() {
     // The first scrub must end, and a busy machine may not count the keys in time.
     let work = quorate::recipes::Jobs::new(&node, "jobs").work(async |_| Err("no job is added"));
     thread::spawn(|| work.wait());
-    let late = ["quorate_jobs", "quorate_scrub_age_seconds", "etcd_debugging_mvcc_keys_total"];
+    let schedule = quorate::recipes::Schedule::every(&node, "schedule", TIMEOUT);
+    thread::spawn(move || schedule.run(async |_| Ok::<_, String>(())).wait());
+    let late = [
+        "quorate_jobs",
+        "quorate_ticks_skipped_total",
+        "quorate_scrub_age_seconds",
+        "etcd_debugging_mvcc_keys_total",
+    ];
     let deadline = Instant::now() + TIMEOUT;
     let mut served = BTreeSet::new();
     while !late.iter().all(|name| served.contains(*name)) && Instant::now() < deadline {

@@ -61,8 +61,11 @@ impl Execution<'_, '_> {
         let executed = self.dispatch(command, since).and_then(|response| {
             let command = command.expect("an unknown command is refused");
             self.check_limits(command)?;
-            let used = self.check_room(command)?;
+            let mut used = self.check_room(command)?;
+            let growth = self.growth;
             self.settle(Some(command))?;
+            // The steps of a job may have come from the reserve, and end with that job.
+            used.repay(u64::try_from(growth - self.growth).unwrap_or(0));
             self.cluster.reserve.used = used;
             Ok(response)
         });

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_kv_api::expiry::{RenewRequest, TickRequest};
 use quorate_kv_api::extended::SEQUENCE_SIZE;
+use quorate_kv_api::jobs::StateMark;
 use quorate_kv_api::{KeyValue, PutRequest, ResponseHeader, TxnResponse, bookkeeping, jobs};
 
 use crate::apply::execute::{Execute, Execution};
@@ -123,6 +124,9 @@ impl Execution<'_, '_> {
             return self.set(jobs::key(folder, jobs::PAYLOAD, id), None);
         }
         let Some((folder, id)) = split_state_key(key) else { return Ok(()) };
+        let is_marked = self.has_job_steps() && jobs::split(key, jobs::TAKEN).is_some();
+        let state =
+            if is_marked { StateMark::of(&state).after_expiry().put_on(&state) } else { state };
         let ready = jobs::key(folder, jobs::READY, id);
         let label = self.label(folder, id)?;
         let has_job_group = self.jobs.note_due(folder, id, label, state.clone());

@@ -267,6 +267,9 @@ impl Execution<'_, '_> {
             let ttl = KeyTtl { ttl_ms, is_job: options.is_job };
             self.cluster.expiry.create(&put.key, revision, ttl);
         }
+        if options.is_job {
+            self.open_id_series();
+        }
         if options.is_label && options.is_job {
             self.note_new_label(put)?;
         }

@@ -5,6 +5,8 @@
 
 mod admission;
 mod draft;
+mod restored;
+mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +14,12 @@ use bytes::Bytes;
 use quorate_kv_api::jobs::labels::{
     AdmittedJob, BLOCKED, GROUP, GroupRecord, JobLabel, LABEL, blocked_key, split_named, unique_key,
 };
-use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, postponed_key, split};
+use quorate_kv_api::jobs::steps::steps_range;
+use quorate_kv_api::jobs::{DEAD, PAYLOAD, READY, key, postponed_key, split};
 
 use self::admission::settle_job_group;
 use self::draft::JobDraft;
+use self::restored::RestoredJob;
 use crate::StoreError;
 use crate::apply::changeset::Changeset;
 use crate::keys::FollowUp;
@@ -28,13 +32,26 @@ pub(super) struct JobChanges {
     jobs: BTreeSet<(Bytes, Bytes)>,
     /// By folder and name.
     job_groups: BTreeMap<(Bytes, String), JobGroupChanges>,
+    /// The jobs that a restore has changed, with a label or not.
+    restored: BTreeMap<(Bytes, Bytes), RestoredJob>,
+}
+
+/// What the rules need besides the keys.
+#[derive(Clone, Copy)]
+pub(super) struct JobRules {
+    /// The revision of the running command.
+    pub(super) revision: i64,
+    /// Whether the cluster version has steps and seats.
+    pub(super) has_steps: bool,
 }
 
 #[derive(Debug, Default)]
 struct JobGroupChanges {
     /// The jobs that want to be ready, with their states.
     due: BTreeMap<Bytes, Bytes>,
-    /// A job that lets others start during its backoff.
+    /// The jobs whose payload or state has changed.
+    changed: BTreeSet<Bytes>,
+    /// A job that lets others start during its backoff or its sleep.
     failed: Option<Bytes>,
     /// After a restore: the jobs that were admitted before that restore.
     restored: Option<Vec<AdmittedJob>>,
@@ -43,7 +60,12 @@ struct JobGroupChanges {
 impl JobChanges {
     /// Returns whether nothing follows from the command.
     pub(super) fn is_empty(&self) -> bool {
-        self.jobs.is_empty() && self.job_groups.is_empty()
+        self.jobs.is_empty() && self.job_groups.is_empty() && self.restored.is_empty()
+    }
+
+    /// Returns whether a job that the command has changed has a label. That saves reading it.
+    pub(super) fn is_labelled(&self, folder: &[u8], id: &[u8]) -> bool {
+        self.jobs.iter().any(|job| job.0 == folder && job.1 == id)
     }
 
     /// Notes that the payload or the state of a job has changed.
@@ -103,14 +125,18 @@ impl JobChanges {
     pub(super) fn into_follow_up(
         mut self,
         stored: &Changeset<'_>,
-        revision: i64,
+        rules: JobRules,
     ) -> Result<FollowUp, StoreError> {
         let mut draft = JobDraft::new(stored);
+        for ((folder, id), restored) in std::mem::take(&mut self.restored) {
+            self.make_whole(&mut draft, &folder, &id, restored)?;
+            self.jobs.insert((folder, id));
+        }
         for (folder, id) in std::mem::take(&mut self.jobs) {
-            self.settle_job(&mut draft, &folder, &id)?;
+            self.settle_job(&mut draft, &folder, &id, rules)?;
         }
         for ((folder, name), changes) in self.job_groups {
-            settle_job_group(&mut draft, &folder, &name, changes, revision)?;
+            settle_job_group(&mut draft, &folder, &name, changes, rules)?;
         }
         Ok(draft.into_writes())
     }
@@ -129,15 +155,17 @@ impl JobChanges {
         }
         let record = present.as_ref().and_then(GroupRecord::from_value).unwrap_or_default();
         let changes = self.job_groups.entry((Bytes::copy_from_slice(folder), name.to_owned()));
-        changes.or_default().restored = Some(record.admitted);
+        changes.or_default().restored.get_or_insert_default().splice(..0, record.admitted);
     }
 
     /// Removes the keys that end with a job, and notes the job in its group.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M508))]
     fn settle_job(
         &mut self,
         keys: &mut JobDraft<'_, '_>,
         folder: &[u8],
         id: &Bytes,
+        rules: JobRules,
     ) -> Result<(), StoreError> {
         let Some(label) = keys.label(folder, id)? else { return Ok(()) };
         let exists = keys.has(&key(folder, PAYLOAD, id))?;
@@ -154,11 +182,13 @@ impl JobChanges {
             if let Some(job_group) = &label.group {
                 keys.delete(blocked_key(folder, job_group, id))?;
             }
+            if label.has_steps && rules.has_steps {
+                keys.delete_all(steps_range(folder, id))?;
+            }
         }
-        if let Some(changes) = self.note_job_group(folder, Some(label))
-            && exists
-            && let Some(state) = keys.value(&key(folder, READY, id))?
-        {
+        let Some(changes) = self.note_job_group(folder, Some(label)) else { return Ok(()) };
+        changes.changed.insert(id.clone());
+        if exists && let Some(state) = keys.value(&key(folder, READY, id))? {
             changes.due.insert(id.clone(), state);
         }
         Ok(())
@@ -173,18 +203,6 @@ impl JobChanges {
         let name = label?.group?;
         Some(self.job_groups.entry((Bytes::copy_from_slice(folder), name)).or_default())
     }
-}
-
-/// Returns the folder and the id, if a key has the form of the payload or the state of a job.
-pub(super) fn job_of_key(changed: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (start, id) = split(changed, "")?;
-    for kind in [PAYLOAD, READY, TAKEN, LATER, DEAD] {
-        if let Some(folder) = start.strip_suffix(kind.as_bytes()) {
-            return Some((folder, id));
-        }
-    }
-    let (folder, _job_turn) = split(start, READY)?;
-    Some((folder, id))
 }
 
 /// Returns the label of a job.

@@ -1,12 +1,18 @@
 //! Connects the rules of job groups and unique jobs with the keys of the running command.
 
-use quorate_kv_api::PutRequest;
+use bytes::Bytes;
 use quorate_kv_api::jobs::labels::{JobLabel, LABEL};
-use quorate_kv_api::jobs::{self, CLAIMS_VERSION, LATER, encode_state};
+use quorate_kv_api::jobs::parts::{job_of_key, owner_of};
+use quorate_kv_api::jobs::{
+    self, CLAIMS_VERSION, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state,
+};
+use quorate_kv_api::{Difference, PutRequest, RangeRequest};
 
 use crate::apply::execute::Execution;
-use crate::apply::job_groups::{job_of_key, read_label};
+use crate::apply::job_groups::{JobRules, read_label};
+use crate::keys::range::range;
 use crate::keys::source::Source as _;
+use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
@@ -40,6 +46,50 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
+    /// Notes a key that a restore is about to change, if it is a part of a job.
+    pub(super) fn note_restored_job(&mut self, wanted: &Difference) -> Result<(), RequestError> {
+        let Some(mut version) = wanted.after.clone().or(wanted.before.clone()) else {
+            return Ok(());
+        };
+        // An undo does not keep the values that it deletes. Only those of these keys matter here.
+        let names_more = jobs::split(&version.key, LABEL).is_some() || version.key.ends_with(b".");
+        if wanted.after.is_none() && names_more {
+            version.value = self.changeset.live_value(&version.key)?.unwrap_or_default();
+        }
+        let Some((folder, id)) = owner_of(&version.key, &version.value) else { return Ok(()) };
+        // A restore whose rules got a revision of their own has left a part of a job in its first.
+        let revisions = [version.mod_revision, jobs::revision_of(id).unwrap_or(0)];
+        for revision in revisions.map(|revision| revision.min(version.mod_revision)) {
+            let readable = revision.max(self.head.compact_revision).max(1);
+            if self.jobs.is_restored(folder, id) || self.was_job(folder, id, readable)? {
+                self.jobs.note_restored(folder, id, &version, wanted.after.is_some());
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether an id had a payload and a state or a label. A single key of an application
+    /// may look like one of those, but no two keys other than a job's get the same id.
+    fn was_job(&mut self, folder: &[u8], id: &[u8], revision: i64) -> Result<bool, RequestError> {
+        if !self.existed(jobs::key(folder, PAYLOAD, id), revision)? {
+            return Ok(false);
+        }
+        let others = [READY, LABEL, TAKEN, LATER, DEAD].map(|kind| jobs::key(folder, kind, id));
+        for key in others.into_iter().chain([jobs::postponed_key(folder, id)]) {
+            if self.existed(key, revision)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn existed(&mut self, key: Bytes, revision: i64) -> Result<bool, RequestError> {
+        let request = RangeRequest { revision, count_only: true, ..RangeRequest::key(key) };
+        let head = Head { revision: self.revision(), ..*self.head };
+        Ok(range(&*self.changeset, &head, &request, &mut self.room)?.count > 0)
+    }
+
     /// Makes the changes that follow from the noted ones.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M480))]
     pub(super) fn settle_jobs(&mut self) -> Result<(), RequestError> {
@@ -47,7 +97,8 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let revision = self.revision();
-        let writes = std::mem::take(&mut self.jobs).into_follow_up(self.changeset, revision)?;
+        let rules = JobRules { revision, has_steps: self.has_job_steps() };
+        let writes = std::mem::take(&mut self.jobs).into_follow_up(self.changeset, rules)?;
         self.follow_up(writes)
     }
 }

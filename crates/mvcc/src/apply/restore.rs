@@ -255,6 +255,9 @@ impl Execution<'_, '_> {
             let value = wanted.after.as_ref().map(|kv| kv.value.clone());
             self.jobs.note_restoring(self.changeset, &wanted.key, value)?;
         }
+        if self.has_job_steps() {
+            self.note_restored_job(&wanted)?;
+        }
         if let Some(old) = wanted.after {
             let ttl = self.former_ttl(&old)?;
             self.put_expiring(&PutRequest::new(wanted.key, old.value).lease(old.lease), ttl)?;

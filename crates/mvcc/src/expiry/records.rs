@@ -60,6 +60,9 @@ pub(crate) struct KeyTimer {
     /// Whether its job was postponed.
     #[prost(bool, tag = "7")]
     pub(crate) is_postponed: bool,
+    /// For a claim of a job that was not renewed yet: the number that its request has named.
+    #[prost(fixed32, tag = "8")]
+    pub(crate) claimant: u32,
 }
 
 impl KeyTimer {

@@ -13,6 +13,7 @@ use quorate_kv_api::{
 use quorate_storage::WriteBatch;
 use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};
 
+use crate::members::id_series::IdSeriesList;
 use crate::{META, StoreError};
 
 /// The key of the members in the table `meta`.
@@ -33,6 +34,7 @@ pub struct Members {
     /// It is extended only when an era begins or ends.
     pub(crate) lineage: Lineage,
     pub(crate) generation: Generation,
+    pub(crate) id_series: IdSeriesList,
 }
 
 /// A removed member. Its id is never reused.
@@ -94,6 +96,8 @@ struct MembersRecord {
     lineage: Option<LineageRecord>,
     #[prost(message, optional, tag = "7")]
     generation: Option<Generation>,
+    #[prost(message, optional, tag = "8")]
+    id_series: Option<IdSeriesList>,
 }
 
 impl Members {
@@ -120,6 +124,7 @@ impl Members {
             bootstrap_ids,
             lineage,
             generation,
+            id_series,
         } = MembersRecord::decode(record).map_err(|_| "record is not a list of members")?;
         let is_ascending = members.is_sorted_by(|one, other| one.id < other.id);
         if members.iter().any(|member| member.id == 0) || !is_ascending {
@@ -128,7 +133,17 @@ impl Members {
         let members = members.into_iter().map(|member| (member.id, member)).collect();
         let lineage = lineage.map(Lineage::from).unwrap_or_default();
         let generation = generation.unwrap_or_default();
-        Ok(Self { members, removed, bootstrap_ids, changed, version, lineage, generation })
+        let id_series = id_series.unwrap_or_default();
+        Ok(Self {
+            members,
+            removed,
+            bootstrap_ids,
+            changed,
+            version,
+            lineage,
+            generation,
+            id_series,
+        })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -140,6 +155,7 @@ impl Members {
             bootstrap_ids: self.bootstrap_ids.clone(),
             lineage: self.lineage.tip().map(|_| self.lineage.record(ERAS_MAX)),
             generation: Some(self.generation).filter(|it| *it != Generation::default()),
+            id_series: Some(self.id_series.clone()).filter(|all| *all != IdSeriesList::default()),
         };
         record.encode_to_vec()
     }
@@ -236,7 +252,10 @@ impl Members {
         let bootstrap_ids = members.keys().copied().collect();
         // All members run this build, which supports recorded membership.
         let version = self.version.max(MEMBERS_KEPT_VERSION);
+        let mut id_series = self.id_series;
+        id_series.is_open = false;
         Self {
+            id_series,
             members,
             removed,
             bootstrap_ids,

@@ -22,6 +22,7 @@ mod hash;
 mod idempotency;
 mod index_marks;
 mod job_groups;
+mod job_seats;
 mod jobs;
 mod leases;
 mod members;
@@ -29,6 +30,7 @@ mod native;
 mod permissions;
 mod queries;
 mod receipts;
+mod restored_jobs;
 mod restored_keys;
 mod room;
 mod shape;
@@ -86,6 +88,10 @@ pub(crate) struct Model {
     reserve: room::ModelReserve,
     timers: expiry::ModelTimers,
     jobs: job_groups::JobNotes,
+    /// The revision before the first job that has a series, and the name of that.
+    id_series: Option<(i64, u64)>,
+    /// The name that a series would get from the running command.
+    next_series_name: u64,
     indexes: index_marks::TrackedIndexes,
     /// The writes that follow from the present command in a revision of their own.
     deferred: follow_up::Writes,
@@ -136,6 +142,8 @@ impl Model {
             reserve: room::ModelReserve::default(),
             timers: expiry::ModelTimers::default(),
             jobs: job_groups::JobNotes::default(),
+            id_series: None,
+            next_series_name: 0,
             indexes: BTreeMap::new(),
             deferred: BTreeMap::new(),
             turns: Vec::new(),
@@ -209,6 +217,7 @@ impl Model {
         payload: &Bytes,
     ) -> Option<CommandEffect> {
         self.index = index;
+        self.next_series_name = quorate_kv_api::jobs::series_name(id);
         let outcome = self.admit(id, floor).then(|| match Proposal::from_payload(payload) {
             Ok(proposal) => self.execute_once(&proposal, id),
             Err(_) => CommandEffect { result: Err(KvError::MalformedCommand), changed: false },
@@ -254,8 +263,10 @@ impl Model {
             let lease_count = model.lease_count();
             let response = model.carry_out(caller, command, id)?;
             let ended_leases = lease_count.saturating_sub(model.lease_count());
-            let reserve = model.judge_room(proposal, command, ended_leases as i64)?;
+            let mut reserve = model.judge_room(proposal, command, ended_leases as i64)?;
+            let growth = model.growth();
             model.settle(command)?;
+            reserve.repay(growth - model.growth());
             model.reserve = reserve;
             model.repay_prefixes();
             Ok(response)

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Weak;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_kv_api::LeaseTimeToLiveRequest;
@@ -41,7 +41,7 @@ pub(super) struct CaughtCaller {
 struct HeldRights {
     /// The times to live and the ends of its leases, and of the last key that it has put with one.
     ends: BTreeMap<Option<i64>, [Duration; 2]>,
-    claims: Vec<(Duration, Weak<AtomicBool>)>,
+    claims: Vec<(Duration, Weak<AtomicU32>)>,
     /// The last tasks that have taken a right.
     tasks: VecDeque<task::Id>,
 }
@@ -113,11 +113,11 @@ pub(super) fn spares_replicas() -> bool {
     STATE.with_borrow(|state| now() < state.replicas_spared_until)
 }
 
-pub(super) fn note_claim(process: ProcessId, timeout: Duration, has_ended: Weak<AtomicBool>) {
+pub(super) fn note_claim(process: ProcessId, timeout: Duration, endings: Weak<AtomicU32>) {
     STATE.with_borrow_mut(|state| {
         let claims = &mut state.rights_taken_by(process).claims;
         claims.retain(|(_, claim)| claim.strong_count() > 0);
-        claims.push((timeout, has_ended));
+        claims.push((timeout, endings));
     });
 }
 
@@ -148,7 +148,7 @@ impl HeldRights {
     /// Returns one of their times to live.
     fn draw(&self) -> Option<Duration> {
         let is_held =
-            |it: &Weak<AtomicBool>| it.upgrade().is_some_and(|it| !it.load(Ordering::SeqCst));
+            |it: &Weak<AtomicU32>| it.upgrade().is_some_and(|it| it.load(Ordering::SeqCst) == 0);
         let claims = self.claims.iter().filter(|it| is_held(&it.1)).map(|it| it.0);
         let others = self.ends.values().filter(|[_, end]| now() < *end).map(|[ttl, _]| *ttl);
         let mut times =

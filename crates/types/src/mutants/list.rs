@@ -1,9 +1,11 @@
 //! The names of all seeded bugs.
 
 mod declare;
+mod of_jobs;
 mod of_shipping;
 
 use self::declare::mutants;
+use self::of_jobs::with_bugs_of_jobs;
 use self::of_shipping::with_bugs_of_shipping;
 
 with_bugs_of_shipping! {
@@ -589,12 +591,4 @@ with_bugs_of_shipping! {
     M491,
     /// A value that is deleted keeps its mark in an index.
     M492,
-    /// A replica takes data that were given up as saved, because a later final backup exists.
-    M493,
-    /// A full store judges only what a command adds.
-    M494,
-    /// Keys that expire or are deleted stay in the reserve of a full store.
-    M495,
-    /// A replica never clears its alarm, although it has room again.
-    M496,
 }

@@ -1,6 +1,8 @@
 //! Jobs: each step of one, their workers, and a queue of all processes.
 
+mod fates;
 mod states;
+mod steps;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,7 +12,9 @@ use quorate::{Client, Error, Range, add, create_revision};
 use quorate_kv_api::KvError;
 use tokio::time::sleep;
 
+pub(super) use self::fates::{lose_a_claim, undo_a_job};
 pub(super) use self::states::visit_states;
+pub(super) use self::steps::{roll_versions, step_late};
 use super::keeps_waiting;
 use crate::caller::{
     AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,

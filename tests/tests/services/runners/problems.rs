@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use quorate::Client;
-use quorate::recipes::{Delivery, Jobs, WorkFault};
+use quorate::recipes::{Delivery, Jobs, RecipeError, WorkFault};
+use quorate::{Client, Error};
 use quorate_testkit::secs;
 use quorate_testkit::service::ServiceResult;
 
@@ -11,7 +11,7 @@ use super::{beside, faults_after, gauge, take};
 use crate::calm;
 
 /// Runs a test in a worker, which has more time than a final check.
-fn check_at_length(test: impl AsyncFn(Client) -> ServiceResult + Send + Sync + 'static) {
+pub(super) fn check_at_length(test: impl AsyncFn(Client) -> ServiceResult + Send + Sync + 'static) {
     let sim = calm().workers(1, async move |env| {
         let db = env.connect().await?;
         test(db.clone()).await?;
@@ -19,7 +19,7 @@ fn check_at_length(test: impl AsyncFn(Client) -> ServiceResult + Send + Sync + '
         env.shutdown().await;
         Ok(())
     });
-    let sim = sim.run_for(secs(2_400)).check_end(async |env| {
+    let sim = sim.run_for(secs(4_400)).check_end(async |env| {
         assert!(env.connect().await?.get("passed").await?.is_some(), "the test has not ended");
         Ok(())
     });
@@ -89,5 +89,80 @@ fn a_change_that_is_never_delivered_is_a_problem() {
             Ok(())
         })
         .await
+    });
+}
+
+#[test]
+fn a_long_job_and_many_reminders_hide_no_failing_job() {
+    check_at_length(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(u32::MAX);
+        let reminder = jobs.enqueuing(&1, secs(86_400))?;
+        for _ in 0..100 {
+            (0..40).fold(db.txn(), |txn, _| txn.then(reminder.clone())).commit().await?;
+        }
+        jobs.enqueue(&3_000).await?;
+        let work = jobs.runner().concurrency(2).run(async |job| match job.payload() {
+            0 => Err(Error::Recipe(RecipeError::OtherNamespace)),
+            seconds => take(*seconds).await,
+        });
+        beside(work, async {
+            take(60).await?;
+            jobs.enqueue(&0).await?;
+            assert!(matches!(faults_after(&db, 612).await[..], [WorkFault::Unfinished(_)]));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn only_a_handler_that_runs_for_an_hour_hangs() {
+    check_at_length(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        for payload in [0, 1, 2] {
+            jobs.enqueue(&payload).await?;
+        }
+        let work = jobs.runner().run(async |job| match job.payload() {
+            0 => take(8).await.and(job.postpone(secs(7_200)).await),
+            1 => take(500).await,
+            _ => take(9_000).await,
+        });
+        beside(work, async {
+            for _ in 0..40 {
+                assert!(faults_after(&db, 100).await.is_empty());
+            }
+            assert!(matches!(faults_after(&db, 130).await[..], [WorkFault::RunningLong(_)]));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn bad_values_are_problems_until_they_are_repaired_although_nothing_reads_them() {
+    check_at_length(async |db| {
+        let shop = db.namespaced("shop/");
+        let orders = shop.typed::<u64>("orders/").indexed("by/")?.unique("n", u64::to_string);
+        orders.put("1", &1).await?;
+        for (key, value) in [("orders/2", "1"), ("users/1", "{"), ("stock", "ten")] {
+            shop.put(key, value).await?;
+        }
+        orders.find_one("n", "7").await?;
+        assert!(shop.typed::<u64>("users/").get("1").await.is_err());
+        assert!(shop.add("stock", 1).await.is_err());
+        for (repaired, expected) in [
+            ("none", &["shop/orders/2", "shop/stock"][..]),
+            ("stock", &["shop/orders/2", "shop/users/1"]),
+            ("users/1", &["shop/orders/2"]),
+            ("orders/2", &[]),
+        ] {
+            shop.delete(repaired).await?;
+            for _ in 0..10 {
+                take(30).await?;
+                let problems = db.work_report().problems().into_iter();
+                assert_eq!(Vec::from_iter(problems.flat_map(|problem| problem.example)), expected);
+            }
+        }
+        Ok(())
     });
 }

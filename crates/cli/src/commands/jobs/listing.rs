@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use clap::ValueEnum as _;
 use quorate::history::At;
-use quorate::recipes::Jobs;
+use quorate::recipes::{JobCounts, Jobs};
 use quorate::{Client, KeyValue, Range};
 use quorate_kv_api::jobs::labels::BLOCKED;
+use quorate_kv_api::jobs::steps::{split_step, steps_range};
 use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN, decode_state};
 use serde_json::json;
 
@@ -68,8 +69,18 @@ impl QueueView<'_> {
             .with("id", id)
             .with("state", state.to_possible_value().map(|name| name.get_name().to_owned()))
             .with("attempts", attempts)
+            .with("steps", self.step_names(&id_in(&kv.key))?)
             .with_field("payload", Field::Excerpt(payload.unwrap_or_default().value))
             .with("error", (!error.is_empty()).then(|| String::from_utf8_lossy(error))))
+    }
+
+    fn step_names(&self, id: &str) -> Result<Vec<String>, Failure> {
+        let (start, end) = steps_range(format!("{}/", self.name).as_bytes(), id.as_bytes());
+        let keys = Range::between(start, end).keys_only().revision(self.revision);
+        let mut steps = self.client.range(keys).wait()?.kvs;
+        steps.sort_by_key(|step| step.create_revision);
+        let names = steps.iter().filter_map(|step| split_step(&step.key));
+        Ok(names.map(|(_, _, name)| String::from_utf8_lossy(name).into_owned()).collect())
     }
 }
 
@@ -84,6 +95,10 @@ fn list_queues(client: &Client, out: &mut Output) -> Result<(), Failure> {
     }
     for name in &names {
         let counts = Jobs::new(client, name).counts().wait()?;
+        // Keys of the application may look like payloads.
+        if counts == JobCounts::default() {
+            continue;
+        }
         let record = Record::default()
             .with("queue", name.as_str())
             .with("dead", counts.dead)

@@ -3,30 +3,42 @@
 //! The store has no list of recipes, so their keys are known by their form.
 
 use bytes::Bytes;
-use quorate_kv_api::extended::SEQUENCE_SIZE;
-use quorate_kv_api::jobs::labels::{BLOCKED, GROUP, LABEL, UNIQUE, split_named};
-use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN};
+use quorate_kv_api::jobs::labels::{GROUP, GroupRecord, LABEL, split_named};
+use quorate_kv_api::jobs::parts::owner_of;
+use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN};
 use quorate_kv_api::room::{KeyPurpose, VOTERS_KEY};
 use quorate_kv_api::{KeyValue, bookkeeping, delivery, indexes};
+
+use crate::failure::Failure;
+
+/// Returns whether another key exists at the same revision.
+pub(in crate::commands) type KeyLookup<'a> = &'a dyn Fn(Bytes) -> Result<bool, Failure>;
 
 /// Selects among keys that it gets in ascending order, and counts them.
 pub(in crate::commands) struct KeyFilter {
     shows_internal: bool,
     /// The prefixes of the entries of indexes whose records have passed, unless they have, too.
     entries: Vec<Bytes>,
+    /// The last folder that had keys like those of jobs, and whether it is that of a queue.
+    folder: Option<(Vec<u8>, bool)>,
     shown: u64,
     hidden: u64,
 }
 
 impl KeyFilter {
     pub(in crate::commands) fn new(shows_internal: bool) -> Self {
-        Self { shows_internal, entries: Vec::new(), shown: 0, hidden: 0 }
+        Self { shows_internal, entries: Vec::new(), folder: None, shown: 0, hidden: 0 }
     }
 
-    pub(in crate::commands) fn shows(&mut self, kv: &KeyValue) -> bool {
-        let is_shown = self.shows_internal || !(self.is_of_index(kv) || is_of_recipe(kv));
+    pub(in crate::commands) fn shows(
+        &mut self,
+        kv: &KeyValue,
+        exists: KeyLookup<'_>,
+    ) -> Result<bool, Failure> {
+        let is_shown = self.shows_internal
+            || !(self.is_of_index(kv) || is_of_recipe(kv) || self.is_of_job(kv, exists)?);
         *(if is_shown { &mut self.shown } else { &mut self.hidden }) += 1;
-        is_shown
+        Ok(is_shown)
     }
 
     pub(in crate::commands) fn shown(&self) -> u64 {
@@ -44,13 +56,41 @@ impl KeyFilter {
     /// An entry looks like any key, but the record of its index sorts before it.
     fn is_of_index(&mut self, kv: &KeyValue) -> bool {
         self.entries.retain(|prefix| kv.key.starts_with(prefix) || *prefix > kv.key);
-        if let Some(prefix) = indexes::entries_of_state(&kv.key)
+        // The name of a value may come from a customer, and so look like anything.
+        let is_bookkeeping = indexes::is_bookkeeping(&kv.key) && !is_json_document(&kv.value);
+        if is_bookkeeping
+            && let Some(prefix) = indexes::entries_of_state(&kv.key)
             && !self.entries.contains(&prefix)
         {
             self.entries.push(prefix);
         }
-        indexes::is_bookkeeping(&kv.key) || self.entries.iter().any(|it| kv.key.starts_with(it))
+        is_bookkeeping || self.entries.iter().any(|prefix| kv.key.starts_with(prefix))
     }
+
+    /// A next key may look like one key of a job. But only a job has two keys with the same id.
+    fn is_of_job(&mut self, kv: &KeyValue, exists: KeyLookup<'_>) -> Result<bool, Failure> {
+        if split_named(&kv.key, GROUP).is_some() && GroupRecord::from_value(&kv.value).is_some() {
+            return Ok(true);
+        }
+        let Some((folder, id)) = owner_of(&kv.key, &kv.value) else { return Ok(false) };
+        if let Some((_, is_queue)) = self.folder.as_ref().filter(|known| known.0 == folder) {
+            return Ok(*is_queue);
+        }
+        let others = [READY, TAKEN, LATER, DEAD, LABEL].map(|kind| jobs::key(folder, kind, id));
+        let mut is_queue = false;
+        if exists(jobs::key(folder, PAYLOAD, id))? {
+            for other in others.into_iter().chain([jobs::postponed_key(folder, id)]) {
+                is_queue = is_queue || exists(other)?;
+            }
+        }
+        self.folder = Some((folder.to_vec(), is_queue));
+        Ok(is_queue)
+    }
+}
+
+fn is_json_document(value: &[u8]) -> bool {
+    let json = serde_json::from_slice::<serde_json::Value>(value);
+    json.is_ok_and(|json| !json.is_number())
 }
 
 fn is_of_recipe(kv: &KeyValue) -> bool {
@@ -62,27 +102,5 @@ fn is_of_recipe(kv: &KeyValue) -> bool {
         }
         KeyPurpose::Data => false,
     };
-    is_bookkeeping || delivery::is_failed_key(&kv.key) || is_of_job(&kv.key)
-}
-
-fn is_of_job(key: &[u8]) -> bool {
-    if key.ends_with(b".") {
-        return [GROUP, UNIQUE].iter().any(|kind| split_named(key, kind).is_some());
-    }
-    let Some(start) = before_id(key) else { return false };
-    let has = |start: &[u8], kind: &str| {
-        start.strip_suffix(kind.as_bytes()).is_some_and(|folder| folder.ends_with(b"/"))
-    };
-    let is_plain = [PAYLOAD, READY, TAKEN, LATER, DEAD, LABEL].iter().any(|kind| has(start, kind));
-    let has_turn = before_id(start).is_some_and(|before_turn| has(before_turn, READY));
-    let is_blocked = start.ends_with(b".") && split_named(start, BLOCKED).is_some();
-    is_plain || has_turn || is_blocked
-}
-
-/// Returns the start of a key that ends like the id of a job.
-fn before_id(key: &[u8]) -> Option<&[u8]> {
-    let (start, id) = key.split_last_chunk::<SEQUENCE_SIZE>()?;
-    let dashes = id.iter().filter(|byte| **byte == b'-').count();
-    let digits = id.iter().filter(|byte| byte.is_ascii_digit()).count();
-    (dashes == 1 && digits == SEQUENCE_SIZE - 1).then_some(start)
+    is_bookkeeping || delivery::is_failed_key(&kv.key)
 }

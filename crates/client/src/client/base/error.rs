@@ -91,6 +91,15 @@ pub enum Error {
         /// The error of the encoding.
         cause: Arc<dyn std::error::Error + Send + Sync>,
     },
+    /// The work of a [step](crate::recipes::Job::step) has returned an error.
+    #[error("the step {name:?} has failed")]
+    StepFailed {
+        /// The name of the step.
+        name: String,
+        /// That error.
+        #[source]
+        cause: Arc<dyn std::error::Error + Send + Sync>,
+    },
     /// A recipe cannot continue, although its requests succeeded.
     #[error(transparent)]
     Recipe(RecipeError),
@@ -149,6 +158,7 @@ impl Error {
             Self::Stopped(_)
             | Self::Recipe(_)
             | Self::NoSuchMember { .. }
+            | Self::StepFailed { .. }
             | Self::Malformed { .. } => false,
             Self::Store(cause) => cause.is_retryable(),
             Self::Remote(cause) => cause.is_retryable(),
@@ -190,6 +200,7 @@ impl Error {
             | Self::NoLeader
             | Self::UnsafeChange { .. }
             | Self::NotCaughtUp { .. }
+            | Self::StepFailed { .. }
             | Self::Malformed { .. }
             | Self::Remote(_)
             | Self::Recipe(_) => false,

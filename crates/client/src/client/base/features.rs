@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_kv_api::extended::{EXPIRY_COMPARED_VERSION, ExtendedRequest};
 use quorate_kv_api::group::GroupRequest;
 use quorate_kv_api::indexes::INDEXES_VERSION;
-use quorate_kv_api::jobs::CLAIMS_VERSION;
+use quorate_kv_api::jobs::{CLAIMS_VERSION, STEPS_VERSION};
 use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
 use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _, Query, Response};
 use quorate_kv_api::{COMMANDS_VERSION, GUARDED_VERSION, KvError, MembersResponse};
@@ -40,6 +40,8 @@ pub(crate) enum Feature {
     Claims,
     /// The state machine can tell whether a key that keeps its value gets another expiry.
     ExpiryComparison,
+    /// Jobs store steps and sleep, and a claim can be withdrawn.
+    JobSteps,
 }
 
 impl Feature {
@@ -55,6 +57,7 @@ impl Feature {
             Self::OwnedResults => OWNED_RESULTS_VERSION,
             Self::Claims => CLAIMS_VERSION,
             Self::ExpiryComparison => EXPIRY_COMPARED_VERSION,
+            Self::JobSteps => STEPS_VERSION,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What a simulation of services learns about clients. Applications must not use it.
 
 use std::cell::Cell;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ pub trait ClientObserver {
 #[derive(Debug)]
 #[doc(hidden)]
 pub enum RecipeIncident {
-    /// A claim with this timeout is held until the flag is set or dropped.
-    Claim(Duration, Weak<AtomicBool>),
+    /// A claim with this timeout is held while the count of its endings exists, and is zero.
+    Claim(Duration, Weak<AtomicU32>),
     /// A handler has lost its claim.
     LostClaim,
     /// A handler has failed.

@@ -234,10 +234,18 @@ impl<A: 'static> Pending<A> {
         self,
         finish: impl FnOnce(A) -> Result<T, Error> + Send + 'static,
     ) -> Pending<T> {
+        self.then_result(|response| response.and_then(finish))
+    }
+
+    /// Does the same with its response or its error.
+    pub(crate) fn then_result<T: 'static>(
+        self,
+        finish: impl FnOnce(Result<A, Error>) -> Result<T, Error> + Send + 'static,
+    ) -> Pending<T> {
         let mut mapped = match self.0.state.expect(TAKEN) {
-            PendingState::Ready(response) => Pending::ready(response.and_then(finish)),
+            PendingState::Ready(response) => Pending::ready(finish(response)),
             PendingState::Picking(wait, pick) => {
-                let finish = Some(move |response| finish(pick(response)));
+                let finish = Some(move |response: Result<_, _>| finish(response.map(pick)));
                 Pending::waiting(Box::new(MappedWait { wait: Some(wait), finish }))
             }
             PendingState::Waiting(wait, _) => {
@@ -297,15 +305,15 @@ impl<A, F> MappedWait<A, F> {
 
     fn finish<T>(&mut self, response: Result<A, Error>) -> Result<T, Error>
     where
-        F: FnOnce(A) -> Result<T, Error>,
+        F: FnOnce(Result<A, Error>) -> Result<T, Error>,
     {
-        response.and_then(self.finish.take().expect(TAKEN))
+        self.finish.take().expect(TAKEN)(response)
     }
 }
 
 impl<A, F, T> Wait<T> for MappedWait<A, F>
 where
-    F: FnOnce(A) -> Result<T, Error> + Send,
+    F: FnOnce(Result<A, Error>) -> Result<T, Error> + Send,
 {
     fn wait(mut self: Box<Self>) -> Result<T, Error> {
         let response = self.wait.take().expect(TAKEN).wait();

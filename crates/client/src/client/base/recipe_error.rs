@@ -123,6 +123,18 @@ pub enum RecipeError {
         /// What it waits for.
         reason: String,
     },
+    /// An attempt at a job has used the name of a step twice.
+    #[error("the step {name:?} has been used in this attempt already")]
+    StepRepeated {
+        /// The name of the step.
+        name: String,
+    },
+    /// The job has begun to sleep, so this attempt is over. Return this error from the handler.
+    #[error("the job sleeps in the step {name:?}")]
+    Asleep {
+        /// The name of the sleep.
+        name: String,
+    },
 }
 
 impl RecipeError {

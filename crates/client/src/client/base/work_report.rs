@@ -5,15 +5,17 @@ mod prometheus;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_types::Instant;
-use tracing::warn;
+use tracing::{error, warn};
 
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::observer::{self, RecipeIncident};
+use crate::metrics::problems::{ProblemRow, Severity};
 
 /// The state of the queues, schedules, deliveries and shards on which a process works.
 ///
@@ -62,8 +64,8 @@ pub enum WorkFault {
     Ahead(Duration),
     /// So many values have a term that belongs to another one in a unique index.
     Duplicates(u64),
-    /// So many values are missing from an index, because they cannot be decoded, or their
-    /// terms fit into no request.
+    /// So many values cannot be decoded. Or they are missing from an index, because their terms fit
+    /// into no request.
     MalformedValues(u64),
     /// A job has failed, and is not done so long after it first became due, which is more than ten
     /// minutes.
@@ -72,12 +74,27 @@ pub enum WorkFault {
     RunningLong(Duration),
     /// A change has waited so long for its delivery, which is more than ten minutes.
     Undelivered(Duration),
+    /// So many ticks were too late for their schedule, and none has run since. It lasts for ten
+    /// minutes after the latest one.
+    SkippedTicks(u64),
 }
 
 /// The entries of all runners of a process. Applications must not use it.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct WorkBoard(Mutex<BTreeMap<WorkName, Arc<WorkEntry>>>);
+pub struct WorkBoard {
+    entries: Mutex<BTreeMap<WorkName, Arc<WorkEntry>>>,
+    /// The number of reports so far.
+    read_count: AtomicU64,
+}
+
+/// Decides how long a task goes on that only reports. It keeps its client open, so it ends unless
+/// the reports are read, which needs a handle of the application.
+pub(crate) struct ReportAudience {
+    read_count: u64,
+    /// When a new report was last noticed.
+    read: Option<Instant>,
+}
 
 /// The kind of a recipe, and its name.
 type WorkName = (&'static str, String);
@@ -95,6 +112,8 @@ pub(crate) struct WorkState {
     /// By [`AttemptOutcome`].
     outcomes: [u64; 6],
     time: Duration,
+    /// Only for a schedule.
+    skipped: Option<u64>,
     pub(crate) depth: Option<QueueDepth>,
     /// What the monitor has found last, each with its example.
     found: Vec<(WorkFault, Option<String>)>,
@@ -142,8 +161,28 @@ impl Client {
     /// Returns the entry of a runner that starts.
     pub(crate) fn work_entry(&self, kind: &'static str, name: &str) -> Arc<WorkEntry> {
         let namespace = String::from_utf8_lossy(self.namespace.as_deref().unwrap_or_default());
-        let name = format!("{namespace}{name}");
-        let mut entries = self.work_board().0.lock();
+        self.work_board().entry(kind, format!("{namespace}{name}"))
+    }
+}
+
+impl ReportAudience {
+    pub(crate) fn new(client: &Client) -> Self {
+        Self { read_count: client.work_board().read_count.load(Ordering::Relaxed), read: None }
+    }
+
+    /// Returns whether a report was read lately.
+    pub(crate) fn is_present(&mut self, client: &Client) -> bool {
+        let read_count = client.work_board().read_count.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.read_count, read_count) != read_count {
+            self.read = Some(client.now());
+        }
+        self.read.is_some_and(|read| client.now() < read + UNREAD_MAX)
+    }
+}
+
+impl WorkBoard {
+    pub(crate) fn entry(&self, kind: &'static str, name: String) -> Arc<WorkEntry> {
+        let mut entries = self.entries.lock();
         if entries.len().is_multiple_of(UNUSED_MAX) {
             entries.retain(|_, entry| Arc::strong_count(entry) > 1);
         }
@@ -160,7 +199,8 @@ impl<'a> FromIterator<&'a WorkBoard> for WorkReport {
     fn from_iter<I: IntoIterator<Item = &'a WorkBoard>>(boards: I) -> Self {
         let mut report = Self::default();
         for board in boards {
-            for (name, entry) in board.0.lock().iter() {
+            board.read_count.fetch_add(1, Ordering::Relaxed);
+            for (name, entry) in board.entries.lock().iter() {
                 let mut state = entry.state.lock().clone();
                 // Without a runner, nothing keeps these up to date.
                 if Arc::strong_count(entry) == 1 {
@@ -224,15 +264,21 @@ impl WorkEntry {
         self.state.lock().outcomes[outcome as usize] += 1;
     }
 
+    pub(crate) fn count_skipped(&self, count: u64) {
+        *self.state.lock().skipped.get_or_insert(0) += count;
+    }
+
     pub(crate) fn set_found(&self, faults: Vec<WorkFault>) {
         self.set_found_with_examples(faults.into_iter().map(|fault| (fault, None)).collect());
     }
 
     pub(crate) fn set_found_with_examples(&self, found: Vec<(WorkFault, Option<String>)>) {
-        let faults = |all: &[(WorkFault, _)]| Vec::from_iter(all.iter().map(|one| one.0.clone()));
-        let present = faults(&found);
-        let before = std::mem::replace(&mut self.state.lock().found, found);
-        self.log_new(&faults(&before), &present);
+        let before = std::mem::replace(&mut self.state.lock().found, found.clone());
+        for (fault, example) in &found {
+            if before.iter().all(|(known, _)| known.kind() != fault.kind()) {
+                self.log(fault, example.as_deref());
+            }
+        }
     }
 
     /// Notes the error of an attempt to claim, or that it has passed. Outages are no faults here.
@@ -252,18 +298,25 @@ impl WorkEntry {
 
     fn set_hindrance(&self, fault: Option<WorkFault>) {
         let before = std::mem::replace(&mut self.state.lock().hindrance, fault.clone());
-        self.log_new(before.as_slice(), fault.as_slice());
+        let is_new = |fault: &WorkFault| before.is_none_or(|known| known.kind() != fault.kind());
+        if let Some(fault) = fault.filter(is_new) {
+            self.log(&fault, None);
+        }
     }
 
-    fn log_new(&self, before: &[WorkFault], faults: &[WorkFault]) {
-        for fault in faults {
-            if !before.iter().any(|known| known.kind() == fault.kind()) {
-                let problem = fault.kind().row().name;
-                warn!(problem, kind = self.kind, name = self.name, "{fault}");
-            }
+    fn log(&self, fault: &WorkFault, example: Option<&str>) {
+        let Self { kind, name, .. } = self;
+        let ProblemRow { name: problem, severity, .. } = *fault.kind().row();
+        if severity == Severity::Critical {
+            error!(problem, kind, name, example, "{fault}");
+        } else {
+            warn!(problem, kind, name, example, "{fault}");
         }
     }
 }
 
 /// The entries of ended runners stay until so many names have been added.
 const UNUSED_MAX: usize = 1_024;
+
+/// Prometheus, too, takes a series for stale after this time.
+const UNREAD_MAX: Duration = Duration::from_secs(300);

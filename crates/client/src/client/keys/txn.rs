@@ -3,8 +3,6 @@
 mod idempotency;
 mod outcome;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
@@ -15,6 +13,7 @@ pub use self::idempotency::IdempotencyKey;
 pub use self::outcome::TxnOutcome;
 use crate::client::Client;
 use crate::client::base::background::in_background;
+use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::pending::Pending;
 use crate::client::keys::request::{Range, TxnOp};
 
@@ -34,7 +33,7 @@ impl Client {
             request: TxnRequest::default(),
             at_least: None,
             options: Default::default(),
-            unsent: None,
+            endings: None,
         }
     }
 
@@ -86,16 +85,8 @@ pub struct Txn {
     pub(crate) at_least: Option<i64>,
     /// Those of `success` and of `failure`.
     options: [BranchOptions; 2],
-    unsent: Option<UnsentMark>,
-}
-
-/// Sets its flag when it is dropped, which is before its transaction is sent.
-pub(crate) struct UnsentMark(pub(crate) Arc<AtomicBool>);
-
-impl Drop for UnsentMark {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
+    /// Those of the claim that it ends.
+    endings: Option<ClaimEndings>,
 }
 
 /// The options of the first puts of a branch, and the number of all its puts.
@@ -179,8 +170,21 @@ impl Txn {
         op.request
     }
 
-    pub(crate) fn carrying(self, unsent: UnsentMark) -> Self {
-        Self { unsent: Some(unsent), ..self }
+    /// Notes that the transaction ends a claim if it succeeds.
+    pub(crate) fn ending_claim(self, endings: ClaimEndings) -> Self {
+        Self { endings: Some(endings), ..self }
+    }
+
+    /// Sends the transaction with `send`, and records whether it has ended its claim.
+    fn send_with<T: 'static>(
+        mut self,
+        send: impl FnOnce(Self) -> Pending<T>,
+        has_succeeded: fn(&T) -> bool,
+    ) -> Pending<T> {
+        match self.endings.take() {
+            Some(endings) => endings.counting(|| send(self), has_succeeded),
+            None => send(self),
+        }
     }
 
     /// Sends the transaction. All operations of one branch take effect at one revision, or none
@@ -210,8 +214,10 @@ impl Txn {
         if self.options.iter().any(|branch| !branch.options.is_empty()) {
             return self.run().then(|outcome| Ok(outcome.response));
         }
-        drop(self.unsent);
-        once_reached(self.client, self.at_least, |client| client.txn_with(self.request))
+        let send = |txn: Self| {
+            once_reached(txn.client, txn.at_least, |client| client.txn_with(txn.request))
+        };
+        self.send_with(send, |response| response.succeeded)
     }
 
     pub(crate) fn into_extended(self) -> (Client, ExtendedRequest) {
@@ -256,6 +262,10 @@ where
 
 impl From<Txn> for TxnOp {
     fn from(txn: Txn) -> Self {
+        // The outcome of an operation is not seen.
+        if let Some(endings) = txn.endings {
+            endings.note_sending();
+        }
         Self {
             request: txn.request.into(),
             at_least: txn.at_least,

@@ -206,7 +206,9 @@ impl Delivery {
         self.run_async(move |event| ready(handler(&event).map_err(|error| format!("{error:#}"))))
     }
 
-    /// Does the same as [`Self::run`] with a handler that returns a future.
+    /// Does the same as [`Self::run`] with a handler that returns a future. That is dropped when
+    /// the session is lost, and at the end of the replica's grace period. The next consumer then
+    /// gets the same change.
     ///
     /// ```
     /// # use std::time::Duration;

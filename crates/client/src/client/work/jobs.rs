@@ -1,14 +1,22 @@
 //! A queue of jobs that outlive their workers.
 
 mod ages;
+mod cancel;
 mod claiming;
 mod dead;
 mod ending;
 mod enqueue;
+mod isolation;
 mod job;
+mod listing;
 mod monitor;
 mod postponed;
+#[cfg(feature = "serde")]
+mod results;
+mod settling;
 mod status;
+#[cfg(feature = "serde")]
+mod steps;
 mod unfinished;
 mod worker;
 
@@ -19,20 +27,23 @@ use bytes::Bytes;
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::BLOCKED;
-use quorate_kv_api::jobs::{self, DEAD, JobRequest, JobStep, LATER, PAYLOAD, READY, TAKEN};
+use quorate_kv_api::jobs::{self, DEAD, JobRequest, JobStep, LATER, READY, TAKEN};
 use quorate_types::Backoff;
 
 use self::claiming::WorkerPool;
 pub use self::dead::DeadJob;
 pub use self::enqueue::{EnqueuedJob, JobOptions, JobTicket};
 pub use self::job::Job;
+pub use self::listing::ListedJob;
+#[cfg(feature = "serde")]
+pub use self::results::JobResult;
 pub use self::status::{JobState, JobStatus};
 use crate::client::Client;
 use crate::client::base::features::Feature;
 use crate::client::base::local::ScopedKey;
 use crate::client::base::pending::Pending;
 use crate::client::keys::computed::whole_millis;
-use crate::client::keys::request::{Range, delete};
+use crate::client::keys::request::Range;
 
 /// A queue of jobs with payloads of type `T`. Each job is worked on at least once: it stays until
 /// it is acknowledged, and returns if its worker fails or dies. Ready jobs are claimed oldest
@@ -152,33 +163,6 @@ impl<T> Jobs<T> {
     pub fn keep_dead(mut self, time: Duration) -> Self {
         self.queue.keep_dead = Some(time);
         self
-    }
-
-    /// Removes a job in any state; its worker loses the claim. Returns whether it existed.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use quorate::{Config, Error, MemoryData, Node};
-    /// # use quorate::recipes::Jobs;
-    /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
-    /// # pollster::block_on(async {
-    /// let reminders = Jobs::new(&db, "jobs/reminders");
-    /// let id = reminders.enqueue_after(&"invoice-17".into(), Duration::from_secs(86_400)).await?;
-    /// // The invoice is paid before the day is over.
-    /// assert!(reminders.cancel(&id).await?);
-    /// assert!(reminders.status(&id).await?.is_none());
-    /// # Ok::<(), Error>(()) })?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// The [errors of every request](crate::Client#errors).
-    pub fn cancel(&self, id: &str) -> Pending<bool> {
-        let keys = [PAYLOAD, READY, TAKEN, LATER, DEAD].map(|kind| self.queue.key(kind, id));
-        let txn = keys.into_iter().fold(self.queue.client.txn(), |txn, key| txn.then(delete(key)));
-        let postponed = jobs::postponed_key(&self.queue.folder, id.as_bytes());
-        txn.then(delete(postponed)).commit().then(|txn| Ok(txn.count(0) > 0))
     }
 
     /// Counts the jobs in each state.

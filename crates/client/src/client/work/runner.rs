@@ -3,6 +3,7 @@
 pub(super) mod attempt;
 pub(super) mod claim;
 pub(super) mod failure;
+pub(super) mod interruption;
 mod pump;
 
 use std::any::Any;

@@ -3,6 +3,7 @@
 mod cadence;
 mod claiming;
 mod record;
+mod skipping;
 mod tick;
 
 use std::sync::Arc;
@@ -43,6 +44,8 @@ pub struct Schedule {
     claim_timeout: Duration,
     /// The time of day at the first use of this handle or a clone.
     first_look_ms: Arc<AtomicU64>,
+    /// The tick for whose time this handle or a clone has waited last.
+    awaited_ms: Arc<AtomicU64>,
 }
 
 /// What happens to ticks that were not completed in their time, because no replica ran, or the task
@@ -55,7 +58,8 @@ pub enum MissedTicks {
     RunLatest,
     /// All run, in their order. One that always fails holds up the later ones.
     RunAll,
-    /// The latest one runs only if it is at most this late.
+    /// The latest one runs only if it is at most this late. A tick for which a runner has waited is
+    /// not late, unless that runner is held up for ten seconds more. So the time may be zero.
     SkipAfter(Duration),
 }
 
@@ -105,6 +109,7 @@ impl Schedule {
             missed: Default::default(),
             claim_timeout,
             first_look_ms: Arc::new(u64::MAX.into()),
+            awaited_ms: Arc::default(),
         }
     }
 

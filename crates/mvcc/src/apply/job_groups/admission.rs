@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quorate_kv_api::jobs::labels::{AdmittedJob, GroupRecord, blocked_key, group_key};
 use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN, key, postponed_key};
 
-use super::JobGroupChanges;
 use super::draft::JobDraft;
+use super::seats::JobGroupSeats;
+use super::{JobGroupChanges, JobRules};
 use crate::StoreError;
 
 /// Applies the rules to one job group, and writes its record if that has changed.
@@ -16,16 +17,44 @@ pub(super) fn settle_job_group(
     folder: &[u8],
     name: &str,
     changes: JobGroupChanges,
-    revision: i64,
+    rules: JobRules,
 ) -> Result<(), StoreError> {
     let record_key = group_key(folder, name);
     let stored = keys.value(&record_key)?;
-    let record = stored.as_ref().and_then(GroupRecord::from_value).unwrap_or_default();
+    let mut record = stored.as_ref().and_then(GroupRecord::from_value).unwrap_or_default();
+    let mut seats = None;
+    if rules.has_steps {
+        keep_turns(keys, folder, &mut record, &changes)?;
+        seats = Some(JobGroupSeats::open(keys, (folder, name), &mut record, &changes)?);
+    } else {
+        record.seat_count = 0;
+    }
     let mut job_group = OpenJobGroup { keys, folder, name, record, has_ready: false };
-    job_group.settle(changes, revision)?;
-    let value = job_group.record.to_value();
+    job_group.settle(changes, rules.revision)?;
+    let mut record = job_group.record;
+    if let Some(seats) = seats {
+        seats.close(keys, &mut record)?;
+    }
+    let value = record.to_value();
     if value != stored {
         keys.set(record_key, value)?;
+    }
+    Ok(())
+}
+
+/// A restored record may list a job with an earlier turn than that under which it is ready.
+fn keep_turns(
+    keys: &JobDraft<'_, '_>,
+    folder: &[u8],
+    record: &mut GroupRecord,
+    changes: &JobGroupChanges,
+) -> Result<(), StoreError> {
+    for former in changes.restored.iter().flatten() {
+        if let Some(job) = record.admitted.iter_mut().find(|job| job.id == former.id)
+            && keys.has(&former.turn_key(folder))?
+        {
+            job.turn = former.turn;
+        }
     }
     Ok(())
 }
@@ -41,7 +70,7 @@ struct OpenJobGroup<'a, 's, 'p> {
 
 impl OpenJobGroup<'_, '_, '_> {
     fn settle(&mut self, mut changes: JobGroupChanges, revision: i64) -> Result<(), StoreError> {
-        let has_lost_record = self.record.admitted.is_empty() && changes.due.is_empty();
+        let has_lost_record = self.admitted_count() == 0 && changes.due.is_empty();
         self.readmit_running(&mut changes)?;
         if changes.restored.is_some() || has_lost_record {
             self.record.front = Some(Bytes::from_static(b"0"));
@@ -156,7 +185,11 @@ impl OpenJobGroup<'_, '_, '_> {
             Some(label) => label.concurrency,
             None => 1,
         };
-        Ok(self.record.admitted.len() < concurrency as usize)
+        Ok(self.admitted_count() < concurrency as usize)
+    }
+
+    fn admitted_count(&self) -> usize {
+        self.record.admitted.len() + self.record.seat_count as usize
     }
 
     fn make_ready(&mut self, id: &[u8], state: Bytes) -> Result<(), StoreError> {

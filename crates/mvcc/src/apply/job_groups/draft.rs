@@ -39,6 +39,25 @@ impl<'a, 'p> JobDraft<'a, 'p> {
         Ok(())
     }
 
+    /// Deletes the stored keys from a start up to an end.
+    pub(super) fn delete_all(&mut self, range: (Bytes, Bytes)) -> Result<(), StoreError> {
+        let keys = self.stored_keys(range)?;
+        self.writes.extend(keys.into_iter().map(|key| (key, None)));
+        Ok(())
+    }
+
+    /// Returns the keys from a start up to an end, without regard to the writes of the rules.
+    pub(super) fn stored_keys(
+        &self,
+        (start, end): (Bytes, Bytes),
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let mut keys = Vec::new();
+        for row in self.stored.live_scan(&KeyRange::new(start, end))? {
+            keys.push(row?.0);
+        }
+        Ok(keys)
+    }
+
     /// Puts a key, or deletes the key if there is no value.
     pub(super) fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), StoreError> {
         let Some(value) = value else { return self.delete(key) };

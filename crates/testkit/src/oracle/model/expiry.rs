@@ -28,6 +28,7 @@ pub(crate) struct ModelTimer {
     deadline_ms: Option<u64>,
     is_spared: bool,
     pub(super) is_postponed: bool,
+    pub(super) claimant: u32,
 }
 
 impl Model {
@@ -52,6 +53,7 @@ impl Model {
             deadline_ms: None,
             is_spared: false,
             is_postponed: false,
+            claimant: 0,
         };
         self.timers.of_versions.insert((key.clone(), revision), timer);
     }

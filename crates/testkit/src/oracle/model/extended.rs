@@ -196,6 +196,9 @@ impl Model {
             (_, Some(ttl_ms)) => self.start_timer(&put.key, ttl_ms, options.is_job),
             _ => {}
         }
+        if options.is_job && self.has_job_steps() {
+            self.id_series.get_or_insert((self.revision, self.next_series_name));
+        }
         let mut kv = self.current(&put.key).expect("it was just put");
         match options {
             PutOptions { addition: Some(_), .. } => {}

@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::{
-    AdmittedJob, GroupRecord, JobLabel, blocked_key, group_key, unique_key,
+    AdmittedJob, GroupRecord, JobLabel, blocked_key, group_key, split_named, unique_key,
 };
 use quorate_kv_api::jobs::{self, encode_state};
 
 use super::follow_up::Writes;
+use super::restored_jobs::Wholeness;
 use super::{Model, ModelChange};
 
 /// A folder, and the name of a job group in that folder.
-type JobGroupName = (Bytes, String);
+pub(super) type JobGroupName = (Bytes, String);
 
 /// What the running command has done to labelled jobs.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ pub(super) struct JobNotes {
     /// The id of the job whose attempt has failed, unless its group runs in order.
     failed: Option<Bytes>,
     restored: BTreeSet<JobGroupName>,
+    /// The folders and ids of the jobs that a restore has changed, and the keys that it has put.
+    pub(super) restored_jobs: BTreeMap<(Bytes, Bytes), Vec<Bytes>>,
 }
 
 impl Model {
@@ -82,6 +85,9 @@ impl Model {
             return job_group_of(folder, JobLabel::from_value(values.next()?));
         }
         let (_, id) = jobs::split(key, "")?;
+        if let Some((folder, name)) = split_named(&key[..key.len() - id.len()], "seat/") {
+            return Some((Bytes::copy_from_slice(folder), name.to_owned()));
+        }
         let mut names = parts_before(key, "blocked/")
             .filter_map(|folder| job_group_of(folder, self.label(folder, id)));
         names.find(|(folder, name)| blocked_key(folder, name, id) == key)
@@ -90,6 +96,18 @@ impl Model {
     /// Returns the writes that follow from the notes.
     pub(super) fn writes_for_jobs(&self, mut notes: JobNotes) -> Writes {
         let mut keys = JobKeys { model: self, writes: Writes::new() };
+        for ((folder, id), put_back) in &notes.restored_jobs {
+            notes.changed.insert((folder.clone(), id.clone()));
+            if keys.make_whole(folder, id, put_back) == Wholeness::LacksState {
+                let state = encode_state(0, "");
+                match job_group_of(folder, self.label(folder, id)) {
+                    Some(name) => {
+                        drop(notes.due.entry(name).or_default().insert(id.clone(), state))
+                    }
+                    None => drop(keys.writes.insert(jobs::key(folder, "ready/", id), Some(state))),
+                }
+            }
+        }
         let mut names: BTreeSet<_> = notes.due.keys().chain(&notes.restored).cloned().collect();
         for (folder, id) in &notes.changed {
             let Some(label) = self.label(folder, id) else { continue };
@@ -105,7 +123,10 @@ impl Model {
         for name in names {
             let due = notes.due.remove(&name).unwrap_or_default();
             let is_restored = notes.restored.contains(&name);
-            let mut job_group = ModelJobGroup::read(&mut keys, name, due);
+            let is_changed = |id: &Bytes| notes.changed.contains(&(name.0.clone(), id.clone()));
+            let seats = keys.seats(&name);
+            let opened = seats.into_iter().filter(|id| is_restored || is_changed(id)).collect();
+            let mut job_group = ModelJobGroup::read(&mut keys, name, due, opened);
             if is_restored {
                 job_group.recover_from_restore();
             }
@@ -118,31 +139,31 @@ impl Model {
         keys.writes
     }
 
-    fn label(&self, folder: &[u8], id: &[u8]) -> Option<JobLabel> {
+    pub(super) fn label(&self, folder: &[u8], id: &[u8]) -> Option<JobLabel> {
         JobLabel::from_value(&self.current(&jobs::key(folder, "label/", id))?.value)
     }
 }
 
 /// The keys of the model, after the writes so far.
-struct JobKeys<'a> {
-    model: &'a Model,
-    writes: Writes,
+pub(super) struct JobKeys<'a> {
+    pub(super) model: &'a Model,
+    pub(super) writes: Writes,
 }
 
 impl JobKeys<'_> {
-    fn value(&self, key: &Bytes) -> Option<Bytes> {
+    pub(super) fn value(&self, key: &Bytes) -> Option<Bytes> {
         match self.writes.get(key) {
             Some(written) => written.clone(),
             None => self.model.current(key).map(|kv| kv.value),
         }
     }
 
-    fn has(&self, folder: &[u8], kind: &str, id: &[u8]) -> bool {
+    pub(super) fn has(&self, folder: &[u8], kind: &str, id: &[u8]) -> bool {
         self.value(&jobs::key(folder, kind, id)).is_some()
     }
 
     /// Deletes a key, and returns the value that the key had.
-    fn take(&mut self, key: Bytes) -> Option<Bytes> {
+    pub(super) fn take(&mut self, key: Bytes) -> Option<Bytes> {
         let value = self.value(&key);
         self.writes.insert(key, None);
         value
@@ -163,6 +184,9 @@ impl JobKeys<'_> {
             if let Some(name) = &label.group {
                 self.take(blocked_key(folder, name, id));
             }
+            if label.has_steps {
+                self.remove_steps(folder, id);
+            }
         }
     }
 }
@@ -172,6 +196,8 @@ struct ModelJobGroup<'a, 'm> {
     folder: Bytes,
     name: String,
     admitted: Vec<AdmittedJob>,
+    /// The number of further admitted jobs, which keep their seats.
+    seat_count: usize,
     /// The lowest id that a blocked job may have; `None` if no job is blocked.
     blocked_from: Option<Bytes>,
     due: BTreeMap<Bytes, Bytes>,
@@ -184,11 +210,17 @@ impl<'a, 'm> ModelJobGroup<'a, 'm> {
         keys: &'a mut JobKeys<'m>,
         (folder, name): JobGroupName,
         due: BTreeMap<Bytes, Bytes>,
+        opened_seats: Vec<Bytes>,
     ) -> Self {
-        let GroupRecord { admitted, front } = record_in(keys.value(&group_key(&folder, &name)));
-        let is_idle = admitted.is_empty() && due.is_empty();
+        let GroupRecord { mut admitted, front, .. } =
+            record_in(keys.value(&group_key(&folder, &name)));
+        let job_group = (folder, name);
+        keys.open_seats(&job_group, opened_seats, &mut admitted);
+        let seat_count = keys.seats(&job_group).len();
+        let is_idle = admitted.is_empty() && seat_count == 0 && due.is_empty();
         let blocked_from = if is_idle { Some(FIRST_ID) } else { front };
-        Self { keys, folder, name, admitted, blocked_from, due, has_offered: false }
+        let (folder, name) = job_group;
+        Self { keys, folder, name, admitted, seat_count, blocked_from, due, has_offered: false }
     }
 
     /// Step 2: jobs that were admitted before the restore, and still run, stay admitted.
@@ -197,6 +229,13 @@ impl<'a, 'm> ModelJobGroup<'a, 'm> {
         let model = self.keys.model;
         let former = model.versions.get(&group_key(&self.folder, &self.name), model.revision);
         let mut running = record_in(former.map(|kv| kv.value.clone())).admitted;
+        for former in running.iter().filter(|_| model.has_job_steps()) {
+            let is_ready = self.keys.value(&former.turn_key(&self.folder)).is_some();
+            for job in self.admitted.iter_mut().filter(|job| is_ready && job.id == former.id) {
+                job.turn = former.turn;
+            }
+        }
+        running.extend(model.jobs_of_deleted_seats(&self.folder, &self.name));
         running.retain(|job| self.admitted.iter().all(|listed| listed.id != job.id));
         running.retain(|job| {
             self.has("taken/", &job.id) || self.is_in_ready(job) || self.is_postponed(job)
@@ -266,9 +305,13 @@ impl<'a, 'm> ModelJobGroup<'a, 'm> {
         }
     }
 
-    fn write_record(self) {
+    fn write_record(mut self) {
         let key = group_key(&self.folder, &self.name);
-        let value = GroupRecord { front: self.first_blocked(), admitted: self.admitted }.to_value();
+        let front = self.first_blocked();
+        let job_group = (self.folder, self.name);
+        self.keys.close_seats(&job_group, &mut self.admitted);
+        let seat_count = self.keys.seats(&job_group).len() as u32;
+        let value = GroupRecord { front, admitted: self.admitted, seat_count }.to_value();
         if self.keys.value(&key) != value {
             self.keys.writes.insert(key, value);
         }
@@ -290,7 +333,7 @@ impl<'a, 'm> ModelJobGroup<'a, 'm> {
         };
         !self.has_offered
             && !self.admitted.iter().any(is_ready)
-            && self.admitted.len() < concurrency
+            && self.admitted.len() + self.seat_count < concurrency
     }
 
     fn first_blocked(&self) -> Option<Bytes> {
@@ -338,7 +381,7 @@ fn parts_before<'a>(key: &'a [u8], word: &'a str) -> impl Iterator<Item = &'a [u
 }
 
 /// Returns the record in a value; an empty record for a missing or foreign value.
-fn record_in(value: Option<Bytes>) -> GroupRecord {
+pub(super) fn record_in(value: Option<Bytes>) -> GroupRecord {
     value.as_ref().and_then(GroupRecord::from_value).unwrap_or_default()
 }
 

@@ -2,18 +2,27 @@
 
 use bytes::Bytes;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
-use quorate_kv_api::jobs::{self, CLAIMS_VERSION, JobRequest, JobStep, decode_state, encode_state};
+use quorate_kv_api::jobs::labels::JobLabel;
+use quorate_kv_api::jobs::{
+    self, CLAIMS_VERSION, JobRequest, JobStep, STEPS_VERSION, StateMark, decode_state, encode_state,
+};
 use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
 
+use super::expiry::ModelTimer;
 use super::{Model, header};
 
 impl Model {
+    pub(super) fn has_job_steps(&self) -> bool {
+        self.cluster().version >= STEPS_VERSION
+    }
+
     pub(super) fn job(&mut self, request: &JobRequest) -> TxnResponse {
         let (succeeded, responses) = match request.step {
             Some(JobStep::Claim(ttl_ms)) => {
                 let found = self.claim_job(request, ttl_ms);
                 (!found.kvs.is_empty(), vec![OpResponse::Range(found).into()])
             }
+            Some(JobStep::Withdraw(())) => (self.withdraw_claim(request).is_some(), Vec::new()),
             _ => (self.step_job(request).is_some(), Vec::new()),
         };
         TxnResponse { header: header(self.present()), succeeded, responses }
@@ -32,16 +41,56 @@ impl Model {
             let Some(payload) = self.current(&key("job/")) else { continue };
             let (attempts, reason) = decode_state(&state.value);
             let reason = String::from_utf8_lossy(reason);
+            let mark = StateMark::of(&state.value);
+            let label = self.current(&key("label/"));
+            let decoded = label.as_ref().and_then(|label| JobLabel::from_value(&label.value));
+            let knows_steps = request.claimant != 0 && self.has_job_steps();
+            if decoded.is_some_and(|label| label.has_steps) && !knows_steps {
+                self.put(&PutRequest::new(key("later/"), state.value.clone()));
+                self.start_job_timer(&key("later/"), 1_000).is_postponed = true;
+                continue;
+            }
             if attempts < request.attempts_max {
-                self.put(&PutRequest::new(key("taken/"), encode_state(attempts + 1, &reason)));
-                self.start_timer(&key("taken/"), ttl_ms, true);
-                let kvs = self.current(&key("taken/")).into_iter().chain([payload]).collect();
+                let mark = if mark.is_expired() { mark } else { StateMark::None };
+                let value = mark.put_on(&encode_state(attempts + 1, &reason));
+                self.put(&PutRequest::new(key("taken/"), value));
+                let claimant = if knows_steps { request.claimant } else { 0 };
+                self.start_job_timer(&key("taken/"), ttl_ms).claimant = claimant;
+                let mut kvs = Vec::from_iter(self.current(&key("taken/")));
+                kvs.push(payload);
+                if knows_steps {
+                    kvs.extend(self.series_of(&request.folder, id).into_iter().chain(label));
+                }
                 return RangeResponse { kvs, count, ..RangeResponse::default() };
             }
-            self.bury(request, &key("dead/"), encode_state(attempts, ""));
+            let reason = if self.has_job_steps() && !mark.is_expired() { &reason } else { "" };
+            self.bury(request, &key("dead/"), encode_state(attempts, reason));
             count += i64::from(self.cluster().version >= CLAIMS_VERSION);
         }
         RangeResponse { more: ready.len() == jobs::EXAMINED_MAX, count, ..RangeResponse::default() }
+    }
+
+    fn series_of(&self, folder: &[u8], id: &[u8]) -> Option<KeyValue> {
+        let (_, name) = self.id_series.filter(|(after, _)| jobs::revision_of(id) > Some(*after))?;
+        let key = jobs::key(folder, "series", b"");
+        Some(KeyValue { key, value: format!("{name:016x}").into(), ..KeyValue::default() })
+    }
+
+    fn start_job_timer(&mut self, state: &Bytes, ttl_ms: u64) -> &mut ModelTimer {
+        self.start_timer(state, ttl_ms, true);
+        let version = (state.clone(), self.revision + 1);
+        self.timers.of_versions.get_mut(&version).expect("the state was just put")
+    }
+
+    fn withdraw_claim(&mut self, request: &JobRequest) -> Option<()> {
+        let (start, end) = jobs::range(&request.folder, "taken/");
+        let is_own = |state: &&KeyValue| {
+            self.timer_of(state).is_some_and(|timer| timer.claimant == request.claimant)
+        };
+        let claim = self.versions.span(&start, &end, self.revision).find(is_own)?;
+        let id = claim.key.slice(claim.key.len() - SEQUENCE_SIZE..);
+        let (token, step) = (claim.create_revision, Some(JobStep::Release(())));
+        self.step_job(&JobRequest { id, token, step, ..request.clone() })
     }
 
     /// Returns the states of the ready jobs, in the order in which the claim of a job tries them.
@@ -66,33 +115,40 @@ impl Model {
             self.current(&key("taken/")).filter(|state| state.create_revision == request.token)?;
         let (attempts, reason) = decode_state(&taken.value);
         let reason = &*String::from_utf8_lossy(reason);
-        let mut move_to = |kind, attempts, reason| {
+        let uncounted = attempts.saturating_sub(1);
+        let as_before = StateMark::of(&taken.value).put_on(&encode_state(uncounted, reason));
+        let mut move_to = |kind, state: Bytes| {
             self.record(&taken.key, None);
-            self.put(&PutRequest::new(key(kind), encode_state(attempts, reason)));
+            self.put(&PutRequest::new(key(kind), state));
         };
         match request.step.as_ref()? {
-            JobStep::Release(()) => move_to("ready/", attempts.saturating_sub(1), reason),
+            JobStep::Release(()) => move_to("ready/", as_before),
+            JobStep::Defer(ttl_ms) => {
+                move_to("later/", as_before);
+                self.start_timer(&key("later/"), *ttl_ms, true);
+            }
             JobStep::Bury(reason) => {
                 self.record(&taken.key, None);
                 self.bury(request, &key("dead/"), encode_state(attempts, reason));
             }
             JobStep::Postpone(ttl_ms) => {
                 let reason = if request.reason.is_empty() { reason } else { &request.reason };
-                move_to("later/", attempts.saturating_sub(1), reason);
-                self.start_timer(&key("later/"), *ttl_ms, true);
+                move_to("later/", encode_state(uncounted, reason));
                 let is_postponed = self.cluster().version >= CLAIMS_VERSION;
-                self.timers
-                    .of_versions
-                    .get_mut(&(key("later/"), self.revision + 1))?
-                    .is_postponed = is_postponed;
+                self.start_job_timer(&key("later/"), *ttl_ms).is_postponed = is_postponed;
             }
             JobStep::Retry(ttl_ms) => {
-                move_to("later/", attempts, &request.reason);
+                move_to("later/", encode_state(attempts, &request.reason));
+                self.start_timer(&key("later/"), *ttl_ms, true);
+                self.note_failed_job(&request.folder, &request.id);
+            }
+            JobStep::Sleep(ttl_ms) => {
+                move_to("later/", StateMark::Asleep.put_on(&encode_state(uncounted, "")));
                 self.start_timer(&key("later/"), *ttl_ms, true);
                 self.note_failed_job(&request.folder, &request.id);
             }
             JobStep::Extend(ttl_ms) => self.start_timer(&taken.key, *ttl_ms, true),
-            JobStep::Claim(_) => return None,
+            JobStep::Claim(_) | JobStep::Withdraw(()) => return None,
         }
         Some(())
     }
@@ -113,9 +169,13 @@ impl Model {
             // The names of the states that expire are equally long.
             let folder = &start[..start.len().saturating_sub("taken/".len())];
             let ready = jobs::key(folder, "ready/", id);
-            let has_job_group = self.note_due_job(folder, id, state.value.clone());
+            let mut value = state.value.clone();
+            if self.has_job_steps() && start.ends_with(b"taken/") {
+                value = StateMark::of(&value).after_expiry().put_on(&value);
+            }
+            let has_job_group = self.note_due_job(folder, id, value.clone());
             if !has_job_group && self.current(&ready).is_none() {
-                self.put(&PutRequest::new(ready, state.value.clone()));
+                self.put(&PutRequest::new(ready, value));
             }
         }
     }

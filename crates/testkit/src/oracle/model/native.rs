@@ -174,7 +174,8 @@ impl Model {
         restored.skipped = (count - wanted.len()) as i64;
         let size = |old: &Option<KeyValue>| old.as_ref().map(|old| old.value.len());
         self.check_limits(&wanted.iter().map(|(key, _, old)| (key.clone(), size(old))).collect())?;
-        for (key, _, old) in wanted {
+        for (key, now, old) in wanted {
+            self.note_restored_job(old.as_ref().or(now.as_ref()), old.is_some());
             if let Some(old) = old {
                 self.put(&PutRequest::new(key.clone(), old.value.clone()).lease(old.lease));
                 if let Some(timer) = self.timer_of(&old) {

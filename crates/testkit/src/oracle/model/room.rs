@@ -65,7 +65,19 @@ impl ChangedVersions {
     }
 }
 
+impl ModelReserve {
+    /// Counts what the rules of jobs and indexes have freed.
+    pub(super) fn repay(&mut self, size: i64) {
+        self.current = (self.current - size.max(0)).max(0);
+    }
+}
+
 impl Model {
+    /// Returns the bytes that the running command has added so far.
+    pub(super) fn growth(&self) -> i64 {
+        self.versions_below(b"").growth(ALL)
+    }
+
     pub(super) fn has_reserve(&self) -> bool {
         self.cluster().version >= RESERVE_SINCE
     }

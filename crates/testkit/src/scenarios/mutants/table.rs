@@ -326,6 +326,12 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M504, M, "", "quorate/src/member/archived.rs", Platform),
     recipe(Mutant::M505, M, "", "quorate/src/replica/process/shipment.rs", Platform),
     recipe(Mutant::M506, M, "", "quorate/src/replica/archived.rs", Platform),
+    recipe(Mutant::M507, M, "", "mvcc/src/apply/jobs.rs", Platform),
+    recipe(Mutant::M508, M, "", "mvcc/src/apply/job_groups.rs", Platform),
+    recipe(Mutant::M509, M, "", "mvcc/src/apply/job_groups/restored.rs", Platform),
+    recipe(Mutant::M510, M, "", "client/src/client/work/jobs/steps.rs", Platform),
+    recipe(Mutant::M511, M, "", "client/src/client/work/jobs/steps.rs", Platform),
+    recipe(Mutant::M512, M, "", "client/src/client/work/jobs/settling.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -1,10 +1,18 @@
-//! The seeded bugs of the log in an archive.
+//! The seeded bugs of an archive and its log, and of a full store.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_shipping {
     ($($others:tt)*) => {
-        mutants! {
+        with_bugs_of_jobs! {
             $($others)*
+            /// A replica takes given-up data as saved, because a later final backup exists.
+            M493,
+            /// A full store judges only what a command adds.
+            M494,
+            /// Keys that expire or are deleted stay in the reserve of a full store.
+            M495,
+            /// A replica never clears its alarm, although it has room again.
+            M496,
             /// Data that have forked from the archive count as a part of its history.
             M497,
             /// A successor does not wait for the lease of the former cluster.

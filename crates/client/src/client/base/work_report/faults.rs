@@ -17,6 +17,7 @@ impl WorkFault {
             Self::RunningLong(_) | Self::Hung(_) => ProblemKind::HandlerHangs,
             Self::Failing(_) => ProblemKind::ScheduleFailing,
             Self::Ahead(_) => ProblemKind::ScheduleAhead,
+            Self::SkippedTicks(_) => ProblemKind::TicksSkipped,
             Self::Undelivered(_) => ProblemKind::DeliveryBehind,
             Self::FailedChanges(_) => ProblemKind::ChangesFailed,
             Self::Ended(_) => ProblemKind::RunnerEnded,
@@ -42,6 +43,7 @@ impl WorkFault {
             }
             Self::Failing(count) => format!("failed attempts in a row: {count}"),
             Self::Ahead(time) => format!("its last tick is {} s in the future", time.as_secs()),
+            Self::SkippedTicks(count) => format!("ticks that were too late to run: {count}"),
             Self::Undelivered(time) => {
                 format!("a change has waited for {} s, and holds later ones up", time.as_secs())
             }

@@ -39,6 +39,10 @@ impl WorkReport {
         add(Gauge, "quorate_work_problems", "present problems", |state| {
             plain(state.faults().count())
         });
+        let help = "ticks that no runner has claimed, counted by the one that claims the next";
+        add(Counter, "quorate_ticks_skipped_total", help, |state| {
+            state.skipped.map(plain).unwrap_or_default()
+        });
         add(Gauge, "quorate_jobs", "jobs in the queue", |state| {
             labelled("state", state.depth.into_iter().flat_map(|depth| depth.counts))
         });

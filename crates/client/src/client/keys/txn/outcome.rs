@@ -52,9 +52,14 @@ impl Txn {
     ///
     /// As [`Self::commit`].
     pub fn run(self) -> Pending<TxnOutcome> {
+        self.send_with(Self::run_without_key, |outcome| outcome.succeeded)
+    }
+
+    fn run_without_key(self) -> Pending<TxnOutcome> {
         let at_least = self.at_least;
         let (client, request) = self.into_extended();
-        once_reached(client, at_least, |client| client.write(request)).then(outcome)
+        let response = once_reached(client.clone(), at_least, |client| client.write(request));
+        outcome_of(response, client)
     }
 
     /// Does the same at most once for `key`. Repeating the transaction with that key, from any
@@ -79,7 +84,11 @@ impl Txn {
     /// [`KvError::ResponseTooLarge`] for a result of more than 1 MiB, and the errors of
     /// [`Self::commit`].
     pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
-        self.run_with_key(key.into())
+        self.run_counted(key.into())
+    }
+
+    fn run_counted(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
+        self.send_with(|txn| txn.run_with_key(key), |outcome| outcome.succeeded)
     }
 
     fn run_with_key(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
@@ -89,8 +98,15 @@ impl Txn {
             Ok(receipt) => request.receipt = Some(Box::new(receipt)),
             Err(refused) => return Pending::ready(Err(refused.into())),
         }
-        once_reached(client, at_least, |client| write_or_repeat(client, request)).then(outcome)
+        let send = |client| write_or_repeat(client, request);
+        outcome_of(once_reached(client.clone(), at_least, send), client)
     }
+}
+
+fn outcome_of(response: Pending<CommandResponse>, client: Client) -> Pending<TxnOutcome> {
+    response.then_result(move |response| {
+        response.and_then(outcome).inspect_err(|error| client.note_bad_value(error))
+    })
 }
 
 /// Encodes a request with its JSON values in their canonical form, unless it has none.

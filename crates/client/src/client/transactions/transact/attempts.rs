@@ -13,6 +13,7 @@ use quorate_kv_api::extended::Turn;
 use quorate_types::Instant;
 
 use crate::client::Client;
+use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::error::Error;
 use crate::client::base::features::{Feature, Features};
 use crate::client::base::observer::{self, RecipeIncident};
@@ -91,7 +92,7 @@ impl AsyncTransaction {
         Self {
             client: client.clone(),
             state: state.into(),
-            unsent: Vec::new(),
+            endings: Vec::new(),
             #[cfg(feature = "serde")]
             parts: Default::default(),
         }
@@ -101,6 +102,7 @@ impl AsyncTransaction {
     pub(super) async fn begin(&mut self) -> Result<(), Error> {
         #[cfg(feature = "serde")]
         self.parts.clear();
+        self.endings.clear();
         let features = self.client.features().await?;
         let expected = self.state.get_mut().begin(features)?;
         let seat = self.state.get_mut().attempts.seat.take();
@@ -119,8 +121,12 @@ impl AsyncTransaction {
         attempts.is_too_slow = attempts.took > client.timeout / 2;
         if is_ok && (attempt.has_written || !draft.requirements.is_empty()) && !attempt.is_outdated
         {
-            self.unsent.clear();
-            return self.state.get_mut().end_with_commit().await;
+            self.endings.iter().for_each(ClaimEndings::note_sending);
+            let committed = self.state.get_mut().end_with_commit().await;
+            for endings in &self.endings {
+                endings.note_result(committed.as_ref().map(Option::is_some));
+            }
+            return committed.inspect_err(|error| self.client.note_bad_value(error));
         }
         if let Some(seat) = attempts.seat.take() {
             seat.leave_without_writing(&attempt.keys);

@@ -10,10 +10,11 @@ use quorate_kv_api::extended::visit_puts;
 use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, prefix_end};
 
 use crate::client::Client;
+use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::error::Error;
 use crate::client::keys::computed::AddOp;
 use crate::client::keys::request::{Range, TxnOp};
-use crate::client::keys::txn::{Txn, UnsentMark};
+use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::attempts::TxnState;
 use crate::client::transactions::transact::draft::{KeyRead, TxnDraft, within};
 use crate::client::transactions::transact::group::TxnGroupView;
@@ -30,7 +31,8 @@ pub struct AsyncTransaction {
     /// What typed values keep for the time of this attempt.
     #[cfg(feature = "serde")]
     pub(crate) parts: crate::client::base::local::PartList,
-    pub(crate) unsent: Vec<UnsentMark>,
+    /// Those of the claims that this run of the closure ends.
+    pub(crate) endings: Vec<ClaimEndings>,
 }
 
 type KeyValues = Vec<(Bytes, Bytes)>;
@@ -195,7 +197,8 @@ impl AsyncTransaction {
 
     fn write_sum(&mut self, add: AddOp, current: Option<Bytes>) -> Result<i64, Error> {
         let AddOp { key, addition, ttl_ms } = add;
-        let sum = addition.apply(&key, current.as_deref())?;
+        let sum = addition.apply(&key, current.as_deref()).map_err(Error::from);
+        let sum = sum.inspect_err(|error| self.client.note_bad_value(error))?;
         let draft = self.writing();
         let put = draft.put_of_sum(key.clone(), sum.to_string().into(), ttl_ms);
         draft.write_count += u32::from(draft.replace(key, put));

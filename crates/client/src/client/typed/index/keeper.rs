@@ -16,7 +16,7 @@ use super::view::PinnedView;
 use crate::client::base::backend::TaskKind;
 use crate::client::base::error::Error;
 use crate::client::base::local::ScopedKey;
-use crate::client::base::work_report::{WorkEntry, WorkFault};
+use crate::client::base::work_report::{ReportAudience, WorkEntry, WorkFault};
 use crate::client::keys::request::Range;
 
 /// What the calls of a process share with the task.
@@ -90,6 +90,7 @@ impl IndexKeeper {
         let client = self.index.client.clone();
         let entries = String::from_utf8_lossy(&self.index.keys.layout.entries).into_owned();
         let mut entry = None;
+        let mut audience = ReportAudience::new(&client);
         loop {
             let result = self.work().await;
             let error =
@@ -115,7 +116,8 @@ impl IndexKeeper {
                 return;
             }
             let has_rested = due.is_none() && client.now() >= rest;
-            let is_over = has_rested || client.now() > self.needed + UNUSED_MAX;
+            let is_reporting = entry.is_some() && audience.is_present(&client);
+            let is_over = has_rested || (!is_reporting && client.now() > self.needed + UNUSED_MAX);
             let mut slot = self.slot.lock();
             if is_over && slot.wanted.is_none() {
                 *slot = KeeperSlot::default();
@@ -210,7 +212,9 @@ impl IndexKeeper {
             (&self.shared.0, WorkFault::Duplicates(self.shared.0.left)),
         ];
         let key_of = |name: &Bytes| {
-            String::from_utf8_lossy(&[&self.index.keys.layout.values, &name[..]].concat()).into()
+            let namespace = self.index.client.namespace.as_deref().unwrap_or_default();
+            let key = [namespace, &self.index.keys.layout.values, name].concat();
+            String::from_utf8_lossy(&key).into()
         };
         let found = visits.into_iter().filter(|(counts, _)| counts.left > 0);
         let found = found.map(|(counts, fault)| (fault, counts.example.as_ref().map(key_of)));
@@ -235,5 +239,5 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const DENIED_PAUSE: Duration = Duration::from_secs(10);
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// A task that only reports ends so long after the last call, as it keeps its client open.
+/// A task whose reports are not read ends so long after the last call, as it keeps its client open.
 const UNUSED_MAX: Duration = Duration::from_secs(60);

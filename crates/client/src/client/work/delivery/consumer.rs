@@ -1,7 +1,6 @@
 //! The loop that waits for its turn and hands changes to the handler.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,8 +21,9 @@ use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::watch::Watch;
-use crate::client::locks::limit::TimeLimit;
-use crate::client::work::runner::failure::{WorkFailure, failure_of};
+use crate::client::work::runner::claim::AttemptEnd;
+use crate::client::work::runner::interruption::call_handler;
+use crate::client::work::stop::WorkStop;
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
 pub(super) type EventHandler =
@@ -144,7 +144,7 @@ impl Consumer {
             let name = &self.entry.name;
             let span =
                 info_span!("delivery", name, revision = event.revision(), attempt = attempts);
-            let Some(error) = self.call(delivery, event).instrument(span).await? else { break };
+            let Some(error) = self.call(turn, event).instrument(span).await? else { break };
             let is_last = attempts >= delivery.attempts_max;
             if is_last && move_aside(turn, event, &error, after).await? {
                 self.entry.count(AttemptOutcome::Dead);
@@ -161,20 +161,32 @@ impl Consumer {
         Ok(())
     }
 
-    /// Calls the handler once, and returns why it has failed.
-    async fn call(&mut self, delivery: &Delivery, event: &Event) -> Result<Option<String>, Error> {
+    /// Calls the handler once, and returns why it has failed. A call that is dropped for the end of
+    /// the turn does not count, and the next consumer repeats it.
+    async fn call(
+        &mut self,
+        turn: &ConsumerTurn<'_>,
+        event: &Event,
+    ) -> Result<Option<String>, End> {
         let Self { handler, entry } = self;
-        let client = &delivery.client;
+        let Delivery { client, timeout, .. } = turn.delivery;
         let _running = entry.begin_attempt(client);
-        let call = pin!(async move { handler(event.clone()).await });
-        let limit = TimeLimit::new(client, delivery.timeout);
-        let failure = limit.wait(client, async { Ok(failure_of(call).await) }).await?;
-        let reason = failure
-            .unwrap_or(delivery.timeout.map(WorkFailure::timed_out))
-            .map(|failure| failure.reason);
-        Ok(reason.inspect(|reason| {
-            warn!(kind = entry.kind, name = entry.name, reason, "an attempt has failed")
-        }))
+        let call = async move { handler(event.clone()).await };
+        let end = call_handler(call, *timeout, turn.lost(), &WorkStop::new(client)).await;
+        end.log(entry);
+        match end {
+            AttemptEnd::Succeeded => Ok(None),
+            AttemptEnd::Failed(failure) => Ok(Some(failure.reason)),
+            AttemptEnd::Stopped => {
+                entry.count(AttemptOutcome::Returned);
+                Err(End::Stopped)
+            }
+            AttemptEnd::Lost => {
+                warn!(kind = entry.kind, name = entry.name, "an attempt has lost its claim");
+                entry.count(AttemptOutcome::Lost);
+                Err(End::Displaced)
+            }
+        }
     }
 }
 

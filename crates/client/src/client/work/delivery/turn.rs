@@ -103,6 +103,11 @@ impl<'a> ConsumerTurn<'a> {
         unless_ended(self.delivery, &self.session, work).await
     }
 
+    /// Waits until the session is lost, or the member has stopped.
+    pub(super) async fn lost(&self) {
+        let _stopped = self.session.lost().await;
+    }
+
     /// Ends the turn if the delivery is stopped or the session is lost.
     pub(super) fn check(&self) -> Result<(), End> {
         check(self.delivery, &self.session)

@@ -19,12 +19,12 @@ use tracing::warn;
 
 use super::ending::{JobClaim, JobEnding};
 use super::postponed::PostponeCause;
+use super::settling::SentJobClaim;
 use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in, send_step};
 use crate::client::base::backend::{TaskHandle, TaskKind};
-use crate::client::base::background::{in_background, persist, unless};
+use crate::client::base::background::unless;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
-use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::wait_line::WaitLine;
 use crate::client::base::work_report::AttemptOutcome;
@@ -33,7 +33,7 @@ use crate::client::keys::request::Range;
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
 use crate::client::locks::limit::TimeLimit;
-use crate::client::locks::making::{CreationWait, TakeBack};
+use crate::client::locks::making::CreationWait;
 use crate::client::work::runner::attempt::RunContext;
 use crate::client::work::runner::{AnyItem, item_of};
 use crate::client::work::stop::WorkGuard;
@@ -45,6 +45,8 @@ pub(super) struct WorkerPool {
     /// Keeps a claim that is no longer polled from holding the line up.
     supervision: OnceLock<TaskHandle>,
     state: Mutex<PoolState>,
+    /// The lowest ids of the jobs that have failed here since the monitor has looked.
+    failures: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy)]
@@ -56,11 +58,13 @@ struct PoolState {
     granted: u64,
     /// The longest pause between a new job and the look at the queue.
     spread: Duration,
+    /// Whether the member may be far behind. Its claims would then strand jobs.
+    may_lag: bool,
 }
 
 impl Default for PoolState {
     fn default() -> Self {
-        Self { unclaimed: 0, in_flight: 0, granted: 0, spread: SPREAD_FIRST }
+        Self { unclaimed: 0, in_flight: 0, granted: 0, spread: SPREAD_FIRST, may_lag: true }
     }
 }
 
@@ -69,6 +73,25 @@ impl WorkerPool {
     pub(super) fn demand(&self) -> usize {
         let state = self.state.lock();
         state.unclaimed + state.in_flight
+    }
+
+    pub(super) fn note_failure(&self, id: &str) {
+        let mut failures = self.failures.lock();
+        failures.insert(id.to_owned());
+        if failures.len() > FAILURES_MAX {
+            failures.pop_last();
+        }
+    }
+
+    pub(super) fn take_failures(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.failures.lock())
+    }
+
+    /// Lets no further claim be sent until a read has shown that the member keeps up.
+    pub(super) fn note_lost_response(&self) {
+        let mut state = self.state.lock();
+        state.may_lag = true;
+        state.unclaimed = 0;
     }
 
     /// Notes the jobs of a look that began in the state `before`. Returns whether any is unclaimed.
@@ -105,7 +128,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     ///
     /// [`RecipeError::ZeroCount`] or [`KvError::InvalidTtl`](crate::error::KvError::InvalidTtl) for
     /// a setting, and the [errors of every request](crate::Client#errors). After an unknown
-    /// outcome, a job may have lost an attempt, and returns after its visibility timeout.
+    /// outcome, a job that it may have got is released.
     pub fn claim(&self) -> LazyRequest<Job<T>> {
         let claim = self.source().claim_by_hand(None);
         claim.then(|job| Ok(item_of(job.expect("there is no time limit"))))
@@ -191,19 +214,16 @@ impl JobSource {
             {
                 return Ok(None);
             }
-            let mut request = queue.claim_request()?;
-            queue.share_claim(&mut request, passed.is_empty());
-            let claim = send_step(client, request);
-            let (_, response) = CreationWait::new(queue.clone(), claim).await?;
+            let response = queue.send_claim(passed.is_empty()).await?;
             permit.into_iter().for_each(|permit| permit.end(response.succeeded));
             let count = |outcome| runner.iter().for_each(|runner| runner.entry.count(outcome));
             for _ in 0..response.count(0) {
-                warn!(name = queue.name(), "a job is dead, because its last claim has expired");
+                warn!(name = queue.name(), "a job is dead, because it has no attempt left");
                 count(AttemptOutcome::Dead);
             }
             match response.kvs(0) {
-                [state, payload] => {
-                    let claim = JobClaim::new(queue, state);
+                [state, payload, further @ ..] => {
+                    let claim = JobClaim::new(queue, state, further);
                     match self.decoder.job(&claim, payload.value.clone()) {
                         Ok(job) => return Ok(Some(ClaimedJob { job, claim, _guard: guard })),
                         Err(cause) => count(queue.pass_on(claim, &cause)),
@@ -233,25 +253,25 @@ impl JobQueue {
         Ok(request)
     }
 
-    /// Leaves a job that cannot be decoded to other workers, or fails it once they have had time.
-    fn pass_on(&self, claim: Arc<JobClaim>, cause: &PayloadError) -> AttemptOutcome {
-        let (waited, pause) = self.note_postponed(&claim.id, PostponeCause::Undecodable);
-        let is_over = waited >= self.decode_timeout;
-        let reason = format!("invalid payload: {cause}");
-        let ending = if is_over {
-            claim.failure(None, &reason)
-        } else {
-            JobEnding::postpone(pause, &reason)
-        };
-        let outcome = ending.outcome();
-        if is_over || waited.is_zero() {
-            warn!(name = self.name(), id = claim.id, reason, ?outcome, "cannot decode a job");
+    async fn send_claim(&self, may_prefer_postponed: bool) -> Result<TxnResponse, Error> {
+        let sent =
+            SentJobClaim { queue: self.clone(), claimant: (self.client.random() as u32).max(1) };
+        let claimant = sent.claimant;
+        let mut request = JobRequest { claimant, ..self.claim_request()? };
+        self.share_claim(&mut request, may_prefer_postponed);
+        match CreationWait::new(sent, send_step(&self.client, request)).await {
+            Ok((_, response)) => Ok(response),
+            Err(error) => {
+                SentJobClaim { queue: self.clone(), claimant }.settle_after(&error);
+                Err(error)
+            }
         }
-        let guard = WorkGuard::new(&self.client);
-        in_background(&self.client, async move {
-            persist(&claim.queue.client, || claim.finish(&ending)).await;
-            drop(guard);
-        });
+    }
+
+    fn pass_on(&self, claim: Arc<JobClaim>, cause: &PayloadError) -> AttemptOutcome {
+        let ending = claim.undecodable(&format!("invalid payload: {cause}"));
+        let outcome = ending.outcome();
+        claim.give_back(ending);
         outcome
     }
 
@@ -289,9 +309,9 @@ impl JobQueue {
             let before = *self.pool.state.lock();
             let ready = self.ready(before.in_flight + LOOK_AHEAD);
             let mut found = self.client.range(ready.clone().local()).await?;
-            // A member that has just started may lag. Its claim would strand a job meanwhile.
-            if before.granted == 0 && !found.kvs.is_empty() {
+            if before.may_lag && !found.kvs.is_empty() {
                 found = self.client.range(ready).await?;
+                self.pool.state.lock().may_lag = false;
             }
             let revision = found.header.revision;
             let Some(first) = found.kvs.first().map(|state| state.mod_revision) else {
@@ -348,19 +368,19 @@ impl JobQueue {
     }
 }
 
-/// Releases the job of a claim whose caller has given up.
-impl TakeBack<TxnResponse> for JobQueue {
-    fn take_back(&mut self, making: Option<Pending<TxnResponse>>) {
-        let Some(making) = making else { return };
-        let queue = self.clone();
-        let guard = WorkGuard::new(&self.client);
-        in_background(&self.client, async move {
-            if let Some(state) = making.await.ok().as_ref().and_then(|response| response.kv(0)) {
-                let claim = JobClaim::new(&queue, state);
-                persist(&queue.client, || claim.finish(&JobEnding::Release)).await;
-            }
-            drop(guard);
-        });
+impl JobClaim {
+    /// Returns the ending that leaves a job which cannot be decoded to other workers, or fails it
+    /// once they have had time.
+    pub(super) fn undecodable(&self, reason: &str) -> JobEnding {
+        let (waited, pause) = self.queue.note_postponed(&self.id, PostponeCause::Undecodable);
+        let is_over = waited >= self.queue.decode_timeout;
+        let ending =
+            if is_over { self.failure(None, reason) } else { JobEnding::postpone(pause, reason) };
+        if is_over || waited.is_zero() {
+            let outcome = ending.outcome();
+            warn!(name = self.queue.name(), id = self.id, reason, ?outcome, "cannot decode a job");
+        }
+        ending
     }
 }
 
@@ -404,6 +424,9 @@ fn has_more(response: &TxnResponse) -> bool {
 
 /// The number of claims that one look at the queue permits.
 const LOOK_AHEAD: usize = 32;
+
+/// The monitor reads the state of each.
+const FAILURES_MAX: usize = 8;
 
 /// A claim that is not polled delays the others by less than this.
 const STALL_MAX: Duration = Duration::from_secs(1);

@@ -5,27 +5,36 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, TAKEN, decode_state};
-use quorate_kv_api::{CommandRequest as _, DeleteRangeRequest, KeyValue, KvError, TxnResponse};
+use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, SERIES, StateMark, TAKEN, decode_state};
+use quorate_kv_api::{CommandRequest as _, KeyValue, KvError, TxnResponse};
 use quorate_types::backports::floor_char_boundary;
 
 use super::{JobQueue, id_in, send_step};
 use crate::client::IN_KIND;
-use crate::client::base::background::in_background;
+use crate::client::base::background::{in_background, persist};
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::work_report::AttemptOutcome;
 use crate::client::keys::computed::whole_millis;
-use crate::client::keys::request::delete;
+use crate::client::keys::request::{TxnOp, delete};
 use crate::client::keys::txn::Txn;
 use crate::client::work::runner::claim::WorkClaim;
+use crate::client::work::stop::WorkGuard;
 
 pub(super) struct JobClaim {
     pub(super) queue: JobQueue,
     pub(super) id: String,
     pub(super) attempt: u32,
     pub(super) claim: WorkClaim,
+    /// The id, after the name of its series if it has one.
+    pub(super) idempotency_key: String,
+    /// What has happened to the job before this attempt.
+    pub(super) mark: StateMark,
+    #[cfg(feature = "serde")]
+    pub(super) steps: super::steps::StepBook,
+    /// The put of the result, which goes with the acknowledgement.
+    pub(super) result: Mutex<Option<TxnOp>>,
     /// What the handler has asked for. It stands, whatever the handler returns.
     pub(super) ending: Mutex<Option<JobEnding>>,
     /// What the runner has decided otherwise, and repeats through an outage.
@@ -39,6 +48,10 @@ pub(super) enum JobEnding {
     Postpone(Duration, String),
     Retry(Duration, String),
     Bury(String),
+    /// The handler has not begun.
+    Defer(Duration),
+    #[cfg_attr(not(feature = "serde"), expect(dead_code, reason = "only steps sleep"))]
+    Sleep(Duration),
 }
 
 impl JobEnding {
@@ -53,8 +66,8 @@ impl JobEnding {
     pub(super) fn outcome(&self) -> AttemptOutcome {
         match self {
             Self::Acknowledge => AttemptOutcome::Done,
-            Self::Release => AttemptOutcome::Returned,
-            Self::Postpone(..) => AttemptOutcome::Postponed,
+            Self::Release | Self::Defer(_) => AttemptOutcome::Returned,
+            Self::Postpone(..) | Self::Sleep(_) => AttemptOutcome::Postponed,
             Self::Retry(..) => AttemptOutcome::Failed,
             Self::Bury(_) => AttemptOutcome::Dead,
         }
@@ -62,7 +75,8 @@ impl JobEnding {
 }
 
 impl JobClaim {
-    pub(super) fn new(queue: &JobQueue, state: &KeyValue) -> Arc<Self> {
+    /// `further` has the pairs that follow the payload in the response to the claim.
+    pub(super) fn new(queue: &JobQueue, state: &KeyValue, further: &[KeyValue]) -> Arc<Self> {
         let (attempt, _) = decode_state(&state.value);
         let id = id_in(&state.key);
         let claim = WorkClaim::new(
@@ -71,8 +85,17 @@ impl JobClaim {
             state.create_revision,
             queue.visibility_timeout,
         );
+        let idempotency_key = match further.iter().find(|kv| kv.key.ends_with(SERIES.as_bytes())) {
+            Some(series) => format!("{}-{id}", String::from_utf8_lossy(&series.value)),
+            None => id.clone(),
+        };
         Arc::new(Self {
             queue: queue.clone(),
+            idempotency_key,
+            mark: StateMark::of(&state.value),
+            #[cfg(feature = "serde")]
+            steps: super::steps::StepBook::after_claim(further),
+            result: Mutex::default(),
             id,
             attempt,
             claim,
@@ -93,15 +116,44 @@ impl JobClaim {
     }
 
     pub(super) fn check(&self, ending: &JobEnding) -> Result<(), KvError> {
-        let (JobEnding::Postpone(delay, _) | JobEnding::Retry(delay, _)) = ending else {
+        let (JobEnding::Postpone(delay, _) | JobEnding::Retry(delay, _) | JobEnding::Sleep(delay)) =
+            ending
+        else {
             return Ok(());
         };
         self.request(JobStep::Postpone(whole_millis(*delay)), "")
             .check(self.queue.client.backend.limits())
     }
 
+    /// Ends the claim as the handler has asked. That stands, whatever the handler returns.
+    pub(super) fn end_as_asked(&self, ending: JobEnding) -> Pending<()> {
+        if let Err(invalid) = self.check(&ending) {
+            return Pending::ready(Err(invalid.into()));
+        }
+        self.claim.prepare_ending();
+        self.ending.lock().get_or_insert(ending.clone());
+        self.finish(&ending)
+    }
+
+    /// Ends the claim of a job that no handler has got, also through an outage.
+    pub(super) fn give_back(self: Arc<Self>, ending: JobEnding) {
+        let client = self.queue.client.clone();
+        let guard = WorkGuard::new(&client);
+        in_background(&client, async move {
+            persist(&self.queue.client, || self.finish(&ending)).await;
+            drop(guard);
+        });
+    }
+
     pub(super) fn finish(&self, ending: &JobEnding) -> Pending<()> {
-        self.unless_lost(match ending {
+        let endings = self.claim.endings.clone();
+        self.unless_lost(endings.counting(|| self.send_ending(ending), |txn| txn.succeeded))
+    }
+
+    fn send_ending(&self, ending: &JobEnding) -> Pending<TxnResponse> {
+        match ending {
+            JobEnding::Defer(delay) => self.send(JobStep::Defer(whole_millis(*delay)), ""),
+            JobEnding::Sleep(delay) => self.send(JobStep::Sleep(whole_millis(*delay)), ""),
             JobEnding::Acknowledge => self.acknowledging().commit(),
             JobEnding::Release => self.send(JobStep::Release(()), ""),
             JobEnding::Postpone(delay, reason) => {
@@ -116,17 +168,23 @@ impl JobClaim {
                 self.send(JobStep::Bury(reason.clone()), ""),
                 JobStep::Bury(String::new()),
             ),
-        })
+        }
     }
 
     pub(super) fn acknowledging(&self) -> Txn {
-        self.deletions()
+        self.final_writes()
             .into_iter()
             .fold(self.queue.client.txn().when(self.claim.held()), Txn::then)
     }
 
-    pub(super) fn deletions(&self) -> [DeleteRangeRequest; 2] {
-        [TAKEN, PAYLOAD].map(|kind| delete(self.queue.key(kind, &self.id)))
+    /// Returns the operations of the acknowledgement.
+    pub(super) fn final_writes(&self) -> Vec<TxnOp> {
+        let deletions = [TAKEN, PAYLOAD].map(|kind| delete(self.queue.key(kind, &self.id)).into());
+        deletions.into_iter().chain(self.result.lock().clone()).collect()
+    }
+
+    pub(super) fn lost_error(&self) -> Error {
+        RecipeError::ClaimLost { name: self.id.clone(), token: self.claim.token }.into()
     }
 
     pub(super) fn send(&self, step: JobStep, reason: &str) -> Pending<TxnResponse> {
@@ -134,8 +192,8 @@ impl JobClaim {
     }
 
     pub(super) fn unless_lost(&self, request: Pending<TxnResponse>) -> Pending<()> {
-        let lost = RecipeError::ClaimLost { name: self.id.clone(), token: self.claim.token };
-        request.then(|txn| if txn.succeeded { Ok(()) } else { Err(lost.into()) })
+        let lost = self.lost_error();
+        request.then(|txn| if txn.succeeded { Ok(()) } else { Err(lost) })
     }
 
     /// Sends `step` if there is no room for the `first` request, even if the caller does not wait.

@@ -1,6 +1,6 @@
 //! Adds jobs, alone and in transactions.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,6 +12,7 @@ use quorate_kv_api::jobs::{LATER, PAYLOAD, READY, encode_state};
 use super::{JobQueue, Jobs, PayloadError, id_in};
 use crate::client::IN_KIND;
 use crate::client::base::error::Error;
+use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::computed::{put_next, whole_millis};
@@ -152,6 +153,17 @@ impl<T> Jobs<T> {
         self.enqueue_with(payload, &JobOptions::default().delay(delay)).then(|job| Ok(job.id))
     }
 
+    /// Adds a job that becomes ready at a [time of day](crate::Client::time_of_day), or at once if
+    /// that has passed, and returns its id. The wait is fixed now, so it ends later by the time in
+    /// which the whole cluster is down.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::enqueue_after`].
+    pub fn enqueue_at(&self, payload: &T, time: SystemTime) -> LazyRequest<String> {
+        self.queue.enqueue_at((self.encode)(payload), time)
+    }
+
     /// Adds a job with a group, a unique key or a delay.
     ///
     /// ```
@@ -197,6 +209,15 @@ impl<T> Jobs<T> {
 type EncodedPayload = Result<Bytes, PayloadError>;
 
 impl JobQueue {
+    fn enqueue_at(&self, payload: EncodedPayload, time: SystemTime) -> LazyRequest<String> {
+        let queue = self.clone();
+        LazyRequest::new(self.client.runtime(), async move {
+            let delay = time.duration_since(queue.client.time_of_day().await?).unwrap_or_default();
+            let enqueuing = queue.enqueuing(payload, &JobOptions::default().delay(delay));
+            Ok(queue.send_enqueuing(enqueuing).await?.id)
+        })
+    }
+
     fn send_enqueuing(&self, enqueuing: Result<TxnOp, Error>) -> Pending<EnqueuedJob> {
         match enqueuing {
             Ok(op) => {

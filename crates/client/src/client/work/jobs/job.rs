@@ -34,9 +34,18 @@ impl<T> Job<T> {
         &self.payload
     }
 
-    /// Returns the id, which is the same in all attempts.
+    /// Returns the id, which is the same in all attempts. Another cluster has the same ids, so give
+    /// an outside system the [idempotency key](Self::idempotency_key).
     pub fn id(&self) -> &str {
         &self.claim.id
+    }
+
+    /// Returns a key that no other job has, in this cluster or in any other one. It is the same in
+    /// all attempts, also after a restore, and has at most 44 digits, letters and hyphens.
+    ///
+    /// For a job that was enqueued before its cluster had version 8, it is the [id](Self::id).
+    pub fn idempotency_key(&self) -> &str {
+        &self.claim.idempotency_key
     }
 
     /// Returns the number of this attempt, from 1.
@@ -78,13 +87,13 @@ impl<T> Job<T> {
     ///
     /// See [`Job`].
     pub fn acknowledge(&self) -> Pending<()> {
-        self.end(JobEnding::Acknowledge)
+        self.claim.end_as_asked(JobEnding::Acknowledge)
     }
 
     /// Returns a transaction that removes the job if the claim is still valid. Operations that the
     /// caller adds to it take effect once for the job.
     pub fn acknowledging(&self) -> Txn {
-        self.claim.acknowledging().carrying(self.claim.claim.prepare_ending())
+        self.claim.acknowledging().ending_claim(self.claim.claim.prepare_ending())
     }
 
     /// Lets the claim last for `timeout` from now.
@@ -116,7 +125,7 @@ impl<T> Job<T> {
     ///
     /// See [`Job`].
     pub fn release(&self) -> Pending<()> {
-        self.end(JobEnding::Release)
+        self.claim.end_as_asked(JobEnding::Release)
     }
 
     /// Lets the job return after `delay`. The attempt does not count. While other jobs are ready,
@@ -137,7 +146,7 @@ impl<T> Job<T> {
     ///
     /// [`KvError::InvalidTtl`]; see also [`Job`].
     pub fn postpone(&self, delay: Duration) -> Pending<()> {
-        self.end(JobEnding::postpone(delay, ""))
+        self.claim.end_as_asked(JobEnding::postpone(delay, ""))
     }
 
     /// Lets the job return after its backoff, or [buries](Self::bury) it after the last attempt.
@@ -146,7 +155,7 @@ impl<T> Job<T> {
     ///
     /// See [`Job`].
     pub fn fail(&self, reason: impl Display) -> Pending<()> {
-        self.end(self.claim.failure(None, reason))
+        self.claim.end_as_asked(self.claim.failure(None, reason))
     }
 
     /// [Fails](Self::fail) the job, with `delay` in place of its backoff.
@@ -155,7 +164,7 @@ impl<T> Job<T> {
     ///
     /// [`KvError::InvalidTtl`]; see also [`Job`].
     pub fn retry_after(&self, delay: Duration, reason: impl Display) -> Pending<()> {
-        self.end(self.claim.failure(Some(delay), reason))
+        self.claim.end_as_asked(self.claim.failure(Some(delay), reason))
     }
 
     /// Gives up: makes the job a dead one, whatever attempts it has left. The first 1,024 bytes of
@@ -166,16 +175,7 @@ impl<T> Job<T> {
     /// See [`Job`].
     #[doc(alias = "give_up")]
     pub fn bury(&self, reason: impl Display) -> Pending<()> {
-        self.end(JobEnding::bury(reason))
-    }
-
-    fn end(&self, ending: JobEnding) -> Pending<()> {
-        if let Err(invalid) = self.claim.check(&ending) {
-            return Pending::ready(Err(invalid.into()));
-        }
-        drop(self.claim.claim.prepare_ending());
-        self.claim.ending.lock().get_or_insert(ending.clone());
-        self.claim.finish(&ending)
+        self.claim.end_as_asked(JobEnding::bury(reason))
     }
 }
 
@@ -198,8 +198,8 @@ impl AsyncTransaction {
     /// ```
     pub fn acknowledge<T>(&mut self, job: &Job<T>) {
         self.require(job.held());
-        self.unsent.push(job.claim.claim.prepare_ending());
-        job.claim.deletions().into_iter().for_each(|deletion| self.write(deletion));
+        self.endings.push(job.claim.claim.prepare_ending());
+        job.claim.final_writes().into_iter().for_each(|write| self.write(write));
     }
 }
 

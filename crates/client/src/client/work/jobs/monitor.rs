@@ -71,7 +71,7 @@ impl QueueMonitor {
             (waiting > WAIT_MAX).then_some(WorkFault::Waiting(waiting)),
         ];
         let faults = faults.into_iter().flatten().map(|fault| (fault, None));
-        entry.set_found_with_examples(faults.chain(self.unfinished.fault(now)).collect());
+        entry.set_found_with_examples(faults.chain(self.unfinished.faults(now)).collect());
         Ok(states.iter().map(|it| it.1).sum())
     }
 

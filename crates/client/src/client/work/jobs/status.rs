@@ -3,7 +3,10 @@
 use bytes::Bytes;
 
 use quorate_kv_api::jobs::labels::{GroupRecord, JobLabel, LABEL, blocked_key, group_key};
-use quorate_kv_api::jobs::{DEAD, LATER, PAYLOAD, READY, TAKEN, decode_state, postponed_key};
+use quorate_kv_api::jobs::steps::steps_range;
+use quorate_kv_api::jobs::{
+    DEAD, LATER, PAYLOAD, READY, StateMark, TAKEN, decode_state, postponed_key,
+};
 
 use super::{JobQueue, Jobs};
 use crate::client::base::error::Error;
@@ -23,6 +26,10 @@ pub struct JobStatus {
     pub last_error: Option<String>,
     /// The name of its group.
     pub group: Option<String>,
+    /// The names of its stored steps and sleeps, in the order in which they were stored.
+    pub steps: Vec<String>,
+    /// Whether it is delayed, or ready again, because its handler has asked for a sleep.
+    pub is_asleep: bool,
 }
 
 /// The states of a job. One that is done no longer exists.
@@ -33,7 +40,7 @@ pub enum JobState {
     Ready,
     /// A worker has it.
     Claimed,
-    /// It waits for its delay or backoff.
+    /// It waits for its delay or backoff, or sleeps.
     Delayed,
     /// It waits for others of its group.
     Blocked,
@@ -65,28 +72,47 @@ impl<T> Jobs<T> {
 
 impl JobQueue {
     pub(super) fn status(&self, id: &str) -> LazyRequest<Option<JobStatus>> {
-        use JobState::{Claimed, Dead, Delayed, Ready};
         let queue = self.clone();
         let id = id.to_owned();
-        LazyRequest::new(queue.client.runtime(), async move {
-            let txn = queue.client.txn().then(Range::key(queue.key(PAYLOAD, &id)).count_only());
-            let reads = [LABEL, READY, TAKEN, LATER, DEAD].map(|it| Range::key(queue.key(it, &id)));
-            let postponed = Range::key(postponed_key(&queue.folder, id.as_bytes()));
-            let found = reads.into_iter().chain([postponed]).fold(txn, Txn::then).commit().await?;
-            let group = found.kv(1).and_then(|it| JobLabel::from_value(&it.value)?.group);
-            let mut states = [Ready, Claimed, Delayed, Dead, Ready].into_iter().zip(2..);
-            let mut state =
-                states.find_map(|(it, index)| Some((it, found.kv(index)?.value.clone())));
-            if let (None, Some(group)) = (&state, &group) {
-                state = queue.state_in_job_group(group, &id, found.header.revision).await?;
-            }
-            Ok(state.filter(|_| found.count(0) > 0).map(|(state, value)| {
-                let (attempts, reason) = decode_state(&value);
-                let last_error =
-                    (!reason.is_empty()).then(|| String::from_utf8_lossy(reason).into());
-                JobStatus { state, attempts, last_error, group }
-            }))
-        })
+        LazyRequest::new(self.client.runtime(), async move { queue.status_at(&id, 0).await })
+    }
+
+    /// Reads the status as of a revision; 0 stands for the present one.
+    pub(super) async fn status_at(&self, id: &str, at: i64) -> Result<Option<JobStatus>, Error> {
+        use JobState::{Claimed, Dead, Delayed, Ready};
+        let read = |key: Bytes| Range::key(key).revision(at);
+        let txn = self.client.txn().then(read(self.key(PAYLOAD, id)).count_only());
+        let keys = [LABEL, READY, TAKEN, LATER, DEAD].map(|kind| self.key(kind, id));
+        let keys = keys.into_iter().chain([postponed_key(&self.folder, id.as_bytes())]);
+        let found = keys.map(read).fold(txn, Txn::then).commit().await?;
+        let revision = if at == 0 { found.header.revision } else { at };
+        let label = found.kv(1).and_then(|kv| JobLabel::from_value(&kv.value)).unwrap_or_default();
+        let mut states = [Ready, Claimed, Delayed, Dead, Ready].into_iter().zip(2..);
+        let mut state =
+            states.find_map(|(state, index)| Some((state, found.kv(index)?.value.clone())));
+        if let (None, Some(group)) = (&state, &label.group) {
+            state = self.state_in_job_group(group, id, revision).await?;
+        }
+        let Some((state, value)) = state.filter(|_| found.count(0) > 0) else { return Ok(None) };
+        let (attempts, reason) = decode_state(&value);
+        Ok(Some(JobStatus {
+            state,
+            attempts,
+            last_error: (!reason.is_empty()).then(|| String::from_utf8_lossy(reason).into()),
+            steps: if label.has_steps { self.step_names(id, revision).await? } else { Vec::new() },
+            group: label.group,
+            is_asleep: StateMark::of(&value) == StateMark::Asleep,
+        }))
+    }
+
+    async fn step_names(&self, id: &str, revision: i64) -> Result<Vec<String>, Error> {
+        let (start, end) = steps_range(&self.folder, id.as_bytes());
+        let name_start = start.len() + 1;
+        let keys = Range::between(start, end).keys_only().revision(revision).at_least(revision);
+        let mut steps = self.client.range(keys).await?.kvs;
+        steps.sort_by_key(|step| step.create_revision);
+        let names = steps.iter().map(|step| step.key.get(name_start..).unwrap_or_default());
+        Ok(names.map(|name| String::from_utf8_lossy(name).into_owned()).collect())
     }
 
     async fn state_in_job_group(

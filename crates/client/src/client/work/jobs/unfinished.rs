@@ -1,12 +1,14 @@
-//! Follows the oldest job of a queue that has begun, and is neither done nor dead.
+//! Finds the oldest job of a queue that has failed, and the one that has run longest.
 //!
-//! The state of a job has no time, and each attempt replaces it. So its age comes from the
-//! history, once, and this process then counts on.
+//! The state of a job has no time, and each attempt replaces it. So the age of a failed job comes
+//! from the history, once, and this process then counts on.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use quorate_kv_api::jobs::{self, LATER, READY, TAKEN, decode_state};
+use quorate_kv_api::extended::parse_number;
+use quorate_kv_api::jobs::steps::{StepKind, decode_value, step_key};
+use quorate_kv_api::jobs::{self, LATER, READY, StateMark, TAKEN, decode_state};
 use quorate_kv_api::{KeyValue, key_after};
 use quorate_types::Instant;
 
@@ -18,86 +20,134 @@ use crate::client::keys::request::Range;
 
 #[derive(Default)]
 pub(super) struct UnfinishedJobs {
-    oldest: Option<BegunJob>,
+    /// The oldest job that has failed, and is neither done, dead nor asleep. Its age is the time
+    /// since it first became due.
+    failed: Option<DatedJob>,
+    /// The job with the oldest claim. Its age is that of the claim.
+    running: Option<DatedJob>,
     /// Where the search among the delayed jobs goes on. Most of those may never have been due.
     cursor: Bytes,
 }
 
-struct BegunJob {
+struct DatedJob {
     id: String,
-    /// For how long it had been due at the time `dated`.
+    /// Its age at the time `dated`.
     age: Duration,
     dated: Instant,
-    /// Whether an attempt has failed or was postponed.
-    has_failed: bool,
 }
 
 impl UnfinishedJobs {
-    /// Forgets the job if it has ended, and looks for an older one.
+    /// Forgets jobs that have ended, and looks for older ones.
     pub(super) async fn look(
         &mut self,
         queue: &JobQueue,
         counts: JobCounts,
         ages: &RevisionAges,
     ) -> Result<(), Error> {
-        if let Some(job) = &mut self.oldest {
-            match queue.status(&job.id).await?.filter(|status| status.state != JobState::Dead) {
-                Some(status) => {
-                    job.has_failed |= status.attempts > 1 || status.last_error.is_some()
-                }
-                None => self.oldest = None,
-            }
+        if let Some(job) = &self.failed
+            && !is_unfinished(queue, &job.id).await?
+        {
+            self.failed = None;
         }
+        let mut claimed = Vec::new();
         if counts.claimed > 0 {
-            let claimed = queue.client.range(page(queue, TAKEN, Bytes::new())).await?.kvs;
-            self.consider(&claimed, queue, ages).await;
+            claimed = queue.client.range(page(queue, TAKEN, Bytes::new())).await?.kvs;
         }
+        self.running = None;
+        if let Some(claim) = claimed.iter().min_by_key(|claim| claim.create_revision) {
+            let age = ages.of_change(claim.create_revision, claim.key.clone()).await;
+            self.running = Some(DatedJob { id: id_in(&claim.key), age, dated: queue.client.now() });
+        }
+        self.consider(most_failed(&claimed, 1), queue, ages).await;
         if counts.delayed > 0 {
-            let mut found = queue.client.range(page(queue, LATER, self.cursor.clone())).await?;
-            let last = found.kvs.last().filter(|_| found.more);
-            self.cursor = last.map(|state| key_after(&state.key)).unwrap_or_default();
-            found.kvs.retain(|state| decode_state(&state.value) != (0, &[][..]));
-            self.consider(&found.kvs, queue, ages).await;
+            let delayed = self.read_delayed(queue).await?;
+            self.consider(most_failed(&delayed, 0), queue, ages).await;
         }
         Ok(())
     }
 
-    /// Dates the job with most attempts among some states, or the first of those.
-    async fn consider(&mut self, states: &[KeyValue], queue: &JobQueue, ages: &RevisionAges) {
-        let state = states.iter().rev().max_by_key(|state| decode_state(&state.value).0);
+    /// Reads the next page of the delayed jobs. It may take hours to get through a million, so it
+    /// adds those that have lately failed in this process.
+    async fn read_delayed(&mut self, queue: &JobQueue) -> Result<Vec<KeyValue>, Error> {
+        let mut found = queue.client.range(page(queue, LATER, self.cursor.clone())).await?;
+        let last = found.kvs.last().filter(|_| found.more);
+        self.cursor = last.map(|state| key_after(&state.key)).unwrap_or_default();
+        for id in queue.pool.take_failures() {
+            found.kvs.extend(queue.client.get(Range::key(queue.key(LATER, &id)).local()).await?);
+        }
+        Ok(found.kvs)
+    }
+
+    /// Dates a job that has failed, and follows it if it is the oldest one.
+    async fn consider(&mut self, state: Option<&KeyValue>, queue: &JobQueue, ages: &RevisionAges) {
         let Some(state) = state else { return };
         let id = id_in(&state.key);
-        if self.oldest.as_ref().is_some_and(|job| job.id == id) {
+        if self.failed.as_ref().is_some_and(|job| job.id == id) {
             return;
         }
         let mut age = ages.of_change(state.create_revision, state.key.clone()).await;
         for kind in [READY, TAKEN] {
             age = age.max(ages.of_first_change(queue.key(kind, &id)).await);
         }
+        if let Ok(Some(awake)) = time_awake(queue, &id).await {
+            age = age.min(awake);
+        }
         let now = queue.client.now();
-        if self.oldest.is_none() || age > self.age(now) {
-            let (attempts, reason) = decode_state(&state.value);
-            let has_failed = attempts > 1 || !reason.is_empty();
-            self.oldest = Some(BegunJob { id, age, dated: now, has_failed });
+        if self.failed.as_ref().is_none_or(|known| age > known.age_at(now)) {
+            self.failed = Some(DatedJob { id, age, dated: now });
         }
     }
 
-    /// Returns the time since the oldest job first became due.
+    /// Returns the greater of both ages.
     pub(super) fn age(&self, now: Instant) -> Duration {
-        self.oldest.as_ref().map_or(Duration::ZERO, |job| job.age + (now - job.dated))
+        let jobs = self.failed.iter().chain(&self.running);
+        jobs.map(|job| job.age_at(now)).max().unwrap_or_default()
     }
 
-    /// Returns the fault of that job, if it has one, and its id.
-    pub(super) fn fault(&self, now: Instant) -> Option<(WorkFault, Option<String>)> {
-        let job = self.oldest.as_ref()?;
-        let age = self.age(now);
-        let fault = match job.has_failed {
-            true if age > FAILING_MAX => WorkFault::Unfinished(age),
-            false if age > RUNNING_MAX => WorkFault::RunningLong(age),
-            _ => return None,
-        };
-        Some((fault, Some(job.id.clone())))
+    /// Returns the faults, each with the id of its job.
+    pub(super) fn faults(&self, now: Instant) -> Vec<(WorkFault, Option<String>)> {
+        let mut faults = Vec::new();
+        if let Some(job) = self.failed.as_ref().filter(|job| job.age_at(now) > FAILING_MAX) {
+            faults.push((WorkFault::Unfinished(job.age_at(now)), Some(job.id.clone())));
+        }
+        if let Some(job) = self.running.as_ref().filter(|job| job.age_at(now) > RUNNING_MAX) {
+            faults.push((WorkFault::RunningLong(job.age_at(now)), Some(job.id.clone())));
+        }
+        faults
     }
+}
+
+impl DatedJob {
+    fn age_at(&self, now: Instant) -> Duration {
+        self.age + (now - self.dated)
+    }
+}
+
+async fn is_unfinished(queue: &JobQueue, id: &str) -> Result<bool, Error> {
+    let status = queue.status(id).await?;
+    Ok(status.is_some_and(|status| status.state != JobState::Dead && !status.is_asleep))
+}
+
+/// Returns the state with most attempts among those that have failed, or the first such one. The
+/// attempts of each include `running` ones.
+fn most_failed(states: &[KeyValue], running: u32) -> Option<&KeyValue> {
+    let has_failed = |state: &&KeyValue| {
+        let (attempts, reason) = decode_state(&state.value);
+        let is_asleep = StateMark::of(&state.value) == StateMark::Asleep;
+        // A sleep keeps the attempts, and clears the error.
+        !is_asleep && (attempts > running || !reason.is_empty())
+    };
+    states.iter().filter(has_failed).rev().max_by_key(|state| decode_state(&state.value).0)
+}
+
+/// Returns the time since the last sleep of a job has ended, if it has had one.
+async fn time_awake(queue: &JobQueue, id: &str) -> Result<Option<Duration>, Error> {
+    let sleeps = Range::prefix(step_key(&queue.folder, id.as_bytes(), StepKind::Sleep, ""));
+    let sleeps = queue.client.range(sleeps.local()).await?.kvs;
+    let ends = sleeps.iter().filter_map(|sleep| parse_number(decode_value(&sleep.value)));
+    let Some(end_ms) = ends.max() else { return Ok(None) };
+    let end = SystemTime::UNIX_EPOCH + Duration::from_millis(end_ms.unsigned_abs());
+    Ok(Some(queue.client.time_of_day().await?.duration_since(end).unwrap_or_default()))
 }
 
 /// Returns the next states of one kind, from the key `from` on.

@@ -6,13 +6,15 @@ use std::time::Duration;
 use quorate_kv_api::TxnResponse;
 use quorate_kv_api::jobs::{JobStep, PAYLOAD};
 use quorate_runtime::executor::TaskFuture;
-use tracing::{Span, info_span};
+use tracing::{Span, info_span, warn};
 
 use super::claiming::JobSource;
 use super::ending::{JobClaim, JobEnding};
+use super::isolation::{Admission, JobGate};
 use super::monitor::QueueMonitor;
 use super::postponed::PostponeCause;
 use super::{Job, Jobs};
+use crate::client::base::background::unless;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_call::LazyCall;
 use crate::client::base::pending::Pending;
@@ -22,7 +24,7 @@ use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::Range;
 use crate::client::work::runner::attempt::{KeptWorkClaim, RunContext};
 use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
-use crate::client::work::runner::{NextWorkClaim, Runner, WorkSource};
+use crate::client::work::runner::{AnyItem, NextWorkClaim, Runner, WorkSource};
 
 impl<T: Send + Unpin + 'static> Jobs<T> {
     /// Returns a runner, which works on the jobs until its replica shuts down.
@@ -69,6 +71,49 @@ impl JobSource {
     fn into_shared(self) -> Arc<dyn WorkSource> {
         Arc::new(self)
     }
+
+    /// Waits for a job that may start in this process. Returns `None` once the runner stops.
+    async fn claim_for_runner(
+        &self,
+        context: &Arc<RunContext>,
+    ) -> Result<Option<(AnyItem, KeptWorkClaim)>, Error> {
+        let client = &self.queue.client;
+        let gate = JobGate::of(client);
+        while unless(context.stop.begun(), gate.open(client)).await.is_some()
+            && let Some(claimed) = self.claim_within(None, Some(context)).await?
+        {
+            let work = AnyWorkClaim(claimed.claim.clone());
+            let pass = match gate.admit(&claimed.claim, context.concurrency) {
+                Admission::Start(pass) => pass,
+                Admission::StartAlone(pass) => {
+                    let id = &claimed.claim.id;
+                    warn!(name = self.queue.name(), id, "{RUNS_ALONE}");
+                    let mut waiting = WaitingJob(Some(claimed.claim));
+                    let drained = gate.drained(client, self.queue.visibility_timeout);
+                    unless(context.stop.begun(), unless(work.keep_renewing(), drained)).await;
+                    waiting.0 = None;
+                    pass
+                }
+                Admission::GiveBack(ending) => {
+                    claimed.claim.give_back(ending);
+                    continue;
+                }
+            };
+            return Ok(Some((claimed.job, KeptWorkClaim::new(work, context).holding(pass))));
+        }
+        Ok(None)
+    }
+}
+
+/// Releases its job if the runner is dropped before the handler starts.
+struct WaitingJob(Option<Arc<JobClaim>>);
+
+impl Drop for WaitingJob {
+    fn drop(&mut self) {
+        if let Some(claim) = self.0.take() {
+            claim.give_back(JobEnding::Release);
+        }
+    }
 }
 
 impl WorkSource for JobSource {
@@ -78,13 +123,8 @@ impl WorkSource for JobSource {
 
     fn claim(&self, context: Arc<RunContext>) -> NextWorkClaim {
         let source = self.clone();
-        Pending::steps(self.queue.client.runtime(), async move {
-            let Some(claimed) = source.claim_within(None, Some(&context)).await? else {
-                return Ok(None);
-            };
-            let kept = KeptWorkClaim::new(AnyWorkClaim(claimed.claim), &context);
-            Ok(Some((claimed.job, kept)))
-        })
+        let runtime = self.queue.client.runtime();
+        Pending::steps(runtime, async move { source.claim_for_runner(&context).await })
     }
 
     fn demand(&self) -> usize {
@@ -109,13 +149,20 @@ impl ClaimedWork for JobClaim {
         self.send(JobStep::Extend(whole_millis(self.queue.visibility_timeout)), "")
     }
 
+    fn is_suspended(&self) -> bool {
+        matches!(*self.ending.lock(), Some(JobEnding::Sleep(_)))
+    }
+
     fn end(self: Arc<Self>, end: &AttemptEnd) -> Pending<AttemptOutcome> {
         let own = self.ending.lock().clone();
         let is_own = own.is_some();
         let is_in_transaction = self.claim.is_ending() && !is_own;
         let ending =
             own.unwrap_or_else(|| self.decided.get_or_init(|| self.ending_after(end)).clone());
-        if is_own && ending.outcome() == AttemptOutcome::Postponed {
+        if matches!(ending, JobEnding::Retry(..) | JobEnding::Postpone(..)) {
+            self.queue.pool.note_failure(&self.id);
+        }
+        if is_own && matches!(ending, JobEnding::Postpone(..)) {
             self.queue.note_postponed(&self.id, PostponeCause::Hindered);
         } else if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
             self.queue.forget_postponed(&self.id);
@@ -123,13 +170,18 @@ impl ClaimedWork for JobClaim {
         Pending::steps(self.queue.client.runtime(), async move {
             let payload = Range::key(self.queue.key(PAYLOAD, &self.id)).count_only();
             if is_in_transaction
+                && self.claim.endings.may_have_ended()
                 && self.queue.client.range(payload.at_least(self.claim.token)).await?.count == 0
             {
                 return Ok(AttemptOutcome::Done);
             }
-            // The handler's own request may have failed.
+            // The handler's own request, or an earlier one of the runner, may have failed.
             match self.finish(&ending).await {
-                Err(Error::Recipe(RecipeError::ClaimLost { .. })) if is_own => Ok(ending.outcome()),
+                Err(Error::Recipe(RecipeError::ClaimLost { .. }))
+                    if self.claim.endings.may_have_ended() && !is_in_transaction =>
+                {
+                    Ok(ending.outcome())
+                }
                 result => result.map(|()| ending.outcome()),
             }
         })
@@ -155,6 +207,8 @@ impl JobClaim {
         }
     }
 }
+
+const RUNS_ALONE: &str = "a job runs alone, because its process may have crashed with it";
 
 const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
 

@@ -12,7 +12,8 @@ use quorate_types::Instant;
 use tracing::{Instrument as _, warn};
 
 use super::claim::{AnyWorkClaim, AttemptEnd};
-use super::failure::{WorkFailure, failure_of};
+use super::failure::failure_of;
+use super::interruption::timed_out;
 use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::{RETRY_INTERVAL, in_background, unless};
 use crate::client::base::refusals::refusal_in;
@@ -24,6 +25,7 @@ use crate::client::work::stop::{RETURN_TIME, WorkGuard, WorkStop};
 pub(crate) struct RunContext {
     pub(crate) stop: WorkStop,
     pub(crate) entry: Arc<WorkEntry>,
+    pub(crate) concurrency: usize,
     pub(super) timeout: Option<Duration>,
     pub(super) drops_handlers: bool,
     /// The handlers that still run although they were interrupted.
@@ -41,6 +43,8 @@ pub(crate) struct KeptWorkClaim {
     _running: RunningAttempt,
     /// It runs in the background, so that the handler may block.
     _keeper: TaskHandle,
+    /// What its source keeps for as long as the attempt lasts.
+    _held: Option<Box<dyn Send + Sync>>,
 }
 
 /// Passes an item to a handler, and records the outcome.
@@ -91,7 +95,12 @@ impl KeptWorkClaim {
         let _keeper = client.runtime.spawn(TaskKind::Own, Box::pin(keeper));
         let _running = context.entry.begin_attempt(client);
         let end = Some(AttemptEnd::Stopped);
-        Self { work, context: context.clone(), end, _running, _keeper }
+        Self { work, context: context.clone(), end, _running, _keeper, _held: None }
+    }
+
+    pub(crate) fn holding(mut self, held: impl Send + Sync + 'static) -> Self {
+        self._held = Some(Box::new(held));
+        self
     }
 
     /// Records the end, and then pauses if the store refuses all work.
@@ -110,14 +119,11 @@ impl KeptWorkClaim {
 
     pub(crate) async fn record(&mut self, end: AttemptEnd) {
         let WorkEntry { kind, name, .. } = &*self.context.entry;
-        match &end {
-            AttemptEnd::Failed(WorkFailure { reason, refusal, .. }) => {
-                warn!(kind, name, reason, is_refused = refusal.is_some(), "an attempt has failed");
-            }
-            AttemptEnd::Stopped if self.work.0.claim().is_interrupted() => {
-                warn!(kind, name, "a handler has not finished within the grace period")
-            }
-            _ => {}
+        // A claim that is given back before its handler has begun is not interrupted.
+        let is_unbegun =
+            matches!(end, AttemptEnd::Stopped) && !self.work.0.claim().is_interrupted();
+        if !is_unbegun && !self.work.0.is_suspended() {
+            end.log(&self.context.entry);
         }
         let recording = end_claim(&self.work, self.end.insert(end));
         let outcome = unless(self.context.stop.overdue(RETURN_TIME), recording).await;
@@ -173,11 +179,7 @@ impl Drop for KeeperEnd {
 async fn keep(KeeperEnd(work): &KeeperEnd, context: &RunContext) {
     let claim = work.0.claim();
     let timing = async {
-        if let Some(timeout) = context.timeout
-            && claim.client.after(timeout).await.is_ok()
-        {
-            claim.interrupt(AttemptEnd::Failed(WorkFailure::timed_out(timeout)));
-        }
+        claim.interrupt(timed_out(&claim.client, context.timeout).await);
         pending::<()>().await;
     };
     let lost = unless(unless(timing, work.keep_renewing()), claim.lost());

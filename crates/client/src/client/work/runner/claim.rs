@@ -13,6 +13,7 @@ use tracing::Span;
 use super::failure::WorkFailure;
 use crate::client::Client;
 use crate::client::base::background::{RETRY_INTERVAL, unless};
+use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::features::Feature;
 use crate::client::base::observer::{self, RecipeIncident};
 use crate::client::base::pending::Pending;
@@ -21,7 +22,6 @@ use crate::client::base::wait_line::WaitLine;
 use crate::client::base::work_report::AttemptOutcome;
 use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{Range, create_revision};
-use crate::client::keys::txn::UnsentMark;
 
 pub(crate) struct WorkClaim {
     pub(crate) client: Client,
@@ -30,8 +30,8 @@ pub(crate) struct WorkClaim {
     pub(super) timeout: Duration,
     /// Whether the handler has prepared a request that ends the claim.
     is_ending: AtomicBool,
-    /// Whether it may have sent that, so that the end of the key is no loss.
-    is_sent: Arc<AtomicBool>,
+    /// While one may have succeeded, the end of the key is no loss.
+    pub(crate) endings: ClaimEndings,
     interruption: OnceLock<AttemptEnd>,
     /// Whether the handler has learned of that.
     is_noticed: AtomicBool,
@@ -57,6 +57,11 @@ pub(crate) trait ClaimedWork: Send + Sync {
     /// Renews the claim in a cluster that lacks [`RenewRequest`].
     fn renew_as_write(&self) -> Pending<TxnResponse>;
 
+    /// Returns whether the handler has ended the attempt for a reason that is no failure.
+    fn is_suspended(&self) -> bool {
+        false
+    }
+
     /// Ends the claim. It may be repeated.
     fn end(self: Arc<Self>, end: &AttemptEnd) -> Pending<AttemptOutcome>;
 }
@@ -67,15 +72,15 @@ pub(crate) struct AnyWorkClaim(pub(crate) Arc<dyn ClaimedWork>);
 
 impl WorkClaim {
     pub(crate) fn new(client: &Client, key: Bytes, token: i64, timeout: Duration) -> Self {
-        let is_sent = Arc::default();
-        observer::note(RecipeIncident::Claim(timeout, Arc::downgrade(&is_sent)));
+        let endings = ClaimEndings::default();
+        observer::note(RecipeIncident::Claim(timeout, endings.observed()));
         Self {
             client: client.clone(),
             key,
             token,
             timeout,
             is_ending: AtomicBool::new(false),
-            is_sent,
+            endings,
             interruption: OnceLock::new(),
             is_noticed: AtomicBool::new(false),
             waiters: WaitLine::default(),
@@ -86,9 +91,9 @@ impl WorkClaim {
         create_revision(self.key.clone()).equals(self.token)
     }
 
-    pub(crate) fn prepare_ending(&self) -> UnsentMark {
+    pub(crate) fn prepare_ending(&self) -> ClaimEndings {
         self.is_ending.store(true, Ordering::SeqCst);
-        UnsentMark(self.is_sent.clone())
+        self.endings.clone()
     }
 
     pub(crate) fn is_ending(&self) -> bool {
@@ -126,8 +131,7 @@ impl WorkClaim {
         while self.client.after(LOOK_INTERVAL).await.is_ok() {
             let read = Range::key(self.key.clone()).keys_only().at_least(self.token);
             let token = self.client.get(read).await.map(|it| it.map(|kv| kv.create_revision));
-            if token.is_ok_and(|it| it != Some(self.token)) && !self.is_sent.load(Ordering::SeqCst)
-            {
+            if token.is_ok_and(|it| it != Some(self.token)) && !self.endings.may_have_ended() {
                 return;
             }
         }

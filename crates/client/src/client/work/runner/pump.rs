@@ -82,6 +82,7 @@ impl WorkClaimPump {
         let context = Arc::new(RunContext {
             stop: WorkStop::new(&client),
             entry,
+            concurrency: settings.concurrency,
             timeout: settings.timeout,
             drops_handlers: settings.drops_handlers,
             orphans: AtomicUsize::new(0),

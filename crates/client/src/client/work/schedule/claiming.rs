@@ -8,13 +8,13 @@ use quorate_kv_api::TxnResponse;
 use quorate_runtime::executor::TaskFuture;
 
 use super::record::{CLAIM, CadenceStart, ScheduleState};
+use super::skipping::SkipWatch;
 use super::tick::{Tick, TickPlan};
 use super::{MissedTicks, Schedule};
 use crate::client::base::background::{in_background, unless};
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::work_report::{WorkEntry, WorkFault};
-use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{Range, version};
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
@@ -31,7 +31,7 @@ impl Schedule {
         loop {
             let state = self.read(|range| range).await?;
             let Some(start_ms) = self.start_of(&state).await? else { continue };
-            let time_ms = self.choose(start_ms, state.now_ms)?;
+            let time_ms = self.choose(start_ms, &state)?;
             let mut due_ms = time_ms;
             if backs_off && state.token.is_none() && state.record.tick_ms == time_ms {
                 let gap_ms = Some(self.cadence.gap_ms(time_ms))
@@ -42,8 +42,11 @@ impl Schedule {
                     .clamp(time_ms, time_ms.saturating_add(gap_ms.unwrap_or(u64::MAX)));
             }
             if due_ms > state.now_ms {
+                self.awaited_ms.store(time_ms, Ordering::Relaxed);
                 client.after(SLEEP_MAX.min(Duration::from_millis(due_ms - state.now_ms))).await?;
             } else if state.token.is_some() {
+                // A task that is still busy makes the tick late.
+                self.awaited_ms.store(0, Ordering::Relaxed);
                 let watch = Watch::key(self.key(CLAIM)).from_revision(state.revision + 1);
                 ChangeFeed::of(client, watch.without_puts()).await?.next().await?;
             } else {
@@ -102,18 +105,14 @@ impl Schedule {
     }
 
     /// Returns the time of the tick to run next.
-    fn choose(&self, last_ms: u64, now_ms: u64) -> Result<u64, Error> {
+    fn choose(&self, last_ms: u64, state: &ScheduleState) -> Result<u64, Error> {
+        let now_ms = state.now_ms;
         let next_ms = self.cadence.after(last_ms)?;
         if next_ms > now_ms || self.missed == MissedTicks::RunAll {
             return Ok(next_ms);
         }
         let latest_ms = self.cadence.latest(next_ms, now_ms);
-        match self.missed {
-            MissedTicks::SkipAfter(late) if now_ms - latest_ms > whole_millis(late) => {
-                self.cadence.after(now_ms)
-            }
-            _ => Ok(latest_ms),
-        }
+        if self.is_too_late(latest_ms, state) { self.cadence.after(now_ms) } else { Ok(latest_ms) }
     }
 
     fn faults(&self, state: &ScheduleState) -> Vec<WorkFault> {
@@ -146,7 +145,10 @@ impl WorkSource for Schedule {
             while let Some(due) = unless(context.stop.begun(), schedule.due(true)).await
                 && let Some(_guard) = context.stop.admit()
             {
-                if let Some(tick) = schedule.take(due?).await? {
+                let (state, time_ms) = due?;
+                let skipped = schedule.count_skipped(&state, time_ms);
+                if let Some(tick) = schedule.take((state, time_ms)).await? {
+                    schedule.report_skipped(skipped, &context.entry);
                     let kept = KeptWorkClaim::new(tick.any_claim(), &context);
                     return Ok(Some((Box::new(tick) as AnyItem, kept)));
                 }
@@ -158,9 +160,13 @@ impl WorkSource for Schedule {
     fn monitor(&self, entry: Arc<WorkEntry>) -> TaskFuture {
         let schedule = self.clone();
         Box::pin(async move {
+            let mut skipped = SkipWatch::default();
+            entry.count_skipped(0);
             loop {
                 if let Ok(state) = schedule.read(Range::local).await {
-                    entry.set_found(schedule.faults(&state));
+                    let mut faults = schedule.faults(&state);
+                    faults.extend(skipped.fault(&schedule, &state));
+                    entry.set_found(faults);
                 }
                 if schedule.client.after(MONITOR_INTERVAL).await.is_err() {
                     return;

@@ -122,7 +122,7 @@ impl Tick {
     /// # Ok(()) }
     /// ```
     pub fn completing(&self) -> Txn {
-        self.claimed.completing().carrying(self.claimed.claim.prepare_ending())
+        self.claimed.completing().ending_claim(self.claimed.claim.prepare_ending())
     }
 }
 
@@ -131,7 +131,7 @@ impl AsyncTransaction {
     /// transaction takes effect once for the tick.
     pub fn complete(&mut self, tick: &Tick) {
         self.require(tick.held());
-        self.unsent.push(tick.claimed.claim.prepare_ending());
+        self.endings.push(tick.claimed.claim.prepare_ending());
         tick.claimed.writes().into_iter().for_each(|write| self.write(write));
     }
 }
@@ -195,8 +195,12 @@ impl ClaimedWork for TickClaim {
             }
             AttemptEnd::Stopped | AttemptEnd::Lost => (giving_up(&self.plan.before), Returned),
         };
-        let otherwise = if is_in_transaction { Done } else { Lost };
-        txn.commit().then(move |txn| Ok(if txn.succeeded { outcome } else { otherwise }))
+        let endings = self.claim.endings.clone();
+        let txn = if outcome == Done { txn.ending_claim(endings.clone()) } else { txn };
+        txn.commit().then(move |txn| {
+            let otherwise = if endings.may_have_ended() { Done } else { Lost };
+            Ok(if txn.succeeded { outcome } else { otherwise })
+        })
     }
 }
 

@@ -5,6 +5,8 @@ use quorate_kv_api::expiry::TickRequest;
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, TxnDetails};
 use quorate_kv_api::indexes::{IndexLayout, KeptIndex};
 use quorate_kv_api::jobs::labels::{JobLabel, unique_key};
+use quorate_kv_api::jobs::parts::owner_of;
+use quorate_kv_api::jobs::steps::{StepKind, encode_value, step_key};
 use quorate_kv_api::jobs::{self, JobRequest, JobStep, encode_state};
 use quorate_kv_api::undo::{RevisionRange, UndoOptions};
 use quorate_kv_api::{RestoreRequest, prefix_end};
@@ -24,6 +26,57 @@ fn store_and_model_agree_on_job_groups() {
         17 => delete_any_key(model, stream),
         _ => restore_or_undo(model, stream),
     });
+}
+
+#[test]
+fn store_and_model_agree_on_steps_and_wide_groups() {
+    compare(&["seat/", "step/", "blocked/"], |model, stream| match stream.below(20) {
+        0..6 => enqueue_with(stream, Some("wide"), 7),
+        6..12 => claim_job(stream),
+        12..15 => end_attempt(model, stream),
+        15 | 16 => store_step(model, stream),
+        17 => tick(model),
+        _ => restore_or_undo(model, stream),
+    });
+}
+
+#[test]
+fn each_job_is_whole_or_absent_after_any_restore_or_undo() {
+    compare(&["step/", "unique/", "seat/"], |model, stream| {
+        assert_jobs_are_whole(model);
+        match stream.below(20) {
+            0..3 => enqueue(stream),
+            3..6 => enqueue_with(stream, Some("wide"), 7),
+            6..11 => claim_job(stream),
+            11..14 => end_attempt(model, stream),
+            14 => store_step(model, stream),
+            15 => tick(model),
+            _ => restore_or_undo(model, stream),
+        }
+    });
+}
+
+fn assert_jobs_are_whole(model: &Model) {
+    let mut kinds_by_id = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for kv in model.keys() {
+        if let Some((_, id)) = owner_of(&kv.key, &kv.value) {
+            let kind = kv.key[FOLDER.len()..].split(|byte| *byte == b'/').next().unwrap();
+            kinds_by_id.entry(id).or_default().push(str::from_utf8(kind).unwrap());
+        }
+    }
+    for (id, kinds) in kinds_by_id {
+        let states = ["ready", "taken", "later", "dead", "blocked"];
+        let state_count = kinds.iter().filter(|kind| states.contains(kind)).count();
+        let lacks_label = kinds.contains(&"step") && !kinds.contains(&"label");
+        let is_whole = kinds.contains(&"job") && state_count == 1 && !lacks_label;
+        let story = || {
+            let own = model.history().iter().filter(|change| change.key.ends_with(id));
+            Vec::from_iter(
+                own.map(|change| (change.at.0, change.key.clone(), change.now.is_some())),
+            )
+        };
+        assert!(is_whole, "{} has {kinds:?} after {:?}", id.escape_ascii(), story());
+    }
 }
 
 #[test]
@@ -55,7 +108,8 @@ fn compare(reached: &[&str], draw: fn(&Model, &mut Stream) -> Command) {
             pair.write(&command.to_payload());
             let found = pair.store.reader().range(&every).expect("the engine works");
             let expected: Vec<KeyValue> = pair.model.keys().cloned().collect();
-            assert_eq!(found.kvs, expected, "seed {seed}: {command:?}");
+            let differing = found.kvs.iter().zip(&expected).find(|(one, other)| one != other);
+            assert!(found.kvs == expected, "seed {seed}: {differing:?} after {command:?}");
         }
         written.extend(pair.model.history().iter().map(|change| change.key.clone()));
     }
@@ -66,11 +120,18 @@ fn compare(reached: &[&str], draw: fn(&Model, &mut Stream) -> Command) {
 }
 
 fn enqueue(stream: &mut Stream) -> Command {
+    let group = [None, Some("a"), Some("a"), Some("b")][stream.index(4)];
+    let concurrency = stream.between(1, 3) as u32;
+    enqueue_with(stream, group, concurrency)
+}
+
+fn enqueue_with(stream: &mut Stream, group: Option<&str>, concurrency: u32) -> Command {
     let key = |kind| jobs::key(FOLDER.as_bytes(), kind, b"");
     let label = JobLabel {
-        group: [None, Some("a"), Some("a"), Some("b")][stream.index(4)].map(str::to_owned),
-        concurrency: stream.between(1, 3) as u32,
+        group: group.map(str::to_owned),
+        concurrency,
         unique: (stream.below(4) == 0).then(|| "u".to_owned()),
+        has_steps: false,
     };
     let next = PutOptions { is_next: true, ..PutOptions::default() };
     let with_id = PutOptions { is_job: true, ..next };
@@ -96,6 +157,7 @@ fn claim_job(stream: &mut Stream) -> Command {
         folder: FOLDER.into(),
         step: Some(JobStep::Claim(stream.between(10, 500))),
         attempts_max: 3,
+        claimant: stream.below(4) as u32,
         prefers_postponed: stream.below(2) == 0,
         resumes_after: ["", "0", "1"][stream.index(3)].to_owned(),
         ..JobRequest::default()
@@ -110,7 +172,10 @@ fn end_attempt(model: &Model, stream: &mut Stream) -> Command {
         return claim_job(stream);
     }
     let (state, id) = taken[stream.index(taken.len())];
-    let step = match stream.below(6) {
+    let step = match stream.below(10) {
+        4 => JobStep::Defer(10),
+        5 => JobStep::Sleep(10),
+        6 => JobStep::Withdraw(()),
         0 => JobStep::Release(()),
         1 => JobStep::Retry(10),
         2 => JobStep::Postpone(10),
@@ -127,9 +192,29 @@ fn end_attempt(model: &Model, stream: &mut Stream) -> Command {
         token: state.create_revision,
         step: Some(step),
         dead_ttl_ms: (stream.below(2) == 0).then_some(100),
+        claimant: stream.between(1, 3) as u32,
         ..JobRequest::default()
     };
     request.into()
+}
+
+/// Stores a step of a claimed job, and marks its label.
+fn store_step(model: &Model, stream: &mut Stream) -> Command {
+    let ids: Vec<_> =
+        model.keys().filter_map(|kv| Some(jobs::split(&kv.key, "taken/")?.1)).collect();
+    if ids.is_empty() {
+        return claim_job(stream);
+    }
+    let (folder, id) = (FOLDER.as_bytes(), ids[stream.index(ids.len())]);
+    let name = stream.below(2).to_string();
+    let step = PutRequest::new(step_key(folder, id, StepKind::Work, &name), encode_value(b"1"));
+    let mut success = vec![step.into()];
+    let label = model.label(folder, id).unwrap_or_default();
+    if !label.has_steps {
+        let value = JobLabel { has_steps: true, ..label }.to_value();
+        success.push(PutRequest::new(jobs::key(folder, "label/", id), value).into());
+    }
+    TxnRequest { success, ..TxnRequest::default() }.into()
 }
 
 /// Returns one of two indexes of the same values.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::recipes::{AsyncTransaction, Job, JobCounts, JobOptions, Jobs, RecipeError};
-use quorate::{Client, Error, put};
+use quorate::{Client, Error, add, put};
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 
 use super::tenant::{self, HOME};
@@ -35,7 +35,9 @@ fn step(me: &Actor) -> Outcome {
     let Some(job) = jobs.claim().wait_timeout(millis(me.random(0..300))).transpose()? else {
         let options = JobOptions::default().group("group", 1).delay(millis(100 * me.random(0..2)));
         let unique = options.clone().unique(me.random(0..3).to_string());
-        match me.random(0..4) {
+        match me.random(0..6) {
+            4 => drop(jobs.enqueue_at(&7, db.time_of_day().wait()? + millis(100)).wait()?),
+            5 => add_and_cancel(&db, &jobs, me.random(0..2) == 0)?,
             2 => drop(
                 jobs.enqueue_with(&7, &options)
                     .wait()
@@ -49,7 +51,8 @@ fn step(me: &Actor) -> Outcome {
     };
     ensure!(*job.payload() == 7 && job.attempt() <= 3, "{job:?} has {}", job.payload());
     me.sleep(millis(me.random(0..2) * me.random(0..1_500)));
-    forgive_loss(match me.random(0..8) {
+    forgive_loss(match me.random(0..10) {
+        5 => me.block_on(take_steps(&job)).and_then(|()| finish(&db, &job)),
         0 => job.release().wait(),
         1 => job.fail("no luck").wait(),
         2 => job.extend(millis(200)).wait(),
@@ -57,6 +60,27 @@ fn step(me: &Actor) -> Outcome {
         4 => job.postpone(millis(100)).wait(),
         _ => finish(&db, &job),
     })
+}
+
+/// Cancels a job of another queue, so that the audit sees only acknowledgements.
+fn add_and_cancel(db: &Client, jobs: &Jobs<u64>, has_closure: bool) -> Result<(), Error> {
+    let own = Jobs::<u64>::json(db, CANCELLED);
+    let id = own.enqueue(&7).wait()?;
+    if has_closure {
+        db.transact(async |tx| tx.cancel(&own, &id)).wait()?;
+    } else {
+        db.txn().then(own.cancelling(&id)).commit().wait()?;
+    }
+    own.result::<u64>(&id).wait_timeout(millis(100)).transpose()?;
+    jobs.list("", 5).wait().map(drop)
+}
+
+async fn take_steps(job: &Job<u64>) -> Result<(), Error> {
+    let key = job.step("key", async |key| Ok::<_, Error>(key)).await?;
+    assert_eq!(key, format!("{}:key", job.idempotency_key()), "a key outlasts restores");
+    job.transact_step("number", async |tx| tx.read_and_add(add(NUMBERS, 1)).await).await?;
+    job.sleep("pause", millis(100)).await?;
+    job.leave_result(&key, millis(300))
 }
 
 fn finish(db: &Client, job: &Job<u64>) -> Result<(), Error> {
@@ -69,9 +93,9 @@ fn finish(db: &Client, job: &Job<u64>) -> Result<(), Error> {
 }
 
 fn forgive_loss(result: Result<(), Error>) -> Outcome {
-    use RecipeError::{ClaimLost, RequirementFailed};
+    use RecipeError::{Asleep, ClaimLost, RequirementFailed};
     match result {
-        Err(Error::Recipe(ClaimLost { .. } | RequirementFailed { .. })) => Ok(()),
+        Err(Error::Recipe(Asleep { .. } | ClaimLost { .. } | RequirementFailed { .. })) => Ok(()),
         other => Ok(other?),
     }
 }
@@ -102,7 +126,7 @@ fn audit(_: &RunHistory, facts: &Facts<'_>) -> Outcome {
         for change in revision {
             let name = str::from_utf8(&change.key[folder.len()..]).unwrap_or_default();
             let (kind, id) = name.split_once('/').unwrap_or_default();
-            if ["label", "group", "unique"].contains(&kind) {
+            if ["label", "group", "unique", "step", "result"].contains(&kind) {
                 continue;
             }
             let id = &id[id.len().saturating_sub(SEQUENCE_SIZE)..];
@@ -135,3 +159,5 @@ fn audit(_: &RunHistory, facts: &Facts<'_>) -> Outcome {
 
 const JOBS: &str = "s/jobs";
 const DONE: &str = "s/done";
+const CANCELLED: &str = "s/cancelled";
+const NUMBERS: &str = "s/numbers";

@@ -1,0 +1,199 @@
+//! Steps, sleeps and results, and the other calls that came with them.
+
+use std::cell::{Cell, RefCell};
+
+use quorate::limits::PrefixLimits;
+use quorate::recipes::{Job, JobOptions, JobResult, JobState, Jobs, RecipeError};
+use quorate::{Client, Error, Range, add};
+use quorate_testkit::secs;
+use tokio::time::Instant;
+
+use super::problems::check_at_length;
+use super::{beside, check, faults_after, state, take};
+
+async fn store(job: &Job<u64>, name: &str, value: u64) -> Result<u64, Error> {
+    job.step(name, async |_| Ok::<_, Error>(value)).await
+}
+
+async fn claimed(db: &Client) -> Result<(Jobs<u64>, Job<u64>), Error> {
+    let jobs = Jobs::<u64>::json(db, "jobs");
+    jobs.enqueue(&0).await?;
+    Ok((jobs.clone(), jobs.claim().await?))
+}
+
+#[test]
+fn a_retry_skips_the_stored_steps_and_repeats_the_failed_one_with_its_key() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        let id = jobs.enqueue(&7).await?;
+        let calls = RefCell::new(Vec::new());
+        let work = jobs.runner().run(async |job| {
+            let charging = job.step("charge", async |key| {
+                calls.borrow_mut().push(key);
+                Ok::<_, Error>(job.attempt())
+            });
+            let receipt = charging.await?;
+            job.transact_step("book", async |tx| tx.read_and_add(add("booked", 1)).await).await?;
+            let shipping = job.step("ship", async |key| {
+                calls.borrow_mut().push(key);
+                if job.attempt() < 3 { Err("503") } else { Ok(()) }
+            });
+            shipping.await?;
+            job.leave_result(&receipt, secs(60))
+        });
+        beside(work, async {
+            take(2).await?;
+            let status = jobs.status(&id).await?.unwrap();
+            assert_eq!(status.steps, ["charge", "book"]);
+            assert_eq!(status.last_error.unwrap(), "the step \"ship\" has failed: 503");
+            assert_eq!(jobs.result(&id).await?, JobResult::Done(1));
+            take(62).await
+        })
+        .await?;
+        let calls = calls.take();
+        let key = calls[0].strip_suffix(":charge").unwrap();
+        assert!(key.ends_with(&id) && key.len() == 44, "{key}");
+        assert_eq!(calls[1..], [(); 3].map(|()| format!("{key}:ship")));
+        assert_eq!(db.get("booked").await?.unwrap().value, "1");
+        assert_eq!(jobs.result::<u32>(&id).await?, JobResult::Gone);
+        assert_eq!(db.list(Range::prefix("jobs/")).await?, []);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_sleep_holds_no_worker_and_no_seat_and_is_no_problem() {
+    check_at_length(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1);
+        let options = JobOptions::default().group("g", 2);
+        let mut ids = Vec::new();
+        for seconds in [4_000, 4_000, 0] {
+            ids.push(jobs.enqueue_with(&seconds, &options).await?.id);
+        }
+        let begun = Instant::now();
+        let work = jobs.runner().run(async |job| {
+            let _ignored = job.sleep("cooling-off", secs(*job.payload())).await;
+            store(job, "after", 0).await?;
+            take(30).await?;
+            job.leave_result(&begun.elapsed().as_secs(), secs(9_000))
+        });
+        beside(work, async {
+            assert_eq!(jobs.result(&ids[2]).await?, JobResult::Done(30));
+            let status = jobs.status(&ids[0]).await?.unwrap();
+            assert_eq!((status.state, status.attempts), (JobState::Delayed, 0));
+            assert!(status.is_asleep && status.steps == ["cooling-off"], "{status:?}");
+            while begun.elapsed() < secs(4_070) {
+                assert!(faults_after(&db, 10).await.is_empty());
+            }
+            assert_eq!(jobs.result(&ids[0]).await?, JobResult::Done(4_030));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn names_and_sizes_beyond_their_limits_are_refused() {
+    check(async |db| {
+        let (_, job) = claimed(&db).await?;
+        store(&job, "charge", 1).await?;
+        let repeated = store(&job, "charge", 2).await;
+        assert!(matches!(repeated, Err(Error::Recipe(RecipeError::StepRepeated { .. }))));
+        for name in [String::new(), "n".repeat(129)] {
+            assert!(store(&job, &name, 0).await.unwrap_err().to_string().contains("1 to 128"));
+        }
+        let large = job.step("large", async |_| Ok::<_, Error>("v".repeat(256 << 10))).await;
+        assert!(large.unwrap_err().to_string().contains("at most 262144"));
+        assert!(job.leave_result(&0, secs(0)).is_err());
+        assert!(job.sleep("long", std::time::Duration::MAX).await.is_err());
+        for number in 2..1_000 {
+            store(&job, &number.to_string(), 0).await?;
+        }
+        assert!(store(&job, "last", 0).await.unwrap_err().to_string().contains("1000 steps"));
+        job.acknowledge().await?;
+        assert_eq!(db.list(Range::prefix("jobs/")).await?, []);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_dead_job_keeps_its_steps_and_they_end_by_retention_or_in_a_transaction() {
+    check(async |db| {
+        let (jobs, job) = claimed(&db).await?;
+        let id = job.id().to_owned();
+        store(&job, "charge", 1).await?;
+        let (result, buried) = tokio::join!(jobs.result::<u64>(&id), async {
+            take(1).await.and(job.bury("declined").await)
+        });
+        assert_eq!(buried.and(result)?, JobResult::Dead("declined".to_owned()));
+        jobs.revive(&id).await?;
+        let revived = jobs.clone().keep_dead(secs(5)).claim().await?;
+        assert_eq!(store(&revived, "charge", 2).await?, 1);
+        assert_eq!(revived.idempotency_key(), job.idempotency_key());
+        revived.bury("again").await?;
+        take(7).await?;
+        assert_eq!(db.list(Range::prefix("jobs/")).await?, []);
+
+        let (jobs, job) = claimed(&db).await?;
+        store(&job, "charge", 1).await?;
+        db.transact(async |tx| tx.cancel(&jobs, job.id())).await?;
+        assert!(store(&job, "ship", 1).await.is_err());
+        assert_eq!(db.list(Range::prefix("jobs/")).await?, []);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_result_of_another_version_waits_as_a_payload_does() {
+    check(async |db| {
+        let (jobs, job) = claimed(&db).await?;
+        job.step("charge", async |_| Ok::<_, Error>("text".to_owned())).await?;
+        job.release().await?;
+        let jobs = jobs.attempts_max(1).decode_timeout(secs(100));
+        let has_run = Cell::new(false);
+        let work = jobs.runner().run(async |job| {
+            job.step("charge", async |_| Ok::<_, Error>(has_run.replace(true))).await.map(drop)
+        });
+        beside(work, async {
+            take(90).await?;
+            assert_eq!(state(&jobs, job.id()).await.unwrap().1, 0);
+            take(60).await
+        })
+        .await?;
+        assert_eq!(state(&jobs, job.id()).await, Some((JobState::Dead, 1)));
+        assert!(!has_run.get());
+        Ok(())
+    });
+}
+
+#[test]
+fn steps_count_for_a_limit_and_may_use_its_reserve() {
+    check(async |db| {
+        let (_, job) = claimed(&db).await?;
+        db.set_limits("jobs/", PrefixLimits::default().keys(2)).await?;
+        store(&job, "small", 1).await?;
+        let large = job.step("large", async |_| Ok::<_, Error>("v".repeat(20_000))).await;
+        assert_eq!(large.unwrap_err().http_status(), 507);
+        Ok(())
+    });
+}
+
+#[test]
+fn jobs_are_listed_in_pages_and_enqueued_for_a_time() {
+    check(async |db| {
+        let (jobs, job) = claimed(&db).await?;
+        store(&job, "charge", 1).await?;
+        let now = db.time_of_day().await?;
+        let later = jobs.enqueue_at(&1, now + secs(20)).await?;
+        jobs.enqueue_at(&2, now - secs(20)).await?;
+        let first = jobs.list("", 2).await?;
+        let second = jobs.list(&first[1].id, 2).await?;
+        let states = Vec::from_iter(first.iter().chain(&second).map(|job| job.status.state));
+        assert_eq!(states, [JobState::Claimed, JobState::Delayed, JobState::Ready]);
+        assert!(first[0].status.steps == ["charge"] && second[0].payload == "2");
+        assert!(jobs.list(&second[0].id, 2).await?.is_empty() && jobs.list("", 0).await.is_err());
+        take(21).await?;
+        assert_eq!(state(&jobs, &later).await, Some((JobState::Ready, 0)));
+        Ok(())
+    });
+}
