@@ -197,3 +197,60 @@ fn jobs_are_listed_in_pages_and_enqueued_for_a_time() {
         Ok(())
     });
 }
+
+#[test]
+fn a_sleep_lets_the_steps_beside_it_finish_and_the_earliest_one_wakes_the_job() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        let id = jobs.enqueue(&0).await?;
+        let begun = Instant::now();
+        let calls = RefCell::new(Vec::new());
+        let call = async |job: &Job<u64>, name: &'static str| {
+            let working = job.step(name, async |_| {
+                calls.borrow_mut().push((name, begun.elapsed().as_secs()));
+                take(3).await
+            });
+            working.await
+        };
+        let work = jobs.runner().run(async |job| {
+            let first = async { call(job, "charge").await.and(call(job, "book").await) };
+            let reminding = async {
+                job.sleep("short", secs(20)).await?;
+                call(job, "remind").await
+            };
+            tokio::try_join!(job.sleep("long", secs(100)), reminding, first)?;
+            let winner = tokio::select! {
+                biased;
+                slept = job.sleep("deadline", secs(60)) => slept.map(|()| "deadline")?,
+                worked = call(job, "ship") => worked.map(|()| "work")?,
+            };
+            job.leave_result(&winner, secs(60))
+        });
+        let result = beside(work, jobs.result(&id)).await?;
+        assert_eq!(result, JobResult::Done("work".to_owned()));
+        assert_eq!(calls.take(), [("charge", 0), ("book", 3), ("remind", 20), ("ship", 100)]);
+        Ok(())
+    });
+}
+
+#[test]
+fn each_attempt_gets_the_same_result_and_the_id_of_a_child() {
+    check(async |db| {
+        let (jobs, mut job) = claimed(&db).await?;
+        let children = Jobs::<u64>::json(&db, "children");
+        for _ in 0..2 {
+            let nested = job.step("nested", async |_| Ok::<_, Error>(Some(None::<u8>))).await?;
+            assert_eq!(nested, None, "JSON has one null");
+            let options = JobOptions::default();
+            let child = job
+                .transact_step("child", async |tx| tx.enqueue_with(&children, &0, &options).await);
+            let child = child.await?;
+            assert_eq!(children.list("", 9).await?[0].id, child.value.id(child.revision));
+            job.release().await?;
+            job = jobs.claim().await?;
+        }
+        job.acknowledge().await?;
+        assert!(job.leave_result(&0, secs(1)).is_err());
+        Ok(())
+    });
+}

@@ -14,6 +14,8 @@ mod postponed;
 #[cfg(feature = "serde")]
 mod results;
 mod settling;
+#[cfg(feature = "serde")]
+mod sleeping;
 mod status;
 #[cfg(feature = "serde")]
 mod steps;

@@ -90,7 +90,7 @@ async fn take_steps(job: &Job<u8>, names: &[&'static str], notes: &StepNotes) ->
                     tx.write(add(format!("counts/{payload}"), 1));
                     Tried::Ok(name.to_owned())
                 });
-                counting.await?
+                counting.await?.value
             }
             _ => {
                 let working = job.step(name, async |key| {

@@ -33,6 +33,8 @@ pub(super) struct JobClaim {
     pub(super) mark: StateMark,
     #[cfg(feature = "serde")]
     pub(super) steps: super::steps::StepBook,
+    #[cfg(feature = "serde")]
+    pub(super) activity: super::sleeping::StepActivity,
     /// The put of the result, which goes with the acknowledgement.
     pub(super) result: Mutex<Option<TxnOp>>,
     /// What the handler has asked for. It stands, whatever the handler returns.
@@ -95,6 +97,8 @@ impl JobClaim {
             mark: StateMark::of(&state.value),
             #[cfg(feature = "serde")]
             steps: super::steps::StepBook::after_claim(further),
+            #[cfg(feature = "serde")]
+            activity: Default::default(),
             result: Mutex::default(),
             id,
             attempt,

@@ -17,13 +17,14 @@ use crate::client::base::background::{RETRY_INTERVAL, unless};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::malformed::malformed;
+use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::computed::{put_with_ttl, whole_millis};
 use crate::client::keys::request::Range;
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
 use crate::typed::{Encoding as _, Json};
 #[cfg(doc)]
-use {crate::client::base::recipe_error::RecipeError, quorate_kv_api::KvError};
+use quorate_kv_api::KvError;
 
 /// How a job has ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +59,7 @@ impl<T> Job<T> {
     /// # Errors
     ///
     /// [`Error::Malformed`] if it cannot be encoded, [`RecipeError::InvalidSetting`] if it is too
-    /// large, and [`KvError::InvalidTtl`] unless `keep` is from 1 ms to 285 years.
+    /// large or too late, and [`KvError::InvalidTtl`] unless `keep` is from 1 ms to 285 years.
     pub fn leave_result(&self, result: &impl Serialize, keep: Duration) -> Result<(), Error> {
         self.claim.leave_result(Json.encode(result), keep)
     }
@@ -98,6 +99,10 @@ impl JobClaim {
         keep: Duration,
     ) -> Result<(), Error> {
         check_ttl(whole_millis(keep))?;
+        // The closure of a transaction may run again, and set it again.
+        if self.claim.is_ending() && self.result.lock().is_none() {
+            return Err(RecipeError::invalid("result", "it comes after the acknowledgement"));
+        }
         let key = self.queue.key(RESULT, &self.id);
         let value = stored_form(&key, json)?;
         *self.result.lock() = Some(put_with_ttl(key, value, keep));

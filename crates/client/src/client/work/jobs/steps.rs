@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::error::Error as StdError;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -18,7 +17,8 @@ use quorate_kv_api::{Compare, KeyValue, KvError, PutRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::ending::{JobClaim, JobEnding};
+use super::ending::JobClaim;
+use super::sleeping::BusyStep;
 use super::{Job, PayloadError};
 use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
@@ -26,14 +26,14 @@ use crate::client::base::features::Feature;
 use crate::client::base::malformed::malformed;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals;
-use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{Range, put, version};
 use crate::client::keys::txn::Txn;
-use crate::client::transactions::transact::AsyncTransaction;
+use crate::client::transactions::transact::{AsyncTransaction, Transacted};
 use crate::typed::{Encoding as _, Json};
 
 impl<T> Job<T> {
     /// Runs `work` and stores its result. A later attempt gets that result, and does not run it.
+    /// The first one, too, gets it as it is decoded from the store.
     ///
     /// The work may still run again if its result was not stored. So it gets a key for the outside
     /// system, which is the same each time: the [idempotency key](Self::idempotency_key), a colon,
@@ -69,19 +69,25 @@ impl<T> Job<T> {
         E: Into<Box<dyn StdError + Send + Sync>>,
         F: AsyncFnOnce(String) -> Result<R, E>,
     {
+        let _busy = BusyStep::new(&self.claim);
         let step = self.claim.begin_step(StepKind::Work, name).await?;
-        if let Some(json) = step.stored_json() {
-            return Json.decode(json).map_err(|cause| step.undecodable(cause));
-        }
-        let key = format!("{}:{name}", self.idempotency_key());
-        let result = work(key).await.map_err(|error| failure(name, error.into()))?;
-        let writes = step.writes(Json.encode(&result))?;
-        step.store(writes).await?;
-        Ok(result)
+        let stored = match &step.stored {
+            Some(stored) => stored.value.clone(),
+            None => {
+                let key = format!("{}:{name}", self.idempotency_key());
+                let result = work(key).await.map_err(|error| failure(name, error.into()))?;
+                let value = stored_form(&step.key, Json.encode(&result))?;
+                step.store(value.clone()).await?;
+                value
+            }
+        };
+        // Each attempt gets the same, also if JSON does not keep all of a value.
+        Json.decode(decode_value(&stored)).map_err(|cause| step.undecodable(cause))
     }
 
     /// Runs a [step](Self::step) that is a [transaction](crate::Client::transact). Its result is
-    /// stored together with its writes, so those take effect exactly once.
+    /// stored together with its writes, so those take effect exactly once. Each attempt gets the
+    /// revision of that commit, and so the id of a job that `body` has enqueued.
     ///
     /// ```
     /// # use quorate::{Error, add};
@@ -89,57 +95,37 @@ impl<T> Job<T> {
     /// # async fn example(job: &Job) -> Result<(), Error> {
     /// let next = add("invoices", 1);
     /// let number = job.transact_step("number", async |tx| tx.read_and_add(next.clone()).await);
-    /// println!("invoice {} in every attempt", number.await?);
+    /// println!("invoice {} in every attempt", number.await?.value);
     /// # Ok(()) }
     /// ```
     ///
     /// # Errors
     ///
     /// The error of `body`, those of `transact`, and those of [`Self::step`].
-    pub async fn transact_step<R, E, F>(&self, name: &str, body: F) -> Result<R, E>
+    pub async fn transact_step<R, E, F>(&self, name: &str, body: F) -> Result<Transacted<R>, E>
     where
         R: Serialize + DeserializeOwned,
         E: From<Error>,
         F: AsyncFnOnce(&mut AsyncTransaction) -> Result<R, E> + Clone,
     {
+        let _busy = BusyStep::new(&self.claim);
         let step = self.claim.begin_step(StepKind::Work, name).await?;
-        if let Some(json) = step.stored_json() {
-            return Ok(Json.decode(json).map_err(|cause| step.undecodable(cause))?);
-        }
-        let open = step.clone();
-        let transaction = self.claim.queue.client.transact(async move |tx| {
-            let result = body(tx).await?;
-            open.store_in(tx, open.writes(Json.encode(&result))?);
-            Ok::<R, E>(result)
-        });
-        let result = transaction.await?.value;
-        step.note_stored();
-        Ok(result)
-    }
-
-    /// Lets the job go on after `duration`. Meanwhile it holds no worker, and uses no attempt.
-    ///
-    /// The first call ends this attempt, and returns [`RecipeError::Asleep`]. Pass that on with
-    /// `?`. The handler is called again after that time, gets the results of its earlier steps, and
-    /// this call then returns `Ok`. A sleep is a [step](Self::step), with the same rules for its
-    /// name. Its end is fixed at the first call, by the [time of day](crate::Client::time_of_day).
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use quorate::Error;
-    /// # use quorate::recipes::Job;
-    /// # async fn example(job: &Job) -> Result<(), Error> {
-    /// job.sleep("cooling-off", Duration::from_secs(3_600)).await?;
-    /// println!("an hour has passed");
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`RecipeError::Asleep`], [`KvError::InvalidTtl`] beyond 285 years, and the errors of
-    /// [`Self::step`].
-    pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Error> {
-        self.claim.sleep(name, duration).await
+        let (stored, revision) = match &step.stored {
+            Some(stored) => (stored.value.clone(), stored.create_revision),
+            None => {
+                let open = step.clone();
+                let transaction = self.claim.queue.client.transact(async move |tx| {
+                    let value = stored_form(&open.key, Json.encode(&body(tx).await?))?;
+                    open.store_in(tx, value.clone());
+                    Ok::<Bytes, E>(value)
+                });
+                let committed = transaction.await?;
+                step.note_stored();
+                (committed.value, committed.revision)
+            }
+        };
+        let value = Json.decode(decode_value(&stored)).map_err(|cause| step.undecodable(cause))?;
+        Ok(Transacted { value, revision })
     }
 }
 
@@ -158,11 +144,11 @@ struct KnownSteps {
 
 /// A step that this attempt has reached.
 #[derive(Clone)]
-struct OpenStep {
+pub(super) struct OpenStep {
     job: Arc<JobClaim>,
-    key: Bytes,
+    pub(super) key: Bytes,
     /// What an earlier attempt has stored.
-    stored: Option<KeyValue>,
+    pub(super) stored: Option<KeyValue>,
 }
 
 impl StepBook {
@@ -176,7 +162,7 @@ impl StepBook {
 }
 
 impl JobClaim {
-    fn begin_step<'a>(
+    pub(super) fn begin_step<'a>(
         self: &'a Arc<Self>,
         kind: StepKind,
         name: &'a str,
@@ -253,43 +239,11 @@ impl JobClaim {
     fn fences(&self) -> [Compare; 2] {
         [self.claim.held(), version(self.queue.key(PAYLOAD, &self.id)).greater(0)]
     }
-
-    fn sleep<'a>(
-        self: &'a Arc<Self>,
-        name: &'a str,
-        duration: Duration,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            self.check(&JobEnding::Sleep(duration.max(SLEEP_MIN)))?;
-            let step = self.begin_step(StepKind::Sleep, name).await?;
-            let now = self.queue.client.time_of_day().await?;
-            let now_ms =
-                whole_millis(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-            let end_ms = match step.stored_json() {
-                Some(json) => Json.decode(json).map_err(|cause| step.undecodable(cause))?,
-                None => {
-                    let end_ms = now_ms.saturating_add(whole_millis(duration));
-                    step.store(step.writes(Json.encode(&end_ms))?).await?;
-                    end_ms
-                }
-            };
-            if end_ms <= now_ms {
-                return Ok(());
-            }
-            // If this fails, the runner repeats it.
-            self.end_as_asked(JobEnding::Sleep(Duration::from_millis(end_ms - now_ms))).await?;
-            Err(RecipeError::Asleep { name: name.to_owned() }.into())
-        })
-    }
 }
 
 impl OpenStep {
-    fn stored_json(&self) -> Option<&[u8]> {
-        self.stored.as_ref().map(|kv| decode_value(&kv.value))
-    }
-
     /// Leaves the job to a version that can decode the stored result, and returns the error.
-    fn undecodable(&self, cause: PayloadError) -> Error {
+    pub(super) fn undecodable(&self, cause: PayloadError) -> Error {
         let revision = self.stored.as_ref().map_or(0, |kv| kv.mod_revision);
         let error = malformed(self.key.clone(), revision, cause);
         // The request is sent at once, and the runner repeats it if it fails.
@@ -298,19 +252,20 @@ impl OpenStep {
     }
 
     /// Returns the puts that store a result. The first step also marks the label.
-    fn writes(&self, json: Result<Vec<u8>, PayloadError>) -> Result<Vec<PutRequest>, Error> {
-        let mut writes = vec![put(self.key.clone(), stored_form(&self.key, json)?)];
+    fn writes(&self, value: Bytes) -> Vec<PutRequest> {
+        let mut writes = vec![put(self.key.clone(), value)];
         let label = self.job.steps.0.lock().label.clone();
         if !label.has_steps {
             let value = JobLabel { has_steps: true, ..label }.to_value();
             writes.push(put(self.job.queue.key(LABEL, &self.job.id), value));
         }
-        Ok(writes)
+        writes
     }
 
     /// Stores a result. It outlasts a short outage, because the work would otherwise run again.
-    fn store(&self, writes: Vec<PutRequest>) -> BoxFuture<'_, Result<(), Error>> {
+    pub(super) fn store(&self, value: Bytes) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
+            let writes = self.writes(value);
             let JobClaim { queue, id, claim, .. } = &*self.job;
             let end = queue.client.now() + queue.visibility_timeout;
             let response = loop {
@@ -338,11 +293,11 @@ impl OpenStep {
     }
 
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M511))]
-    fn store_in(&self, tx: &mut AsyncTransaction, writes: Vec<PutRequest>) {
+    fn store_in(&self, tx: &mut AsyncTransaction, value: Bytes) {
         for fence in self.job.fences() {
             tx.require(fence);
         }
-        for write in writes {
+        for write in self.writes(value) {
             tx.write(write);
         }
     }
@@ -371,5 +326,3 @@ fn failure(name: &str, cause: PayloadError) -> Error {
         Err(cause) => Error::StepFailed { name: name.to_owned(), cause: cause.into() },
     }
 }
-
-const SLEEP_MIN: Duration = Duration::from_millis(1);
