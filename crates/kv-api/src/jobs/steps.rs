@@ -62,9 +62,13 @@ pub fn decode_value(stored: &[u8]) -> &[u8] {
 
 /// Returns whether a pair is a step, a result, or the label that comes with the first step.
 pub fn is_record(key: &[u8], value: &[u8]) -> bool {
-    let is_label = super::split(key, LABEL).is_some()
-        && JobLabel::from_value(value).is_some_and(|label| label.has_steps);
-    value.starts_with(MARK) || is_label
+    value.starts_with(MARK) || marks_first_step(key, value)
+}
+
+/// Returns whether a pair is a label that says that its job has steps.
+pub fn marks_first_step(key: &[u8], value: &[u8]) -> bool {
+    super::split(key, LABEL).is_some()
+        && JobLabel::from_value(value).is_some_and(|label| label.has_steps)
 }
 
 /// Its first byte occurs in no UTF-8 text.

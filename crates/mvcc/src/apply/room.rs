@@ -4,6 +4,7 @@
 //! marked it. Nothing here measures anything, so all members decide alike.
 
 use quorate_kv_api::KvError;
+use quorate_kv_api::jobs::steps::marks_first_step;
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::{FullStore, KeyPurpose, ROOM_VERSION};
 
@@ -135,6 +136,7 @@ impl Execution<'_, '_> {
                 let value = change.value().map_err(|_| value_is_missing(at))?;
                 let purpose = KeyPurpose::of(key, &value, attributes.lease);
                 turnover.of(purpose).write(key.len() + value.len());
+                turnover.begins_job |= marks_first_step(key, &value);
             }
             if change.superseded != Revision::default() {
                 let (_, attributes, value) = put_record_at(&*self.changeset, change.superseded)?;

@@ -8,6 +8,8 @@ pub(crate) struct Turnover {
     pub(crate) claims: VersionFlow,
     pub(crate) records: VersionFlow,
     pub(crate) data: VersionFlow,
+    /// Whether it stores the first step of a job.
+    pub(crate) begins_job: bool,
 }
 
 /// Versions of one purpose. Each has the size of its key and value, and [`KEY_SIZE`].
@@ -31,7 +33,8 @@ pub(crate) enum RoomNeed {
     TenantClaim,
     /// It adds records, or a lease that may outlast its process for long.
     Record,
-    /// It keeps a result, or trades a claim for data.
+    /// It keeps a result, trades a claim for data, or stores the first step of a job. So jobs that
+    /// have begun find room for their further steps.
     Rest,
     /// It writes data, and makes no room.
     Room,
@@ -85,7 +88,7 @@ impl Turnover {
         let is_only_result = keeps_result && self.freed() == 0 && self.claims.written == 0;
         if keeps_data || is_only_result {
             RoomNeed::Room
-        } else if keeps_result {
+        } else if keeps_result || self.begins_job {
             RoomNeed::Rest
         } else if self.records.added_count > 0 {
             RoomNeed::Record

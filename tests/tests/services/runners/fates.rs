@@ -205,3 +205,23 @@ fn the_handler_of_a_delivery_is_dropped_when_its_session_is_lost() {
         Ok(())
     });
 }
+
+#[test]
+fn a_job_that_runs_alone_may_wait_for_another_one_that_must() {
+    check_at_length(async |db| {
+        let [parents, children] = ["parents", "children"].map(|name| Jobs::<u64>::json(&db, name));
+        let (parent, child) = (parents.enqueue(&0).await?, children.enqueue(&0).await?);
+        for _ in 0..2 {
+            std::mem::forget((parents.claim().await?, children.claim().await?));
+            take(40).await?;
+        }
+        let waiting = parents.runner().run(async |_| children.result::<()>(&child).await.map(drop));
+        let awaited = async {
+            take(1).await?;
+            children.runner().run(async |_| take(1).await).await
+        };
+        beside(waiting, beside(awaited, take(400))).await?;
+        assert_eq!(state(&parents, &parent).await, None);
+        Ok(())
+    });
+}

@@ -254,3 +254,75 @@ fn each_attempt_gets_the_same_result_and_the_id_of_a_child() {
         Ok(())
     });
 }
+
+#[test]
+fn steps_after_the_undo_of_the_first_one_count_once_and_end_with_their_job() {
+    check(async |db| {
+        for books_first in [true, false] {
+            let (jobs, job) = claimed(&db).await?;
+            let book = async |job: &Job<u64>| {
+                job.transact_step("book", async |tx| tx.read_and_add(add("booked", 1)).await).await
+            };
+            store(&job, "undone", 1).await?;
+            let revision = db.list(Range::prefix("jobs/step/")).await?[0].mod_revision;
+            db.undo("jobs/", revision).commit().await?;
+            if books_first {
+                book(&job).await?;
+            }
+            store(&job, "second", 2).await?;
+            job.release().await?;
+            let job = jobs.claim().await?;
+            assert_eq!(store(&job, "second", 3).await?, 2);
+            assert_eq!(book(&job).await?.value, if books_first { 1 } else { 2 });
+            job.acknowledge().await?;
+            assert_eq!(db.list(Range::prefix("jobs/")).await?, []);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_refused_result_lets_other_jobs_pass_and_is_stored_once_there_is_room() {
+    check_at_length(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1);
+        let (large, small) = (jobs.enqueue(&20_000).await?, jobs.enqueue(&1).await?);
+        db.set_limits("jobs/", PrefixLimits::default().bytes(1 << 10)).await?;
+        let work = jobs
+            .runner()
+            .run(async |job| job.leave_result(&"v".repeat(*job.payload() as usize), secs(600)));
+        beside(work, async {
+            assert_eq!(jobs.result(&small).await?, JobResult::Done("v".to_owned()));
+            assert!(!faults_after(&db, 300).await.is_empty());
+            let reason = jobs.status(&large).await?.unwrap().last_error.unwrap();
+            assert!(reason.starts_with("its result was refused: "), "{reason}");
+            db.set_limits("jobs/", PrefixLimits::default().bytes(1 << 20)).await?;
+            assert_eq!(jobs.result(&large).await?, JobResult::Done("v".repeat(20_000)));
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn first_steps_leave_room_for_those_of_jobs_that_have_begun() {
+    check(async |db| {
+        let jobs = Jobs::<u64>::json(&db, "jobs").visibility_timeout(secs(600));
+        for payload in 0..40 {
+            jobs.enqueue(&payload).await?;
+        }
+        db.set_limits("jobs/", PrefixLimits::default().keys(80)).await?;
+        let mut begun = Vec::new();
+        loop {
+            let job = jobs.claim().await?;
+            match store(&job, "charge", 1).await {
+                Ok(_) => begun.push(job),
+                Err(error) => break assert_eq!(error.http_status(), 507),
+            }
+        }
+        assert!(begun.len() > 5);
+        for job in &begun {
+            store(job, "ship", 2).await?;
+        }
+        Ok(())
+    });
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_kv_api::jobs::steps::marks_first_step;
 use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::room::KeyPurpose::{self, Claim, Data, Record};
 use quorate_kv_api::{KeyValue, KvError, LimitKind};
@@ -26,11 +27,14 @@ struct TakenHistory {
 }
 
 /// The versions that a command has written (+1) and ended (-1), with their purposes and bytes.
-struct ChangedVersions(Vec<(i64, KeyPurpose, i64)>);
+struct ChangedVersions {
+    all: Vec<(i64, KeyPurpose, i64)>,
+    has_first_step: bool,
+}
 
 impl ChangedVersions {
     fn size(&self, sign: i64, purposes: &[KeyPurpose]) -> i64 {
-        let chosen = self.0.iter().filter(|it| it.0 == sign && purposes.contains(&it.1));
+        let chosen = self.all.iter().filter(|it| it.0 == sign && purposes.contains(&it.1));
         chosen.map(|(_, _, bytes)| bytes + KEY_SIZE).sum()
     }
 
@@ -39,7 +43,7 @@ impl ChangedVersions {
     }
 
     fn added_count(&self, purpose: KeyPurpose) -> i64 {
-        self.0.iter().filter(|it| it.1 == purpose).map(|it| it.0).sum()
+        self.all.iter().filter(|it| it.1 == purpose).map(|it| it.0).sum()
     }
 
     /// Returns how many quarters of a reserve the command may use; `None` if it needs no reserve.
@@ -58,7 +62,7 @@ impl ChangedVersions {
         if has_key && self.size(-1, ALL) == 0 && self.size(1, &[Claim]) == 0 {
             return Err(KvError::NoSpace);
         }
-        if has_key {
+        if has_key || self.has_first_step {
             return Ok(Some(1));
         }
         Ok(Some(if self.added_count(Record) > 0 { 2 } else { 4 }))
@@ -233,15 +237,17 @@ impl Model {
     fn versions_below(&self, prefix: &[u8]) -> ChangedVersions {
         let mut latest: BTreeMap<&Bytes, &Option<KeyValue>> = BTreeMap::new();
         let mut versions = Vec::new();
+        let mut has_first_step = false;
         for change in self.own_changes().iter().filter(|change| change.key.starts_with(prefix)) {
             let before = latest.insert(&change.key, &change.now).unwrap_or(&change.before);
             for (sign, version) in [(1, &change.now), (-1, before)] {
                 let Some(KeyValue { key, value, lease, .. }) = version else { continue };
                 let bytes = (key.len() + value.len()) as i64;
                 versions.push((sign, KeyPurpose::of(key, value, *lease), bytes));
+                has_first_step |= sign == 1 && marks_first_step(key, value);
             }
         }
-        ChangedVersions(versions)
+        ChangedVersions { all: versions, has_first_step }
     }
 }
 

@@ -105,6 +105,9 @@ pub(super) async fn keep_writing(db: Client, is_serving: impl Fn() -> bool) {
             let slowness = if now() < IDLE_UNTIL.get() { 100 } else { 1 };
             let slowness = if is_sparing { 5 } else { slowness };
             due = now() + up_to(millis(400) * (pods::wanted().len() as u32 + 1) * slowness);
+            if now() < IDLE_UNTIL.get() {
+                due = due.min(IDLE_UNTIL.get());
+            }
         }
         let is_changing = is_moving || (is_eager && now() < ledger(|it| it.roles.1) + millis(400));
         let is_promised = is_serving();

@@ -34,12 +34,14 @@ struct GateState {
     delayed: BTreeSet<String>,
 }
 
-/// A job that runs alone. No other one that has to run alone starts until it has ended.
+/// A job that runs alone. The next one waits for its end, up to [`LONE_TIMEOUTS`].
 #[derive(Clone, Copy)]
 struct LoneJob {
     since: Instant,
     /// From then on all other jobs start again, because it may take hours, or wait for them.
     until: Instant,
+    /// From then on the next one starts, because this one may wait for that.
+    yields_at: Instant,
 }
 
 /// What a runner does with a job that it has claimed.
@@ -53,7 +55,8 @@ pub(super) enum Admission {
 /// Counts a job as running.
 pub(super) struct GatePass {
     client: Client,
-    is_alone: bool,
+    /// When it was admitted to run alone.
+    alone_since: Option<Instant>,
 }
 
 impl JobGate {
@@ -85,12 +88,14 @@ impl JobGate {
             job.mark == StateMark::ExpiredAgain || (job.mark.is_expired() && is_last_attempt);
         let mut state = self.state.lock();
         if is_alone {
-            if let Some(other) = state.lone {
+            if let Some(other) = state.lone.filter(|other| now < other.yields_at) {
                 let delay = (now - other.since).max(DELAY_MIN).min(timeout);
                 return Admission::GiveBack(JobEnding::Defer(delay));
             }
             // One timeout is for the others to end, and one is its own.
-            state.lone = Some(LoneJob { since: now, until: now + timeout.saturating_mul(2) });
+            let until = now + timeout.saturating_mul(2);
+            let yields_at = now + timeout.saturating_mul(LONE_TIMEOUTS);
+            state.lone = Some(LoneJob { since: now, until, yields_at });
         } else if state.closed_until(now).is_some() {
             return Admission::GiveBack(JobEnding::Release);
         } else if job.mark.is_expired()
@@ -100,7 +105,7 @@ impl JobGate {
             return Admission::GiveBack(JobEnding::Defer(delay));
         }
         state.running += 1;
-        let pass = GatePass { client: client.clone(), is_alone };
+        let pass = GatePass { client: client.clone(), alone_since: is_alone.then_some(now) };
         if is_alone { Admission::StartAlone(pass) } else { Admission::Start(pass) }
     }
 
@@ -149,15 +154,16 @@ impl Drop for GatePass {
         let mut state = gate.state.lock();
         state.running -= 1;
         let is_awaited = state.lone.is_some();
-        if self.is_alone {
-            state.lone = None;
-        }
+        state.lone.take_if(|lone| Some(lone.since) == self.alone_since);
         drop(state);
         if is_awaited {
             gate.waiters.wake_all(&*self.client.runtime);
         }
     }
 }
+
+/// For so many visibility timeouts, a job that runs alone keeps others of its kind out.
+const LONE_TIMEOUTS: u32 = 10;
 
 const DELAY_MIN: Duration = Duration::from_millis(250);
 

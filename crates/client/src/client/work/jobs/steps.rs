@@ -26,7 +26,7 @@ use crate::client::base::features::Feature;
 use crate::client::base::malformed::malformed;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals;
-use crate::client::keys::request::{Range, put, version};
+use crate::client::keys::request::{self, Range, put, version};
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::{AsyncTransaction, Transacted};
 use crate::typed::{Encoding as _, Json};
@@ -116,11 +116,10 @@ impl<T> Job<T> {
                 let open = step.clone();
                 let transaction = self.claim.queue.client.transact(async move |tx| {
                     let value = stored_form(&open.key, Json.encode(&body(tx).await?))?;
-                    open.store_in(tx, value.clone());
+                    open.store_in(tx, value.clone()).await?;
                     Ok::<Bytes, E>(value)
                 });
                 let committed = transaction.await?;
-                step.note_stored();
                 (committed.value, committed.revision)
             }
         };
@@ -133,7 +132,9 @@ impl<T> Job<T> {
 pub(super) struct StepBook(Mutex<KnownSteps>);
 
 struct KnownSteps {
-    label: JobLabel,
+    /// The value of the label as it was last seen. An undo may have changed it since, and a claim
+    /// before cluster version 8 does not return it.
+    label: Option<Bytes>,
     /// The keys of the steps of earlier attempts; `None` until they are read.
     stored: Option<BTreeSet<Bytes>>,
     /// The names that this attempt has used.
@@ -155,8 +156,8 @@ impl StepBook {
     /// `further` has the label of the job, if that has one.
     pub(super) fn after_claim(further: &[KeyValue]) -> Self {
         let label = further.iter().find(|kv| jobs::split(&kv.key, LABEL).is_some());
-        let label = label.and_then(|kv| JobLabel::from_value(&kv.value)).unwrap_or_default();
-        let stored = if label.has_steps { None } else { Some(BTreeSet::new()) };
+        let label = label.map(|kv| kv.value.clone());
+        let stored = if label_in(label.as_ref()).has_steps { None } else { Some(BTreeSet::new()) };
         Self(Mutex::new(KnownSteps { label, stored, used: BTreeSet::new(), new_count: 0 }))
     }
 }
@@ -252,59 +253,91 @@ impl OpenStep {
     }
 
     /// Returns the puts that store a result. The first step also marks the label.
-    fn writes(&self, value: Bytes) -> Vec<PutRequest> {
+    fn writes(&self, value: Bytes, label: Option<&Bytes>) -> Vec<PutRequest> {
         let mut writes = vec![put(self.key.clone(), value)];
-        let label = self.job.steps.0.lock().label.clone();
-        if !label.has_steps {
-            let value = JobLabel { has_steps: true, ..label }.to_value();
-            writes.push(put(self.job.queue.key(LABEL, &self.job.id), value));
+        if !label_in(label).has_steps {
+            writes.push(put(self.label_key(), with_steps(label)));
         }
         writes
+    }
+
+    fn label_key(&self) -> Bytes {
+        self.job.queue.key(LABEL, &self.job.id)
+    }
+
+    fn is_new(&self) -> Compare {
+        version(self.key.clone()).equals(0)
     }
 
     /// Stores a result. It outlasts a short outage, because the work would otherwise run again.
     pub(super) fn store(&self, value: Bytes) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let writes = self.writes(value);
-            let JobClaim { queue, id, claim, .. } = &*self.job;
-            let end = queue.client.now() + queue.visibility_timeout;
-            let response = loop {
-                let txn = self.job.fenced().when(version(self.key.clone()).equals(0));
-                let txn = writes.iter().cloned().fold(txn, Txn::then);
-                let reads = [queue.key(TAKEN, id), self.key.clone()];
-                let txn = reads
-                    .into_iter()
-                    .fold(txn, |txn, key| txn.or_else(Range::key(key).keys_only()));
-                match txn.commit().await {
-                    Err(error) if error.is_retryable() && queue.client.now() < end => {
-                        queue.client.after(RETRY_INTERVAL).await?;
+            let client = &self.job.queue.client;
+            let end = client.now() + self.job.queue.visibility_timeout;
+            loop {
+                match self.try_store(value.clone()).await {
+                    Ok(true) => return Ok(()),
+                    Ok(false) => {}
+                    Err(error) if error.is_retryable() && client.now() < end => {
+                        client.after(RETRY_INTERVAL).await?;
                     }
-                    result => break result?,
+                    Err(error) => return Err(error),
                 }
-            };
-            let is_held = response.kv(0).is_some_and(|state| state.create_revision == claim.token);
-            let is_repetition = is_held && response.kv(1).is_some();
-            if !response.succeeded && !is_repetition {
-                return Err(self.job.lost_error());
             }
-            self.note_stored();
-            Ok(())
         })
     }
 
+    /// Returns false if the label was not the expected one. The present one is then known.
+    async fn try_store(&self, value: Bytes) -> Result<bool, Error> {
+        let label = self.job.steps.0.lock().label.clone();
+        let is_same_label = match &label {
+            Some(label) => request::value(self.label_key()).equals(label.clone()),
+            None => version(self.label_key()).equals(0),
+        };
+        let txn = self.job.fenced().when(self.is_new()).when(is_same_label);
+        let txn = self.writes(value, label.as_ref()).into_iter().fold(txn, Txn::then);
+        let response = txn
+            .or_else(Range::key(self.job.queue.key(TAKEN, &self.job.id)).keys_only())
+            .or_else(Range::key(self.key.clone()).keys_only())
+            .or_else(Range::key(self.label_key()))
+            .commit()
+            .await?;
+        if response.succeeded {
+            self.job.steps.0.lock().label = Some(with_steps(label.as_ref()));
+            return Ok(true);
+        }
+        let token = self.job.claim.token;
+        let is_held = response.kv(0).is_some_and(|state| state.create_revision == token);
+        let is_repetition = response.kv(1).is_some();
+        let present = response.kv(2).map(|kv| kv.value.clone());
+        if !is_held || (!is_repetition && present == label) {
+            return Err(self.job.lost_error());
+        }
+        self.job.steps.0.lock().label = present;
+        Ok(is_repetition)
+    }
+
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M511))]
-    fn store_in(&self, tx: &mut AsyncTransaction, value: Bytes) {
+    async fn store_in(&self, tx: &mut AsyncTransaction, value: Bytes) -> Result<(), Error> {
         for fence in self.job.fences() {
             tx.require(fence);
         }
-        for write in self.writes(value) {
+        tx.require(self.is_new());
+        let label = tx.read(self.label_key()).await?;
+        for write in self.writes(value, label.as_ref()) {
             tx.write(write);
         }
+        self.job.steps.0.lock().label = Some(with_steps(label.as_ref()));
+        Ok(())
     }
+}
 
-    fn note_stored(&self) {
-        self.job.steps.0.lock().label.has_steps = true;
-    }
+fn label_in(stored: Option<&Bytes>) -> JobLabel {
+    stored.and_then(|value| JobLabel::from_value(value)).unwrap_or_default()
+}
+
+fn with_steps(stored: Option<&Bytes>) -> Bytes {
+    JobLabel { has_steps: true, ..label_in(stored) }.to_value()
 }
 
 /// Returns the value that is stored for the result of a step or of a job.

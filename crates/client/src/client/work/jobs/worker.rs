@@ -19,6 +19,7 @@ use crate::client::base::error::Error;
 use crate::client::base::lazy_call::LazyCall;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
+use crate::client::base::refusals::refusal_in;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::Range;
@@ -164,31 +165,54 @@ impl ClaimedWork for JobClaim {
         }
         if is_own && matches!(ending, JobEnding::Postpone(..)) {
             self.queue.note_postponed(&self.id, PostponeCause::Hindered);
-        } else if matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead {
-            self.queue.forget_postponed(&self.id);
         }
+        let has_result = matches!(ending, JobEnding::Acknowledge) && self.result.lock().is_some();
+        let is_over =
+            matches!(end, AttemptEnd::Succeeded) || ending.outcome() == AttemptOutcome::Dead;
         Pending::steps(self.queue.client.runtime(), async move {
-            let payload = Range::key(self.queue.key(PAYLOAD, &self.id)).count_only();
-            if is_in_transaction
-                && self.claim.endings.may_have_ended()
-                && self.queue.client.range(payload.at_least(self.claim.token)).await?.count == 0
-            {
-                return Ok(AttemptOutcome::Done);
-            }
-            // The handler's own request, or an earlier one of the runner, may have failed.
-            match self.finish(&ending).await {
-                Err(Error::Recipe(RecipeError::ClaimLost { .. }))
-                    if self.claim.endings.may_have_ended() && !is_in_transaction =>
-                {
-                    Ok(ending.outcome())
+            let outcome = match self.carry_out(&ending, is_in_transaction).await {
+                Err(error) if has_result && refusal_in(&error).is_some() => {
+                    let (_, pause) = self.queue.note_postponed(&self.id, PostponeCause::Hindered);
+                    let reason = format!("its result was refused: {error}");
+                    let ending = JobEnding::postpone(pause, &reason);
+                    *self.ending.lock() = Some(ending.clone());
+                    self.carry_out(&ending, false).await?
                 }
-                result => result.map(|()| ending.outcome()),
+                outcome => outcome?,
+            };
+            if is_over && outcome != AttemptOutcome::Postponed {
+                self.queue.forget_postponed(&self.id);
             }
+            Ok(outcome)
         })
     }
 }
 
 impl JobClaim {
+    /// Ends the claim, unless a transaction of the handler has.
+    async fn carry_out(
+        &self,
+        ending: &JobEnding,
+        is_in_transaction: bool,
+    ) -> Result<AttemptOutcome, Error> {
+        let payload = Range::key(self.queue.key(PAYLOAD, &self.id)).count_only();
+        if is_in_transaction
+            && self.claim.endings.may_have_ended()
+            && self.queue.client.range(payload.at_least(self.claim.token)).await?.count == 0
+        {
+            return Ok(AttemptOutcome::Done);
+        }
+        // The handler's own request, or an earlier one of the runner, may have failed.
+        match self.finish(ending).await {
+            Err(Error::Recipe(RecipeError::ClaimLost { .. }))
+                if self.claim.endings.may_have_ended() && !is_in_transaction =>
+            {
+                Ok(ending.outcome())
+            }
+            result => result.map(|()| ending.outcome()),
+        }
+    }
+
     fn ending_after(&self, end: &AttemptEnd) -> JobEnding {
         match end {
             // This has no effect if that transaction has succeeded.
