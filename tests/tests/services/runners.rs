@@ -40,7 +40,7 @@ async fn faults_after(db: &Client, seconds: u64) -> Vec<WorkFault> {
 fn gauge(db: &Client, start: &str) -> f64 {
     let page = db.client_metrics().render_prometheus();
     let line = page.lines().find(|line| line.starts_with(start)).expect(&page);
-    line.rsplit(' ').next().unwrap().parse().unwrap()
+    line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect(line)
 }
 
 async fn take(seconds: u64) -> Result<(), Error> {
