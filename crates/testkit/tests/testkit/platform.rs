@@ -9,8 +9,9 @@ use quorate_testkit::{Report, platform};
 
 use crate::sampling;
 
-/// A seed for which `simulate platform` counts the exemption "old copies have removed a member".
-const SEED_OF_KEPT_FORK: u64 = 170;
+/// A seed for which the episode "set a quorum back" counts the exemption "old copies have removed a
+/// member".
+const SEED_OF_KEPT_FORK: u64 = 67;
 
 fn check(seed: u64, episode: Option<&str>) -> Report {
     let only = episode.map(|name| platform::episode(name).expect("the episode exists"));
@@ -62,7 +63,8 @@ fn replicas_keep_their_promises() {
     // Few runs reach all checks of a fork, of a return, or of a full store.
     let episodes = ["return after a purge", "set a quorum back", "fill the store"];
     let aimed = (0..30).flat_map(|seed| episodes.map(|episode| (2 * seed + 1, Some(episode))));
-    for (seed, episode) in [(SEED_OF_KEPT_FORK, None)].into_iter().chain(aimed) {
+    for (seed, episode) in [(SEED_OF_KEPT_FORK, Some("set a quorum back"))].into_iter().chain(aimed)
+    {
         if sampling::is_whole() && !unchecked.is_empty() {
             let report = check(seed, episode);
             unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
@@ -83,7 +85,7 @@ fn old_copies_are_recognized() {
 
 #[test]
 fn a_member_that_old_copies_have_removed_reports_the_fork() {
-    let checked = check(SEED_OF_KEPT_FORK, None).features;
+    let checked = check(SEED_OF_KEPT_FORK, Some("set a quorum back")).features;
     assert!(checked.contains_key("a fork is reported with both of its sides"), "pick another seed");
 }
 

@@ -17,7 +17,7 @@ fn gauge(replica: &Replica, start: &str) -> Option<f64> {
 
 fn await_problem(replica: &Replica, name: &str) -> Problem {
     let find = || replica.problems().into_iter().find(|problem| problem.name() == name);
-    let problem = eventually(find, Option::is_some).unwrap();
+    let problem = eventually(find, Option::is_some).expect("it was found");
     let sample = format!("quorate_problem{{problem=\"{name}\"");
     eventually(|| gauge(replica, &sample), |value| *value == Some(1.0));
     problem
