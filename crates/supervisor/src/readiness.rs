@@ -182,10 +182,12 @@ impl fmt::Display for WaitCause {
                  start them with empty folders"
             ),
             Self::Diverged { survivor, order } => {
-                f.write_str("a quorum was set back to older data; to go on with those and lose ")?;
-                write!(f, "the newer writes, wipe {survivor} and each replica that is named ")?;
-                f.write_str("next; or else lose only what the old copies have added, and ")?;
-                write_advice(f, survivor, order)
+                // The named replica may be the old copy, if that has led for a moment.
+                write!(f, "a quorum was set back to older data, and {survivor} has writes that ")?;
+                f.write_str("the others lack; keep the side whose volumes were not set back. To ")?;
+                write!(f, "keep theirs, wipe {survivor} and each replica that is named next; or ")?;
+                write!(f, "lose what only they have, and continue from the data of {survivor}")?;
+                write_order(f, order)
             }
         }
     }
@@ -193,6 +195,10 @@ impl fmt::Display for WaitCause {
 
 fn write_advice(f: &mut fmt::Formatter<'_>, name: &str, order: &Option<PathBuf>) -> fmt::Result {
     write!(f, "continue from the newest data, those of {name}")?;
+    write_order(f, order)
+}
+
+fn write_order(f: &mut fmt::Formatter<'_>, order: &Option<PathBuf>) -> fmt::Result {
     order.iter().try_for_each(|path| write!(f, ": run `touch {}` there", path.display()))
 }
 

@@ -84,6 +84,11 @@ fn old_copies_are_recognized() {
 }
 
 #[test]
+fn an_old_copy_that_has_led_for_a_moment_is_wiped_without_a_loss() {
+    check(43, Some("set a quorum back"));
+}
+
+#[test]
 fn a_member_that_old_copies_have_removed_reports_the_fork() {
     let checked = check(SEED_OF_KEPT_FORK, Some("set a quorum back")).features;
     assert!(checked.contains_key("a fork is reported with both of its sides"), "pick another seed");

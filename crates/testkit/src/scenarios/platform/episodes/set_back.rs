@@ -101,6 +101,13 @@ async fn choose(
             if chance(30) {
                 return keep_old_data(old, |write| !copied.contains(write)).await;
             }
+            let held = writes_at(pod);
+            let lacks = |write| !held.contains(write);
+            let is_old_side =
+                ledger(|it| it.acknowledged.clone()).intersection(acknowledged).any(lacks);
+            if old.contains(&pod) && is_old_side {
+                return wipe_old_side(pod, |write| !acknowledged.contains(write)).await;
+            }
             let Some(pod) = restart_diverged(pod).await else { return };
             pod
         }
@@ -162,10 +169,24 @@ async fn keep_old_data(old: &[usize], is_given_up: impl Fn(&u64) -> bool) {
         wanted().for_each(pods::start);
     }
     let goes_on = reaches(SHAPE.get().forget_after() * 2, || leader().is_some()).await;
-    ensure(goes_on, "old copies go on once the newer data are gone", roles::shortfall());
+    ensure(goes_on, GOES_ON, roles::shortfall());
+    ledger::excuse(leader().unwrap_or_default(), Exemption::GivenUp, |it| {
+        before.contains(it) && is_given_up(it)
+    });
+}
+
+/// Wipes an old copy that has led for a moment, before a replica with the newer data was elected.
+async fn wipe_old_side(pod: usize, is_given_up: impl Fn(&u64) -> bool) {
+    let before = ledger(|it| it.acknowledged.clone());
+    pods::wipe(pod);
+    pods::start(pod);
+    let is_served = || leader().is_some_and(|pod| pods::readiness(pod).is_ready());
+    let goes_on = reaches(SHAPE.get().forget_after() * 2, is_served).await;
+    ensure(goes_on, GOES_ON, roles::shortfall());
     ledger::excuse(leader().unwrap_or_default(), Exemption::GivenUp, |it| {
         before.contains(it) && is_given_up(it)
     });
 }
 
 const NOT_SERVED: &str = "old copies do not serve while they know of newer data";
+const GOES_ON: &str = "one side of a fork goes on once the data of the other are gone";
