@@ -19,6 +19,7 @@
 //! | `wiped` | is absent, and its replica has come back without data |
 //! | `full`, `long-full` | has a full disk: since just now; for a minute |
 //! | `unable` | cannot use the archive |
+//! | `failing` | has only begun to fail at the archive |
 //! | `unconfirmed` | has not reported to the new leader yet |
 //! | `detached`, `moved` | sends its requests elsewhere; has a new address |
 
@@ -182,6 +183,7 @@ fn apply_word(seat: &mut Seat, word: &str) {
             seat.zone = None;
         }
         "unable" => seat.lacks_archive = true,
+        "failing" => seat.may_lack_archive = true,
         "detached" => seat.is_detached = true,
         "moved" => seat.has_moved = true,
         _ => panic!("{word} is no word of a case"),

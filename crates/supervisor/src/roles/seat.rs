@@ -52,6 +52,8 @@ pub struct Seat {
     /// Whether it cannot use the archive, while another member can. It may vote, but it must not
     /// lead, nor be left alone with the data.
     pub(crate) lacks_archive: bool,
+    /// It fails at the archive, but this leader may not have seen that for long enough.
+    pub(crate) may_lack_archive: bool,
     /// `None` unless its replica is stopping.
     pub(crate) stop: Option<StopProgress>,
     pub(crate) tenure: Tenure,

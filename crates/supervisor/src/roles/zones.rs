@@ -19,6 +19,10 @@ impl Situation<'_> {
             return None;
         }
         let best = self.best_leader().filter(|seat| self.is_in_preferred_zone(seat))?;
+        // It may just have given the leadership away for that reason.
+        if best.may_lack_archive {
+            return None;
+        }
         Some(RoleChange::Transfer(best.id).because("the leader is not in the preferred zone"))
     }
 
@@ -114,6 +118,7 @@ mod tests {
             ),
             ("leader, standby, voter zone=1, voter zone=2", None),
             ("leader, voter zone=1, voter zone=preferred, standby zone=1", Some(Transfer(3))),
+            ("leader, voter zone=1, voter zone=preferred failing", None),
             (
                 "leader, voter zone=1, voter zone=2, standby zone=preferred",
                 Some(Swap { learner: 4, voter: 3 }),

@@ -127,6 +127,7 @@ impl Supervisor {
             is_slow: behind >= self.settings.wish.replace_after,
             impaired: None,
             lacks_archive: false,
+            may_lack_archive: false,
             stop: report.and_then(|report| report.stop),
             tenure: report.map(|report| self.tenure(report, now)).unwrap_or_default(),
             is_detached: report
@@ -205,6 +206,7 @@ impl Supervisor {
             let would_leave_promise = leader_works
                 && self.own.generation.lease_seconds > 0
                 && report.archive_id != self.own.archive_id;
+            seat.may_lack_archive = is_worse;
             seat.lacks_archive =
                 (is_worse && (is_new || time >= FAULT_LASTS_AFTER)) || would_leave_promise;
         }

@@ -84,6 +84,11 @@ fn old_copies_are_recognized() {
 }
 
 #[test]
+fn the_leadership_stays_outside_its_zone_while_that_cannot_use_the_archive() {
+    check(3_155, Some("recover without volumes"));
+}
+
+#[test]
 fn an_old_copy_that_has_led_for_a_moment_is_wiped_without_a_loss() {
     check(43, Some("set a quorum back"));
 }

@@ -10,7 +10,7 @@ use super::saved::{await_saved, backups, give_up_after, last_head, saved_revisio
 use super::settings::{redundant_voters, restart_with};
 use super::{IS_HOPELESS, MAY_RESTORE, leases, rollouts, shape};
 use crate::scenarios::platform::conditions::DROPS_REPLICA;
-use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::conditions::{allow_warnings, disturb};
 use crate::scenarios::platform::ledger::{self, ledger};
 use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::scenarios::platform::roles::reaches;
@@ -168,6 +168,7 @@ pub(super) async fn watch_backups() {
         restart_with(|all, _| all.has_defaults = false).await;
     }
     leases::set_lease(None).await;
+    allow_warnings();
     let lists = chance(50);
     for is_down in [true, false] {
         bucket(|it| (it.is_down, it.is_full) = (is_down && !lists, is_down));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::fleet::{self, Ending, PROGRESS_WITHIN, create, delete, is_ready, live, states};
 use super::{MAY_RESTORE, shape};
-use crate::scenarios::platform::conditions::disturb;
+use crate::scenarios::platform::conditions::{allow_warnings, disturb};
 use crate::scenarios::platform::pods::{self, chance, pick};
 use crate::scenarios::platform::roles::reaches;
 use crate::scenarios::platform::shape::SHAPE;
@@ -27,6 +27,9 @@ pub(super) async fn roll_with(is_down: bool) {
     let may_lack_pods = ending == Ending::Signal && count > 1 && !is_down;
     let unavailable = if may_lack_pods { pick(&[0, step]) } else { 0 };
     let surge = pick(&[step - unavailable, step, count]);
+    if is_down {
+        allow_warnings();
+    }
     bucket(|it| it.is_down = is_down);
     fleet::change_version();
     let mut new = Vec::new();
