@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate::api::AlarmType;
 use quorate::monitoring::{Problem, ProblemKind, ReportedProblem, Severity};
 
 use super::findings::{Finding, listed, sentence};
@@ -61,6 +62,10 @@ impl Witnesses {
 /// Returns whether `findings` joins such problems with what else it knows of the members.
 fn has_own_finding(kind: ProblemKind, own: &[Problem]) -> bool {
     use ProblemKind as Kind;
+    if kind == Kind::StoreFull {
+        let no_space = i32::from(AlarmType::NoSpace);
+        return own.iter().any(|it| matches!(it, Problem::Alarm(alarm) if alarm.alarm == no_space));
+    }
     if matches!(kind, Kind::HistoryGrows | Kind::Damaged | Kind::NeedsBackup) {
         // It knows these only of this process.
         return own.iter().any(|problem| problem.kind() == kind);

@@ -134,4 +134,7 @@ fn what_several_members_report_is_one_finding_and_keys_are_for_root() {
     assert_eq!(texts(&view, &[], ROOMY), expected);
     let [finding] = &view.findings(&[], ROOMY, false)[..] else { panic!("one names no key") };
     assert_eq!((finding.is_severe, finding.advice.as_str()), (true, "Heal it."));
+    let with_alarm = texts(&view, &[alarm(3, AlarmType::NoSpace)], ROOMY);
+    assert_eq!(with_alarm[0], "the quota was reached at c, so writes are refused");
+    assert_eq!(with_alarm[1..], expected[1..]);
 }
