@@ -97,7 +97,7 @@ impl BTree {
         }
     }
 
-    fn put(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
         self.put_near(key, NewValue::Copied(value), PathHint::END);
     }
 

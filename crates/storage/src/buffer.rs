@@ -11,9 +11,14 @@
 //! A full layer is *frozen*, and a thread *spills* it: it passes the newest version of each row to
 //! [`Engine::write_sorted`](crate::Engine::write_sorted). Reads look at both layers first. A layer
 //! consists of whole batches, so the engine below always holds a prefix of them.
+//!
+//! Both the layers and the engine below keep a row for each deleted key. So the buffer has *copies*
+//! of the ranges in which scans have met more of those than others.
 
 mod arena;
 mod chunks;
+mod copies;
+mod copying_scan;
 mod engine;
 mod filter;
 mod layer;
@@ -21,9 +26,6 @@ mod order;
 mod rows;
 mod scan;
 mod spiller;
-mod tombstones;
 mod view;
 
 pub use engine::{BufferOptions, BufferedEngine};
-#[doc(hidden)]
-pub use tombstones::skipped_rows;

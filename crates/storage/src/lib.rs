@@ -51,6 +51,7 @@ pub mod rocks;
 mod scrub;
 #[cfg(feature = "durable")]
 mod sealed;
+mod skipped;
 #[doc(hidden)]
 pub mod space;
 #[cfg(feature = "durable")]
@@ -70,3 +71,5 @@ pub use repair::{Remedy, Repair};
 pub use reserve::Reserve;
 #[doc(hidden)]
 pub use scrub::ScrubStep;
+#[doc(hidden)]
+pub use skipped::skipped_rows;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::KeyRange;
+use crate::{Direction, KeyRange};
 
 /// Ranges in ascending order that are not empty, and neither overlap nor touch.
 #[derive(Clone, Default)]
@@ -23,6 +23,7 @@ impl Ranges {
     }
 
     /// Adds a range to a set that serves as a cache. To bound its memory, it may lose ranges.
+    #[cfg(feature = "rocksdb")]
     pub(crate) fn remember(&mut self, range: &KeyRange) {
         if self.0.len() >= REMEMBERED_MAX {
             self.0.clear();
@@ -32,12 +33,38 @@ impl Ranges {
         }
     }
 
-    /// Removes a key from such a set.
-    pub(crate) fn forget(&mut self, key: &[u8]) {
-        if self.contains(key) {
-            let KeyRange { start, end } = self.0.remove(self.first_ending_after(key));
-            self.remember(&KeyRange::new(start, Bytes::copy_from_slice(key)));
-            self.remember(&KeyRange { start: following(key), end });
+    /// Removes the range that contains a key, and returns it.
+    pub(crate) fn remove_around(&mut self, key: &[u8]) -> Option<KeyRange> {
+        self.around(key)?;
+        Some(self.0.remove(self.first_ending_after(key)))
+    }
+
+    /// Returns the keys with which a scan of `range` begins, as far as all or none of them are in
+    /// the set, and whether they are.
+    pub(crate) fn first_part(&self, range: &KeyRange, direction: Direction) -> (KeyRange, bool) {
+        let Some(nearest) = self.nearest(range, direction) else { return (range.clone(), false) };
+        let shared = intersection(range, nearest);
+        match direction {
+            Direction::Forward if shared.start > range.start => {
+                (KeyRange::new(range.start.clone(), shared.start), false)
+            }
+            Direction::Backward if shared.end != range.end => {
+                let start = shared.end.expect("it ends before the range does");
+                (KeyRange { start, end: range.end.clone() }, false)
+            }
+            Direction::Forward | Direction::Backward => (shared, true),
+        }
+    }
+
+    /// Returns the first range of the set that a scan of `range` meets.
+    fn nearest(&self, range: &KeyRange, direction: Direction) -> Option<&KeyRange> {
+        let first = self.first_ending_after(&range.start);
+        let end =
+            self.0.partition_point(|own| range.end.as_ref().is_none_or(|end| own.start < end));
+        let overlapping = self.0.get(first..end)?;
+        match direction {
+            Direction::Forward => overlapping.first(),
+            Direction::Backward => overlapping.last(),
         }
     }
 
@@ -100,15 +127,42 @@ pub(crate) fn is_empty(range: &KeyRange) -> bool {
     range.end.as_ref().is_some_and(|end| *end <= range.start)
 }
 
+fn intersection(one: &KeyRange, other: &KeyRange) -> KeyRange {
+    let end = match (&one.end, &other.end) {
+        (Some(one), Some(other)) => Some(one.min(other).clone()),
+        (end, None) | (None, end) => end.clone(),
+    };
+    KeyRange { start: one.start.clone().max(other.start.clone()), end }
+}
+
+/// Returns what is left of `range` for a scan that has passed its first keys, `part`.
+pub(crate) fn beyond(range: &KeyRange, part: &KeyRange, direction: Direction) -> Option<KeyRange> {
+    let rest = match direction {
+        Direction::Forward => KeyRange { start: part.end.clone()?, end: range.end.clone() },
+        Direction::Backward => KeyRange::new(range.start.clone(), part.start.clone()),
+    };
+    Some(rest).filter(|rest| !is_empty(rest))
+}
+
+/// Returns the keys of `range` that a scan has passed once it has returned `key`.
+pub(crate) fn through(range: &KeyRange, key: &Bytes, direction: Direction) -> KeyRange {
+    match direction {
+        Direction::Forward => KeyRange::new(range.start.clone(), following(key)),
+        Direction::Backward => KeyRange { start: key.clone(), end: range.end.clone() },
+    }
+}
+
 /// Returns the first key after `key`.
 pub(crate) fn following(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
 /// The most ranges in a cache. A change moves up to so many.
+#[cfg(feature = "rocksdb")]
 const REMEMBERED_MAX: usize = 1_024;
 
 /// The largest size of both keys of a range in a cache, in bytes.
+#[cfg(feature = "rocksdb")]
 const REMEMBERED_SIZE_MAX: usize = 8 << 10;
 
 #[cfg(test)]

@@ -35,4 +35,4 @@ pub use options::RocksOptions;
 #[doc(hidden)]
 pub use options::TableKinds;
 #[doc(hidden)]
-pub use view::{reads, skipped_rows};
+pub use view::reads;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_types::ByteSize;
 
+use super::copies::{CopyInbox, ViewCopies};
 use super::filter::FilterBuilder;
 use super::layer::Layer;
 use super::spiller::Spiller;
@@ -121,7 +122,11 @@ impl BufferedEngine {
         options: BufferOptions,
     ) -> Result<Self, StorageError> {
         let active = Layer::new(tables.iter().copied());
-        let layers = Layers { active, frozen: None, base: below.view()?, filter: None };
+        let inbox = Arc::new(CopyInbox::default());
+        inbox.fit(options.layer_size.bytes());
+        let copies = ViewCopies::new(inbox);
+        let base = below.view()?;
+        let layers = Layers { active, frozen: None, base, filter: None, active_number: 0, copies };
         let buffer = WriteBuffer {
             writer: Mutex::default(),
             spilling: Mutex::default(),
@@ -226,11 +231,18 @@ impl WriteBuffer {
     /// Applies a batch to the active layer, and returns the memory that it takes there. Readers see
     /// it once it is complete.
     fn apply(&self, _writer: &MutexGuard<'_, Option<Spiller>>, batch: &WriteBatch) -> u64 {
-        let mut active = self.layers.read().active.clone();
+        let current = self.current();
+        let mut copies = current.newest_copies();
+        copies.apply_batch(batch, current.copies.inbox.size_max());
+        let mut active = current.active.clone();
+        drop(current);
         let before = active.memory_bytes();
         active.apply(batch);
         let memory = active.memory_bytes() - before;
-        self.publish(|layers| layers.active = active);
+        self.publish(|layers| {
+            layers.active = active;
+            layers.copies.set(copies);
+        });
         memory
     }
 
@@ -241,6 +253,7 @@ impl WriteBuffer {
                 let spare = self.spare.lock().take();
                 let next = spare.map_or_else(|| layers.active.successor(), |(layer, _)| layer);
                 layers.frozen = Some(std::mem::replace(&mut layers.active, next));
+                layers.active_number += 1;
             }
         });
     }
@@ -356,7 +369,8 @@ impl Engine for BufferedEngine {
         let buffered: u64 = self.shared.layers.read().all().map(Layer::memory_bytes).sum();
         let spare = self.shared.spare.lock().as_ref().map_or(0, |(_, size)| *size);
         let filter = self.shared.filtering.lock().taken;
-        buffered + spare + filter + self.shared.below.memory_bytes()
+        let copies = self.shared.current().copies.get().size();
+        buffered + spare + filter + copies + self.shared.below.memory_bytes()
     }
 
     fn is_reclaiming(&self) -> bool {
@@ -371,6 +385,7 @@ impl Engine for BufferedEngine {
 
     fn resize(&self, cache: ByteSize, write_buffer: ByteSize) {
         self.layer_size.store(write_buffer.bytes() / 2, Ordering::Relaxed);
+        self.shared.current().copies.inbox.fit(write_buffer.bytes() / 2);
         let mut settings = self.shared.filtering.lock();
         *settings = FilterSettings { cache, write_buffer, ..*settings };
         settings.resize(&*self.shared.below);
@@ -416,7 +431,11 @@ impl Restore for BufferedRestore {
         let base = below.commit().and_then(|()| buffer.below.view());
         let base = base.map_err(|cause| buffer.latch.stop(cause))?;
         let active = buffer.current().active.successor();
-        buffer.publish(|layers| *layers = Layers { active, frozen: None, base, filter: None });
+        buffer.publish(|layers| {
+            let active_number = layers.active_number + 1;
+            let copies = ViewCopies::new(Arc::clone(&layers.copies.inbox));
+            *layers = Layers { active, frozen: None, base, filter: None, active_number, copies };
+        });
         buffer.latch.clear_damage();
         Ok(())
     }

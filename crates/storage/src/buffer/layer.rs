@@ -9,7 +9,6 @@ use super::filter::FilterBuilder;
 use super::order::{Cursor, KeyOrder};
 use super::rows::{BatchNumber, GROUP_MAX, RowStore};
 use super::scan::LayerScan;
-use super::tombstones::{EmptyRanges, LayerState};
 use crate::ranges::Ranges;
 use crate::{ContentBound, Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
 
@@ -30,23 +29,17 @@ pub(super) struct Layer {
     overhead: u64,
 }
 
-/// The changed rows of one table. Lock `order` or `empty` before `rows`.
+/// The changed rows of one table. Lock `order` before `rows`.
 struct TableChanges {
     table: Table,
     order: Mutex<KeyOrder>,
-    empty: Mutex<EmptyRanges>,
     rows: RwLock<RowStore>,
 }
 
 impl Layer {
     /// Creates a layer without changes.
     pub(super) fn new(tables: impl Iterator<Item = Table>) -> Self {
-        let new = |table| TableChanges {
-            table,
-            order: Mutex::default(),
-            empty: Mutex::default(),
-            rows: RwLock::default(),
-        };
+        let new = |table| TableChanges { table, order: Mutex::default(), rows: RwLock::default() };
         let tables: Arc<[TableChanges]> = tables.map(new).collect();
         let deleted = Arc::new(vec![Ranges::default(); tables.len()]);
         Self {
@@ -164,20 +157,28 @@ impl Layer {
         LayerScan::new(&self.tables[index].rows, self.last, cursor)
     }
 
-    /// Returns the end of a stretch after `key` with no rows here or below, if one is known.
-    pub(super) fn empty_until(&self, index: usize, key: &[u8]) -> Option<Bytes> {
-        let TableChanges { empty, rows, .. } = &self.tables[index];
-        empty.lock().end_after(rows, self.state(), key)
+    /// Returns the number of its last batch.
+    pub(super) fn last(&self) -> BatchNumber {
+        self.last
     }
 
-    /// Records that a range has no rows here or below.
-    pub(super) fn note_empty(&self, index: usize, range: &KeyRange) {
-        let TableChanges { empty, rows, .. } = &self.tables[index];
-        empty.lock().add(rows, self.state(), range);
-    }
-
-    fn state(&self) -> LayerState {
-        LayerState { batch: self.last, range_deletion: self.range_deletion }
+    /// Returns the keys of `range` that the batches after `after` have changed; `None` if a
+    /// deleted range may hide further ones, or if there are too many changes to examine.
+    pub(super) fn changed_keys(
+        &self,
+        index: usize,
+        range: &KeyRange,
+        after: BatchNumber,
+    ) -> Option<Vec<Bytes>> {
+        let rows = self.tables[index].rows.read();
+        let changes = rows.changes_between(after, self.last);
+        let may_hide_keys =
+            self.range_deletion > after && self.deleted[index].overlapping(range).next().is_some();
+        if may_hide_keys || changes.len() > EXAMINED_CHANGES_MAX {
+            return None;
+        }
+        let keys = changes.map(|change| rows.changed_key(change));
+        Some(keys.filter(|key| range.contains(key)).map(Bytes::copy_from_slice).collect())
     }
 
     pub(super) fn deleted(&self, index: usize) -> &Ranges {
@@ -232,6 +233,9 @@ impl Layer {
 fn keys_overhead(rows: &RowStore) -> u64 {
     rows.keys_size() as u64 + u64::from(rows.len()) * KEY_OVERHEAD
 }
+
+/// The writer takes about a quarter of a millisecond for so many.
+const EXAMINED_CHANGES_MAX: usize = 16_384;
 
 /// The memory of a change besides its bytes.
 const VERSION_OVERHEAD: u64 = 36;

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::copies::{RangeCopies, ScannedRange, ViewCopies};
+use super::copying_scan::CopyingScan;
 use super::filter::KeyFilter;
 use super::layer::Layer;
-use super::order::Cursor;
+use super::rows::BatchNumber;
 use super::scan::ChangedRow;
-use super::tombstones::DeletedRun;
-use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
+use crate::skipped::note_skipped_rows;
+use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteOp};
 
 /// The whole content at one moment.
 #[derive(Clone)]
@@ -24,6 +26,9 @@ pub(super) struct Layers {
     pub(super) base: Arc<dyn View>,
     /// It has all keys of `base`.
     pub(super) filter: Option<Arc<KeyFilter>>,
+    /// The number of `active`. That of `frozen` is one less.
+    pub(super) active_number: u64,
+    pub(super) copies: ViewCopies,
 }
 
 /// How a scan reads the engine below.
@@ -43,6 +48,52 @@ impl Layers {
     pub(super) fn buffered(&self, table: Table, key: &[u8]) -> Option<Option<Bytes>> {
         let index = self.active.index_of(table);
         self.all().find_map(|layer| layer.get(index, key))
+    }
+
+    /// Returns the number of the active layer, and its last batch.
+    pub(super) fn position(&self) -> (u64, BatchNumber) {
+        (self.active_number, self.active.last())
+    }
+
+    /// Returns the copies of this view, with what scans of earlier views have read.
+    pub(super) fn newest_copies(&self) -> RangeCopies {
+        let size_max = self.copies.inbox.size_max();
+        let mut copies = self.copies.get();
+        for scanned in self.copies.inbox.take() {
+            let Some(changed) = self.changed_since(&scanned) else { continue };
+            let table = scanned.table;
+            copies.add(&scanned, size_max);
+            for key in &changed {
+                match &self.buffered(table, key).expect("a layer has changed the key") {
+                    Some(value) => copies.apply(WriteOp::Put { table, key, value }, size_max),
+                    None => copies.apply(WriteOp::Delete { table, key }, size_max),
+                }
+            }
+        }
+        copies
+    }
+
+    /// Returns the keys of a range that have changed since its scan; `None` if that is not known.
+    fn changed_since(&self, scanned: &ScannedRange) -> Option<Vec<Bytes>> {
+        let ScannedRange { table, range, layer, batch, .. } = scanned;
+        let index = self.active.index_of(*table);
+        if *layer == self.active_number {
+            return self.active.changed_keys(index, range, *batch);
+        }
+        let frozen = self.frozen.as_ref().filter(|_| layer + 1 == self.active_number)?;
+        let mut keys = frozen.changed_keys(index, range, *batch)?;
+        keys.extend(self.active.changed_keys(index, range, 0)?);
+        Some(keys)
+    }
+
+    /// Scans the layers and the engine below, without the copies.
+    pub(super) fn scan_stored(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Scan<'_> {
+        self.scan_from(0, table, range, ScanMode::Cached(direction))
     }
 
     /// Returns whether a layer may change a key of `range`.
@@ -75,36 +126,22 @@ impl Layers {
         if cursor.is_empty() && layer.deleted(index).overlapping(range).next().is_none() {
             return self.scan_from(skipped + 1, table, range, reading);
         }
-        let merge = move |cursor: Cursor, range: &KeyRange| {
-            let above = layer.scan(index, cursor);
-            let mut gaps = layer.deleted(index).gaps(range);
-            if is_backward {
-                gaps.reverse();
+        let above = layer.scan(index, cursor).peekable();
+        let mut gaps = layer.deleted(index).gaps(range);
+        if is_backward {
+            gaps.reverse();
+        }
+        // The rows of deleted ranges are never read, because there may be millions.
+        let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
+        let below = gaps.into_iter().flat_map(scan_gap).peekable();
+        let rows = MergedScan { above, below, is_backward, has_failed: false };
+        Box::new(rows.filter_map(|row| match row {
+            Ok((key, Some(value))) => Some(Ok((key, value))),
+            Ok((_, None)) => {
+                note_skipped_rows(1);
+                None
             }
-            // The rows of deleted ranges are never read, because there may be millions.
-            let scan_gap = move |gap| self.scan_from(skipped + 1, table, &gap, reading);
-            let below = gaps.into_iter().flat_map(scan_gap).peekable();
-            MergedScan { above: above.peekable(), below, is_backward, has_failed: false }
-        };
-        let mut rows = merge(cursor, range);
-        let end = range.end.clone();
-        Box::new(std::iter::from_fn(move || {
-            let mut stretch = DeletedRun::default();
-            let row = loop {
-                let deleted = match rows.next() {
-                    Some(Ok((key, None))) => key,
-                    Some(Ok((key, Some(value)))) => break Some(Ok((key, value))),
-                    Some(Err(error)) => return Some(Err(error)),
-                    None => break None,
-                };
-                if !is_backward && let Some(next) = stretch.step(layer, index, deleted) {
-                    let start = end.clone().filter(|end| *end < next).unwrap_or(next);
-                    let rest = KeyRange { start, end: end.clone() };
-                    rows = merge(layer.cursor(index, &rest, direction), &rest);
-                }
-            };
-            stretch.finish(layer, index, end.as_ref().filter(|_| row.is_none()));
-            row
+            Err(error) => Some(Err(error)),
         }))
     }
 }
@@ -119,7 +156,8 @@ impl View for Layers {
     }
 
     fn scan(&self, table: Table, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        self.scan_from(0, table, range, ScanMode::Cached(direction))
+        let _is_known = self.active.index_of(table);
+        Box::new(CopyingScan::new(self, table, range, direction))
     }
 
     fn bulk_scan(&self, table: Table, range: &KeyRange) -> Scan<'_> {
@@ -127,7 +165,7 @@ impl View for Layers {
     }
 
     fn count(&self, table: Table, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
-        if !self.touches(table, range) {
+        if !self.copies.get().overlaps(table, range) && !self.touches(table, range) {
             return self.base.count(table, range, max);
         }
         Counted::of(self.scan(table, range, Direction::Forward), max)

@@ -21,6 +21,7 @@ use super::row_cache::RowCache;
 use super::scan_cache::ScanCache;
 use crate::copier::RowCopier;
 use crate::ranges::{Ranges, following, is_empty};
+use crate::skipped::note_skipped_rows;
 use crate::{ContentBound, Counted, Direction, KeyRange, Scan, StorageError, Table, View};
 
 self_cell!(
@@ -42,13 +43,6 @@ pub(super) struct RocksView {
     scanned: ScanCache,
 }
 
-/// Returns how many tombstones the scans of this thread have stepped over, at least since its first
-/// call. Not for applications.
-pub fn skipped_rows() -> u64 {
-    set_perf_stats(PerfStatsLevel::EnableCount);
-    PerfContext::default().metric(PerfMetric::InternalDeleteSkippedCount)
-}
-
 /// Returns how many lookups and seeks of this thread's views have reached RocksDB. Not for
 /// applications.
 pub fn reads() -> u64 {
@@ -57,6 +51,16 @@ pub fn reads() -> u64 {
 
 thread_local! {
     static READS: Cell<u64> = const { Cell::new(0) };
+    static COUNTERS: PerfContext = {
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        PerfContext::default()
+    };
+}
+
+/// Returns how many tombstones RocksDB has stepped over in this thread; 0 while that ends.
+fn tombstones_passed() -> u64 {
+    let count = |counters: &PerfContext| counters.metric(PerfMetric::InternalDeleteSkippedCount);
+    COUNTERS.try_with(count).unwrap_or(0)
 }
 
 impl RocksView {
@@ -168,7 +172,9 @@ impl<'a> RocksCursor<'a> {
     /// Moves to the next row, and returns the iterator that stands on it.
     fn advance(&mut self) -> Result<Option<&DBRawIterator<'a>>, StorageError> {
         let view = self.view;
+        let before = tombstones_passed();
         view.generation().read(|| self.try_advance()).inspect_err(|_| self.rest = None)?;
+        note_skipped_rows(tombstones_passed().saturating_sub(before));
         Ok(self.part.as_ref().map(|part| &part.rows))
     }
 

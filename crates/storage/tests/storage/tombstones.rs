@@ -1,26 +1,34 @@
-//! Scans jump over long stretches of deleted rows, and miss no row that is put there.
+//! Scans copy the ranges that consist mostly of deleted rows, and miss no later change there.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::conformance::TABLES;
 use quorate_storage::memory::MemoryEngine;
-use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
+use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch, skipped_rows};
 
 /// Numbers of keys, from the first up to the end.
 type Span = std::ops::Range<u16>;
 
+type Model = BTreeMap<u16, Bytes>;
+
 #[derive(Clone, Debug)]
 enum Step {
-    Put(Span),
-    Delete(Span),
+    /// With the size of the values.
+    Put(Span, usize),
+    /// Deletes the keys that are no multiple of the number.
+    Delete(Span, u16),
     DeleteRange(Span),
     Flush,
+    /// Replaces all rows by those of a span.
+    Restore(Span),
     View,
-    /// Scans the view with this age, so that old and new views record stretches in any order.
-    Scan(usize, Span),
+    /// Scans the view with this age, so that old and new views make copies in any order. It ends
+    /// after the number of rows.
+    Scan(usize, Span, Direction, usize),
 }
 
 fn span() -> impl Strategy<Value = Span> {
@@ -29,62 +37,131 @@ fn span() -> impl Strategy<Value = Span> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
+    let size = prop_oneof![8 => Just(2), 1 => Just(200), 1 => Just(5_000)];
+    let kept = prop_oneof![Just(1_000), 2..60_u16];
+    let direction = prop_oneof![Just(Direction::Forward), Just(Direction::Backward)];
+    let scanned = prop_oneof![Just(0..1_000), span()];
+    let limit = prop_oneof![Just(usize::MAX), 1..30_usize];
     prop_oneof![
-        4 => span().prop_map(Step::Put),
-        5 => span().prop_map(Step::Delete),
-        1 => span().prop_map(Step::DeleteRange),
-        1 => Just(Step::Flush),
-        6 => Just(Step::View),
-        10 => (0..4_usize, prop_oneof![Just(0..1_000), span()])
-            .prop_map(|(age, span)| Step::Scan(age, span)),
+        8 => (span(), size).prop_map(|(span, size)| Step::Put(span, size)),
+        12 => (span(), kept).prop_map(|(span, kept)| Step::Delete(span, kept)),
+        2 => span().prop_map(Step::DeleteRange),
+        2 => Just(Step::Flush),
+        1 => span().prop_map(Step::Restore),
+        12 => Just(Step::View),
+        20 => (0..4_usize, scanned, direction, limit)
+            .prop_map(|(age, span, direction, limit)| Step::Scan(age, span, direction, limit)),
     ]
 }
 
+/// Returns the keys of a span. One that reaches 1,000 has no end.
 fn range(span: &Span) -> KeyRange {
-    KeyRange::new(span.start.to_be_bytes().to_vec(), span.end.to_be_bytes().to_vec())
+    let end = (span.end < 1_000).then(|| span.end.to_be_bytes().to_vec().into());
+    KeyRange { start: span.start.to_be_bytes().to_vec().into(), end }
 }
 
-fn assert_same(view: &dyn View, model: &BTreeSet<u16>, span: &Span) {
-    let keys = |direction| {
-        let rows = view.scan(TABLES[0], &range(span), direction).map(|row| row.unwrap().0);
-        rows.map(|key| u16::from_be_bytes([key[0], key[1]])).collect::<Vec<_>>()
-    };
-    let mut expected: Vec<u16> = model.range(span.clone()).copied().collect();
-    assert_eq!(keys(Direction::Forward), expected);
-    assert_eq!(view.count(TABLES[0], &range(span), usize::MAX).unwrap().count, expected.len());
-    expected.reverse();
-    assert_eq!(keys(Direction::Backward), expected);
+fn assert_same(view: &dyn View, model: &Model, span: &Span, direction: Direction, limit: usize) {
+    let rows = view.scan(TABLES[0], &range(span), direction).take(limit).map(Result::unwrap);
+    let found = rows.map(|(key, value)| (u16::from_be_bytes([key[0], key[1]]), value));
+    let stored = model.range(span.clone()).map(|(key, value)| (*key, value.clone()));
+    let mut expected = Vec::from_iter(stored);
+    if direction == Direction::Backward {
+        expected.reverse();
+    }
+    assert!(found.eq(expected.iter().take(limit).cloned()), "{span:?}, {direction:?}");
+    if limit == usize::MAX {
+        assert_eq!(view.count(TABLES[0], &range(span), limit).unwrap().count, expected.len());
+    }
 }
 
 fn check(engine: &dyn Engine, steps: &[Step]) {
-    let mut model = BTreeSet::new();
+    let mut model = Model::new();
     let mut views = vec![(engine.view().unwrap(), model.clone())];
-    for step in steps {
+    for (number, step) in steps.iter().enumerate() {
         let mut batch = WriteBatch::new();
         match step {
-            Step::Put(span) => {
-                span.clone().for_each(|key| batch.put(TABLES[0], key.to_be_bytes(), ""));
-                model.extend(span.clone());
+            Step::Put(span, size) => {
+                let value = Bytes::from(vec![number as u8; *size]);
+                span.clone().for_each(|key| batch.put(TABLES[0], key.to_be_bytes(), &value));
+                model.extend(span.clone().map(|key| (key, value.clone())));
             }
-            Step::Delete(span) => {
-                span.clone().for_each(|key| batch.delete(TABLES[0], key.to_be_bytes()));
-                model.retain(|key| !span.contains(key));
+            Step::Delete(span, kept) => {
+                for key in span.clone().filter(|key| key % kept > 0) {
+                    batch.delete(TABLES[0], key.to_be_bytes());
+                    model.remove(&key);
+                }
             }
             Step::DeleteRange(span) => {
                 batch.delete_range(TABLES[0], range(span));
-                model.retain(|key| !span.contains(key));
+                model.retain(|key, _| !span.contains(key));
             }
             Step::Flush => engine.flush().unwrap(),
+            Step::Restore(span) => {
+                let mut restore = engine.restore().unwrap();
+                span.clone()
+                    .for_each(|key| restore.put(TABLES[0], &key.to_be_bytes(), b"").unwrap());
+                restore.commit().unwrap();
+                model = span.clone().map(|key| (key, Bytes::new())).collect();
+            }
             Step::View => views.push((engine.view().unwrap(), model.clone())),
-            Step::Scan(age, span) => {
+            Step::Scan(age, span, direction, limit) => {
                 let (view, model) = &views[views.len().saturating_sub(age + 1)];
-                assert_same(&**view, model, span);
+                assert_same(&**view, model, span, *direction, *limit);
             }
         }
         engine.write(&batch).unwrap();
     }
     views.push((engine.view().unwrap(), model));
-    views.iter().rev().for_each(|(view, model)| assert_same(&**view, model, &(0..1_000)));
+    for (view, model) in views.iter().rev() {
+        assert_same(&**view, model, &(0..1_000), Direction::Forward, usize::MAX);
+        assert_same(&**view, model, &(0..1_000), Direction::Backward, usize::MAX);
+    }
+}
+
+#[test]
+fn a_scan_of_an_older_view_serves_later_ones() {
+    let engine = buffered(Arc::new(MemoryEngine::new(&TABLES)), u64::MAX);
+    let write = |keys: Span, value: Option<&str>| {
+        let mut batch = WriteBatch::new();
+        for key in keys.map(u16::to_be_bytes) {
+            match value {
+                Some(value) => batch.put(TABLES[0], key, value),
+                None => batch.delete(TABLES[0], key),
+            }
+        }
+        engine.write(&batch).unwrap();
+    };
+    let count =
+        |view: &dyn View| view.scan(TABLES[0], &KeyRange::all(), Direction::Forward).count();
+    write(0..900, Some("old"));
+    write(10..890, None);
+    let older = engine.view().unwrap();
+    write(500..503, Some("new"));
+    write(0..1, None);
+    assert_eq!(count(&*older), 20);
+    write(600..601, Some("new"));
+    let before = skipped_rows();
+    assert_eq!(count(&*engine.view().unwrap()), 23);
+    assert_eq!(skipped_rows(), before);
+}
+
+#[test]
+fn a_copy_that_outgrows_its_share_goes() {
+    let engine = buffered(Arc::new(MemoryEngine::new(&TABLES)), 400_000);
+    let below = MemoryEngine::new(&TABLES);
+    let mut batch = WriteBatch::new();
+    (0..100_u16).for_each(|key| batch.delete(TABLES[0], key.to_be_bytes()));
+    engine.write(&batch).unwrap();
+    let view = engine.view().unwrap();
+    assert_eq!(view.scan(TABLES[0], &KeyRange::all(), Direction::Backward).count(), 0);
+    for key in 0..1_000_u16 {
+        let mut batch = WriteBatch::new();
+        batch.put(TABLES[0], key.to_be_bytes(), [0; 1_000]);
+        engine.write(&batch).unwrap();
+        below.write(&batch).unwrap();
+    }
+    engine.flush().unwrap();
+    assert!(engine.memory_bytes() <= below.memory_bytes() + 100_000);
 }
 
 fn buffered(below: Arc<dyn Engine>, layer_size: u64) -> BufferedEngine {
@@ -101,7 +178,7 @@ proptest! {
     #![proptest_config(cases(200))]
 
     #[test]
-    fn jumps_in_the_buffer_change_no_scan(
+    fn copies_in_the_buffer_change_no_scan(
         layer_size in prop_oneof![20_000..200_000_u64, Just(u64::MAX)],
         steps in prop::collection::vec(step(), 1..80),
     ) {
@@ -114,7 +191,7 @@ proptest! {
     #![proptest_config(cases(24))]
 
     #[test]
-    fn jumps_in_rocksdb_change_no_scan(
+    fn copies_and_jumps_in_rocksdb_change_no_scan(
         layer_size in prop::option::of(0..200_000_u64),
         steps in prop::collection::vec(step(), 1..80),
     ) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_storage::{
     ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, StorageError, Table, View,
-    WriteBatch, buffer, rocks,
+    WriteBatch, skipped_rows,
 };
 
 /// The work of the engine for one call.
@@ -26,12 +26,12 @@ thread_local! {
 
 /// Returns the result and the cost of a call that works on this thread.
 pub(super) fn measure<T>(call: impl FnOnce() -> T) -> (T, Cost) {
-    let skipped = || buffer::skipped_rows() + rocks::skipped_rows();
-    let skipped_before = skipped();
+    let skipped_before = skipped_rows();
     READ.set(0);
     WRITTEN.set(0);
     let result = call();
-    (result, Cost { read: READ.get(), skipped: skipped() - skipped_before, written: WRITTEN.get() })
+    let skipped = skipped_rows() - skipped_before;
+    (result, Cost { read: READ.get(), skipped, written: WRITTEN.get() })
 }
 
 fn note_read(rows: usize) {
