@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate::error::KvError;
-use quorate_kv_api::extended::{ExtendedRequest, PutOptions};
+use quorate_kv_api::extended::{ExtendedRequest, PutOptions, TxnDetails};
 use quorate_kv_api::protocol::Command;
 
 use service::Release;
@@ -448,6 +448,13 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
     later.push(Command::from(ExtendedRequest {
         txn: quorate_kv_api::TxnRequest { success: vec![put.into()], ..Default::default() },
         options: vec![PutOptions { unless_equal: true, ..PutOptions::default() }],
+        ..ExtendedRequest::default()
+    }));
+    // A member that ignored this field would delete the whole queue.
+    let items = quorate::delete_prefix("queue/item/");
+    later.push(Command::from(ExtendedRequest {
+        txn: quorate_kv_api::TxnRequest { success: vec![items.into()], ..Default::default() },
+        details: Some(Box::new(TxnDetails { queue_rank_size: Some(0), ..TxnDetails::default() })),
         ..ExtendedRequest::default()
     }));
     later.retain(|command| command.since() > version);

@@ -35,8 +35,8 @@ seed! { in take:
 // client/locks/items.rs
 seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
 seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
-seed! { in first: mutant!(M158, SortTarget::Create, SortTarget::Key) }
-seed! { in has_taken: mutant!(M89, txn.when(untaken), txn) }
+seed! { in take_or_revision: !mutant!(M89, features.has(Feature::QueueTakes), false) }
+seed! { in request: mutant!(M89, txn.when(untaken), txn) }
 
 // client/locks/ownership.rs
 seed! { in check_lost: mutant!(M261, self.is_gone(found), false) }
@@ -69,6 +69,11 @@ seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 
 // client/transactions/transact/request.rs
 seed! { in request: mutant!(M115, txn.when(is_unchanged), txn) }
+
+// client/transactions/transact/ranges.rs
+seed! { in fetch_page:
+    mutant!(M514, span.through(last, order), ReadSpan::of(KeySpan::Key(last.clone())))
+}
 
 // client/base/backend.rs
 seed! { in is_local_txn:

@@ -13,7 +13,7 @@ use crate::indexes::{INDEXES_VERSION, KeptIndex};
 use crate::kept::OWNED_RESULTS_VERSION;
 use crate::{
     CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
-    TxnRequest, TxnResponse, jobs,
+    TxnRequest, TxnResponse, jobs, queues,
 };
 
 /// The size of the end of a next key: the revision, a hyphen, and a number within the transaction.
@@ -67,6 +67,11 @@ pub struct TxnDetails {
     /// How many of the last comparisons are requirements of the application, and no reads.
     #[prost(uint32, tag = "5")]
     pub requirements: u32,
+    /// Present if the first operation, the deletion of a prefix, deletes only the first item of
+    /// the [queue](crate::queues) there. If there is none, no operation runs. The number is
+    /// the size of a rank in the keys.
+    #[prost(uint32, optional, tag = "6")]
+    pub queue_rank_size: Option<u32>,
 }
 
 /// What the state machine adds to a put.
@@ -271,6 +276,11 @@ impl ExtendedRequest {
         }
     }
 
+    /// Returns [`TxnDetails::queue_rank_size`].
+    pub fn queue_rank_size(&self) -> Option<u32> {
+        self.details.as_ref()?.queue_rank_size
+    }
+
     fn check_size(&self, limits: &Limits) -> Result<(), KvError> {
         let Some(details) = &self.details else { return self.txn.validate(limits) };
         let is_lowered = limits.txn_ops_max < Limits::default().txn_ops_max;
@@ -329,6 +339,9 @@ impl ExtendedRequest {
             });
         }
         result?;
+        if self.queue_rank_size().is_some() && queues::taken_span(&self.txn).is_none() {
+            return Err(KvError::MalformedCommand);
+        }
         self.indexes().iter().try_for_each(KeptIndex::check)?;
         match &self.receipt {
             Some(receipt) => check_ttl(receipt.ttl_ms),
@@ -377,6 +390,9 @@ impl CommandRequest for ExtendedRequest {
     }
 
     fn since(&self) -> u32 {
+        if self.queue_rank_size().is_some() {
+            return queues::TAKE_VERSION;
+        }
         if self.options.iter().any(|options| options.unless_equal) {
             return EXPIRY_COMPARED_VERSION;
         }

@@ -46,6 +46,8 @@ mod proposal;
 #[doc(hidden)]
 pub mod protocol;
 mod query;
+#[doc(hidden)]
+pub mod queues;
 mod range;
 #[doc(hidden)]
 pub mod receipts;

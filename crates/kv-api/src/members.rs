@@ -19,7 +19,7 @@ use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 /// | 5 | restores, time marks, limits by prefix and holds; the time and the user of each revision |
 /// | 6 | guarded restores; deliveries keep their state in their holds; old versions; receipts |
 /// | 7 | groups of transactions; kept results are protobuf, and belong to users; generations |
-/// | 8 | expiries are compared; guards of indexes; waiters merge their keys; the reserve |
+/// | 8 | compared expiries; guards of indexes; merged waiters; the reserve; taking from queues |
 pub const COMMANDS_VERSION: u32 = 8;
 
 /// A member of a cluster: etcd's `Member` with additional fields.

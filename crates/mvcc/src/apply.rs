@@ -24,6 +24,7 @@ mod labelled_jobs;
 pub(crate) mod large_run;
 mod leases;
 mod membership;
+mod queues;
 mod receipts;
 mod restore;
 mod room;

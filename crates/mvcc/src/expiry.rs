@@ -162,7 +162,8 @@ impl ExpiryTable {
         let mut batch = TimerBatch::default();
         let mut orphans = Vec::new();
         let mut size = 0;
-        let rows = self.rows.above(view.scan(META, &range, Direction::Forward), &range);
+        let stored = view.scan(META, &range, Direction::Forward);
+        let rows = self.rows.above(stored, &range, Direction::Forward);
         for (count, row) in rows.enumerate() {
             let (row, key) = row?;
             let slot = decode_slot(&row)?;

@@ -2,6 +2,9 @@
 
 use quorate_types::seed;
 
+// apply/queues.rs
+seed! { in first_item: mutant!(M158, create_revision < oldest.create_revision, false) }
+
 // auth.rs
 seed! { in verified_user: mutant!(M209, user.password_set_at, self.revision()) }
 seed! { in verified_user: mutant!(M210, verified_at >= valid_from, true) }
@@ -120,8 +123,9 @@ seed! { in count_before: mutant!(M356, change.after.is_some(), true) }
 
 // keys/response.rs
 seed! { in new: mutant!(M38g, !request.keys_only || is_sorted_by_value, true) }
-seed! { in taken_max: mutant!(M38a, is_sorted || is_filtered, false) }
-seed! { in select: mutant!(M38c, revision >= min, revision > min) }
+seed! { in direction_to_limit: _ => mutant!(M38a, None, Some(Direction::Forward)), }
+seed! { in direction_to_limit: Some(mutant!(M513, Direction::Backward, Direction::Forward)) }
+seed! { in passes: mutant!(M38c, revision >= min, revision > min) }
 seed! { in respond: kvs.truncate(mutant!(M38e, limit, limit - 1)); }
 seed! { in respond: mutant!(M38g, kv.value = Bytes::new(), ()) }
 seed! { in respond: let count = mutant!(M38b, found.count, kvs.len() as i64); }

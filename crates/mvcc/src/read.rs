@@ -2,6 +2,7 @@
 
 mod archive;
 mod auth;
+mod catch_up;
 pub(crate) mod census;
 mod damage;
 mod history;

@@ -67,16 +67,17 @@ workloads! {
     runners: take_turns, keep_order, outlast_a_cut, drop_at_work, treat_handlers, shut_down;
     locks: contend, act_late, lock_again, wait_in_vain, share, elect;
     registries: register, discover, crowd;
-    caches: follow, load, catch_up;
+    caches: follow, load, catch_up, feed;
     schedules: step_by_step, claim_late, run_hindered, keep_time, contend => audit;
     transactions: contend, count_rows, read_slowly, read_fresh, once, take_the_last,
-        run_programs, take_turns, read_much, repeat;
+        run_programs, take_turns, read_much, repeat, meet_phantoms, serve_a_list;
     shards: hand_over, rearrange, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, interrupt, persevere, contend => audit;
     indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat,
         follow_model, build, keep_values, make_permanent, change_form => audit;
-    queues: take, lose_responses, meet, meet_again, meet_narrowly, close_again, look_at_once;
+    queues: take, outnumber, take_restored, lose_responses, meet, meet_again, meet_narrowly,
+        close_again, look_at_once;
     tenants: restrict, limit, count_calls, work_at_the_limit, go_back, revisit, confine;
 }
 

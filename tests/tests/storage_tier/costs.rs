@@ -1,6 +1,9 @@
 //! The rows that a call makes the engine read, skip and write.
 
 mod counting;
+mod deleted;
+mod direct;
+mod growth;
 mod properties;
 mod services;
 mod subject;
@@ -124,8 +127,8 @@ fn deleted_keys_are_stepped_over_once() {
         cost.skipped
     };
     let count = RangeRequest { count_only: true, ..prefix("gone/") };
+    assert!(skipped(&subject, &prefix("gone/")) >= 10_000);
     for location in ["the write buffer", "RocksDB"] {
-        assert!(skipped(&subject, &prefix("gone/")) >= 10_000, "they are in {location}");
         subject.put(std::iter::once("other".into()));
         assert!(skipped(&subject, &prefix("gone/")) <= 10, "{location}");
         assert!(skipped(&subject, &count) <= 10, "{location}");
@@ -167,6 +170,7 @@ fn an_old_range_returns_what_it_did_when_its_revision_was_current() {
         RangeRequest { min_mod_revision: 15, limit: 40, keys_only: true, ..all.clone() },
         RangeRequest { max_create_revision: 3, ..all.clone() },
         sorted(SortTarget::Key, SortOrder::Descend),
+        RangeRequest { max_mod_revision: 15, ..sorted(SortTarget::Key, SortOrder::Descend) },
         sorted(SortTarget::Value, SortOrder::Descend),
         sorted(SortTarget::Version, SortOrder::None),
     ];

@@ -7,6 +7,7 @@ pub(crate) mod calls;
 pub(crate) mod computed;
 
 pub(crate) mod scan;
+pub(crate) mod span;
 
 pub(crate) mod range_parts;
 

@@ -4,6 +4,7 @@ mod changes;
 mod collection;
 mod decoding;
 mod encoding;
+mod feed;
 mod fields;
 mod finite;
 mod index;
@@ -27,9 +28,11 @@ use serde::de::DeserializeOwned;
 pub use changes::{Change, Changes};
 pub use collection::Collection;
 pub use encoding::{Encoding, Json};
+pub use feed::{Feed, FeedUpdate};
 use fields::FieldRules;
 pub use indexed::Indexed;
 pub use page::{MalformedValue, Page, PageQuery};
+pub use query::TxnPage;
 pub use status::{DuplicateTerm, IndexStatus};
 pub use term::{IndexTerm, IndexTerms, TermRange};
 
@@ -310,7 +313,7 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
         )
     }
 
-    /// Watches all values from now on; see [`Changes`].
+    /// Watches all values from now on; see [`Changes`]. [`Self::follow`] begins with the values.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

@@ -8,6 +8,7 @@ use quorate::api::{
 };
 use quorate::gateway::GatewayHost;
 use quorate::{Client, Error, Pending};
+use quorate_kv_api::KvError;
 use quorate_kv_api::protocol::Query;
 use tonic::{Request, Response, Status};
 
@@ -115,6 +116,10 @@ fn parts_in_turn(
     client: Client,
     request: RangeRequest,
 ) -> BoxStream<'static, Result<RangeResponse, Error>> {
+    // As in etcd, a stream only goes forwards.
+    if request.sort_order() == SortOrder::Descend {
+        return stream::iter([Err(KvError::UnorderedStream.into())]).boxed();
+    }
     let may_be_large = reads_many(&request);
     let parts = Some(client.range_parts(request).stream().boxed());
     let next = move |parts: Option<BoxStream<'static, Result<RangeResponse, Error>>>| {

@@ -21,7 +21,7 @@ use crate::keys::record::{
     decode_history, decode_live, put_version_key,
 };
 use crate::keys::rows::{KEPT_ROWS_MAX, LeaseKeyRow, RowChanges, RowContent, VersionRow};
-use crate::keys::source::{Source, history_range};
+use crate::keys::source::{OpenedScan, Source, history_range};
 use crate::lease::{LeaseSet, attached_key};
 use crate::read::shared::SharedState;
 use crate::{HISTORY, LEASE_KEYS, LIVE, StoreError, VERSIONS};
@@ -276,7 +276,7 @@ impl<'a> Changeset<'a> {
 
     /// Returns the records of a range of `lease_keys` in key order.
     pub(crate) fn lease_keys_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(LEASE_KEYS, self.lease_keys, range)
+        self.merged(LEASE_KEYS, self.lease_keys, range, Direction::Forward)
     }
 
     /// Returns whether the changes have reached their memory limit.
@@ -372,8 +372,9 @@ impl<'a> Changeset<'a> {
         table: Table,
         changes: &'s RowChanges<R>,
         range: &KeyRange,
-    ) -> Result<Scan<'s>, StorageError> {
-        Ok(changes.above(self.view()?.scan(table, range, Direction::Forward), range))
+        direction: Direction,
+    ) -> OpenedScan<'s> {
+        Ok(changes.above(self.view()?.scan(table, range, direction), range, direction))
     }
 }
 
@@ -398,8 +399,8 @@ impl Source for Changeset<'_> {
         Ok(header)
     }
 
-    fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(LIVE, self.live, range)
+    fn live_scan_in(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_> {
+        self.merged(LIVE, self.live, range, direction)
     }
 
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
@@ -434,8 +435,8 @@ impl Source for Changeset<'_> {
         Ok(Box::new(written.chain(unwritten.map(row))))
     }
 
-    fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        self.merged(VERSIONS, self.versions, range)
+    fn versions_scan(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_> {
+        self.merged(VERSIONS, self.versions, range, direction)
     }
 
     fn has_lease(&self, id: i64) -> Result<bool, StorageError> {

@@ -37,6 +37,7 @@ impl Execution<'_, '_> {
         // Earlier versions ignore the mark, too.
         self.full = full.filter(|_| self.has_reserve());
         let version = self.cluster.members().version();
+        self.room = self.room.at_cluster_version(version);
         let is_open = self.cluster.members().generation.is_open();
         let result = match command {
             Some(Command::Group(group)) if since <= version && is_open => {

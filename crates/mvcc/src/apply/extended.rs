@@ -12,6 +12,7 @@ use quorate_kv_api::{
 };
 
 use crate::apply::execute::{Execute, Execution};
+use crate::apply::queues::aim_at_first_item;
 use crate::expiry::KeyTimer;
 use crate::keys::record::KeyTtl;
 use crate::keys::response::visit_current;
@@ -88,6 +89,9 @@ impl Execution<'_, '_> {
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, RequestError> {
         let mut txn = self.with_key_counts_checked(request)?;
+        if let Some(rank_size) = request.queue_rank_size() {
+            aim_at_first_item(&*self.changeset, &mut txn, rank_size)?;
+        }
         let mut path = Path::evaluate(&*self.changeset, &txn)?;
         let failed_comparison = path.failed_comparison.map(|index| index as u32);
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };

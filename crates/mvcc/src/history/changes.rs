@@ -121,7 +121,7 @@ fn list_revisions(
 
 /// Returns the main revisions at which the keys changed, unless they have too many versions. A few
 /// keys in a busy store are then found without reading the changes of all other keys.
-fn revisions_of(
+pub(crate) fn revisions_of(
     source: &ViewSource,
     span: &KeySpan,
     records_max: usize,
@@ -136,7 +136,7 @@ fn revisions_of(
         revisions.insert(decode_live(&key, &record)?.revision.main);
         Ok(!budget.is_spent())
     })?;
-    for row in source.versions_scan(&all_versions(span))? {
+    for row in source.versions_scan(&all_versions(span), Direction::Forward)? {
         if budget.is_spent() {
             break;
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_kv_api::delivery::{POSITION, is_failed_key};
 use quorate_kv_api::extended::EXPIRY_COMPARED_VERSION;
 use quorate_kv_api::{DiffPage, DiffQuery, Difference, KeySpan, KeyValue, bookkeeping, key_after};
+use quorate_storage::Direction;
 
 use super::PAGE_SIZE;
 use crate::StoreError;
@@ -14,7 +15,7 @@ use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, visit_current};
 use crate::keys::source::Source;
-use crate::keys::versions::{OldItem, OldVersions, superseded};
+use crate::keys::versions::{OldKey, OldVersions, superseded};
 
 /// What a difference depends on besides the tables of keys.
 pub(crate) struct DiffRules<'a> {
@@ -170,17 +171,19 @@ impl VersionPairs {
         }
         for (side, at) in revisions.into_iter().enumerate() {
             let mut budget = Budget::new(max);
-            let mut old = OldVersions::new(source, &found.examined(&whole), at)?;
+            let span = found.examined(&whole);
+            let mut old = OldVersions::new(source, (&span, Direction::Forward), at)?;
             loop {
-                match old.next(&mut budget)? {
-                    OldItem::Found(key, revision) => {
-                        budget.spend_keys(key.len() / 1024);
-                        let version = VersionRef { revision, table: VersionTable::History };
-                        found.changed.entry(key).or_default()[side] = Some(version);
-                    }
-                    OldItem::Reached(_) => {}
-                    OldItem::Paused(next) => break found.next = Some(next),
-                    OldItem::End => break,
+                let is_spent = budget.is_spent();
+                let Some(OldKey { key, version }) = old.next(&mut budget)? else { break };
+                if is_spent {
+                    found.next = Some(key);
+                    break;
+                }
+                if let Some(revision) = version {
+                    budget.spend_keys(key.len() / 1024);
+                    let version = VersionRef { revision, table: VersionTable::History };
+                    found.changed.entry(key).or_default()[side] = Some(version);
                 }
             }
         }

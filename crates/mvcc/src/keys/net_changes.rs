@@ -4,8 +4,7 @@
 //! changed for long. `history` is ordered by revision, so a search there also reads the changes of
 //! other keys. Readers of the history use the one that turns out to be shorter.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::{BTreeMap, btree_map};
 
 use bytes::Bytes;
 use quorate_kv_api::KeySpan;
@@ -117,10 +116,12 @@ impl NetChanges {
     }
 
     /// Returns the changed keys of a span in key order.
-    pub(crate) fn of(&self, span: &KeySpan) -> impl Iterator<Item = (&Bytes, &NetChange)> {
+    pub(crate) fn of(&self, span: &KeySpan) -> btree_map::Range<'_, Bytes, NetChange> {
         let KeyRange { start, end } = live_range(span);
-        let later = self.keys.range((Bound::Included(start), Bound::Unbounded));
-        later.take_while(move |(key, _)| end.as_ref().is_none_or(|end| *key < end))
+        match end {
+            Some(end) => self.keys.range(start.clone()..end.max(start)),
+            None => self.keys.range(start..),
+        }
     }
 }
 

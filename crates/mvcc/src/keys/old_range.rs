@@ -6,15 +6,16 @@
 //! as the better way.
 
 use bytes::Bytes;
-use quorate_kv_api::{KeySpan, key_after};
+use quorate_kv_api::KeySpan;
+use quorate_storage::Direction;
 
 use crate::StoreError;
 use crate::budget::Budget;
 use crate::keys::net_changes::NetChanges;
 use crate::keys::record::decode_live;
-use crate::keys::response::{FoundKeys, live_range, visit_current};
+use crate::keys::response::{FoundKeys, beyond, live_range, precedes};
 use crate::keys::source::Source;
-use crate::keys::versions::{OldItem, OldVersions, old_version};
+use crate::keys::versions::{OldKey, OldVersions, old_version};
 
 /// The changes since the revision of a read, as far as they are read.
 pub(crate) struct RecentChanges {
@@ -39,9 +40,9 @@ impl RecentChanges {
         self.current
     }
 
-    /// Returns the changes if all are read.
-    pub(crate) fn changes(&self) -> Option<&NetChanges> {
-        Some(&self.changes).filter(|changes| changes.is_complete())
+    /// Returns the changes if all are read, with the revision before them.
+    pub(crate) fn changes(&self) -> Option<(&NetChanges, i64)> {
+        self.changes.is_complete().then_some((&self.changes, self.at))
     }
 
     pub(crate) fn is_usable(&self) -> bool {
@@ -93,43 +94,26 @@ impl RecentChanges {
     }
 }
 
-/// Merges the current keys with the versions that `changes` have superseded. Returns the key to
-/// continue from, as [`collect_at`] does.
+/// Collects the keys of a range at `at`, with the help of all `changes` since then. Returns the
+/// rest of the span, as [`merge`] does.
 pub(crate) fn collect_before(
     source: &dyn Source,
     span: &KeySpan,
-    changes: &NetChanges,
+    (changes, at): (&NetChanges, i64),
     found: &mut FoundKeys,
     budget: &mut Budget,
-) -> Result<Option<Bytes>, StoreError> {
-    let mut changed = changes.of(span).peekable();
-    let mut current = source.live_scan(&live_range(span))?;
-    let mut row = current.next().transpose()?;
-    loop {
-        let is_next = |(key, _): &(&Bytes, _)| row.as_ref().is_none_or(|(live, _)| *key <= live);
-        let key = match (changed.next_if(is_next), &row) {
-            (Some((key, change)), _) => {
-                budget.spend(0);
-                if let Some(revision) = change.before {
-                    found.add_old(source, key.clone(), revision)?;
-                }
-                key
-            }
-            (None, Some((key, record))) => {
-                found.add_live(key.clone(), record.clone())?;
-                key
-            }
-            (None, None) => return Ok(None),
+) -> Result<Option<KeySpan>, StoreError> {
+    let direction = found.direction();
+    let mut changed = changes.of(span);
+    let mut next_old = |budget: &mut Budget| {
+        let next = match direction {
+            Direction::Forward => changed.next(),
+            Direction::Backward => changed.next_back(),
         };
-        let passed = row.as_ref().filter(|(live, _)| live == key);
-        passed.iter().for_each(|(_, record)| budget.spend(record.len()));
-        if !found.goes_on() || found.only_counts() || budget.is_spent() {
-            return Ok(found.goes_on().then(|| key_after(key)));
-        }
-        if passed.is_some() {
-            row = current.next().transpose()?;
-        }
-    }
+        budget.spend_keys(usize::from(next.is_some()));
+        Ok(next.map(|(key, change)| OldKey { key: key.clone(), version: change.before }))
+    };
+    merge(source, (span, direction), at, &mut next_old, found, budget)
 }
 
 /// Collects a single key as it was at `at`.
@@ -151,72 +135,71 @@ pub(crate) fn collect_key_at(
     old.map_or(Ok(()), |revision| found.add_old(source, key.clone(), revision))
 }
 
-/// Merges the keys that have not changed since `at` with the versions that were current at `at` and
-/// are not any more. The two sets are disjoint, because a key has one version at a revision.
-/// Returns the key to continue from, if the budget was spent before the end or the remaining keys
-/// only need to be counted.
+/// Collects the keys of a range at `at`, with the help of all their versions. Returns the rest of
+/// the span, as [`merge`] does.
 pub(crate) fn collect_at(
     source: &dyn Source,
-    span: &KeySpan,
+    (span, direction): (&KeySpan, Direction),
     at: i64,
     found: &mut FoundKeys,
     budget: &mut Budget,
-) -> Result<Option<Bytes>, StoreError> {
+) -> Result<Option<KeySpan>, StoreError> {
     if span.is_empty() {
         return Ok(None);
     }
-    let reads = !found.only_counts();
-    let mut old_versions = OldVersions::new(source, span, at)?;
-    let mut old = old_versions.next(budget)?;
-    let mut rest = None;
-    visit_current(source, span, |key, record| {
-        while let OldItem::Found(old_key, _) | OldItem::Reached(old_key) = &old
-            && *old_key <= key
-            && found.goes_on()
-        {
-            if let OldItem::Found(_, revision) = &old {
-                found.add_old(source, old_key.clone(), *revision)?;
-                if reads && found.only_counts() {
-                    rest = Some(key_after(old_key));
-                    return Ok(false);
-                }
+    let mut versions = OldVersions::new(source, (span, direction), at)?;
+    merge(source, (span, direction), at, &mut |budget| versions.next(budget), found, budget)
+}
+
+/// Returns the next key that may have had another version than its current one.
+type NextOldKey<'a> = dyn FnMut(&mut Budget) -> Result<Option<OldKey>, StoreError> + 'a;
+
+/// Merges the keys that have not changed since `at` with the versions that were current at `at` and
+/// are not any more. Returns the rest of the span, if the budget was spent before the end or the
+/// remaining keys only need to be counted.
+fn merge(
+    source: &dyn Source,
+    (span, direction): (&KeySpan, Direction),
+    at: i64,
+    next_old: &mut NextOldKey<'_>,
+    found: &mut FoundKeys,
+    budget: &mut Budget,
+) -> Result<Option<KeySpan>, StoreError> {
+    let was_counting = found.only_counts();
+    let mut current = source.live_scan_in(&live_range(span), direction)?;
+    let mut next_row = current.next().transpose()?;
+    let mut next_key = next_old(budget)?;
+    loop {
+        let key = match (&next_row, &next_key) {
+            (Some((live, _)), Some(old)) if precedes(&old.key, live, direction) => old.key.clone(),
+            (Some((live, _)), _) => live.clone(),
+            (None, Some(old)) => old.key.clone(),
+            (None, None) => return Ok(None),
+        };
+        let row = next_row.take_if(|(live, _)| *live == key);
+        let old = next_key.take_if(|old| old.key == key);
+        if let Some(OldKey { version: Some(revision), .. }) = old {
+            found.add_old(source, key.clone(), revision)?;
+        }
+        if let Some((_, record)) = &row {
+            budget.spend(record.len());
+            if was_there(&key, record, at)? {
+                found.add_live(key.clone(), record.clone())?;
             }
-            old = old_versions.next(budget)?;
         }
-        if let OldItem::Paused(unseen) = &old
-            && *unseen <= key
-        {
-            rest = Some(unseen.clone());
-            return Ok(false);
+        if !found.goes_on() {
+            return Ok(None);
         }
-        // Not earlier, or a large value would leave no budget to pass the versions of its key.
-        budget.spend(record.len());
-        if budget.is_spent() {
-            rest = Some(key_after(&key));
+        if budget.is_spent() || found.only_counts() != was_counting {
+            return Ok(Some(beyond(span, &key, direction)));
         }
-        if found.goes_on() && was_there(&key, &record, at)? {
-            let next = (reads && found.takes_one_more()).then(|| key_after(&key));
-            found.add_live(key, record)?;
-            rest = rest.take().or(next);
+        if row.is_some() {
+            next_row = current.next().transpose()?;
         }
-        Ok(found.goes_on() && rest.is_none())
-    })?;
-    while rest.is_none() && found.goes_on() {
-        match old {
-            OldItem::Found(key, revision) => {
-                let next = (reads && found.takes_one_more()).then(|| key_after(&key));
-                found.add_old(source, key, revision)?;
-                if next.is_some() {
-                    return Ok(next.filter(|_| found.goes_on()));
-                }
-            }
-            OldItem::Reached(_) => {}
-            OldItem::Paused(unseen) => return Ok(Some(unseen)),
-            OldItem::End => return Ok(None),
+        if old.is_some() {
+            next_key = next_old(budget)?;
         }
-        old = old_versions.next(budget)?;
     }
-    Ok(rest.filter(|_| found.goes_on()))
 }
 
 /// Returns whether a record of `live` was already current at `at`.

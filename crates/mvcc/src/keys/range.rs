@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KvError, RangeRequest, RangeResponse, key_after};
-use quorate_storage::KeyRange;
+use quorate_storage::{Direction, KeyRange};
 
 use crate::budget::Budget;
 use crate::keys::index_states::IndexStates;
 use crate::keys::old_range::{RecentChanges, collect_at, collect_before, collect_key_at};
 use crate::keys::response::{
-    FoundKeys, ResponseRoom, live_range, respond, starting_at, visit_current,
+    FoundKeys, ResponseRoom, beyond, live_range, respond, starting_at, visit_current_in,
 };
 use crate::keys::source::{Source, ViewSource};
 use crate::tables::meta::Head;
@@ -55,6 +55,9 @@ impl RangeReading {
     /// Takes the keys from `states` if it has them.
     pub(crate) fn with_states(mut self, states: &IndexStates) -> Result<Self, RequestError> {
         let Some(walk) = &mut self.walk else { return Ok(self) };
+        if walk.found.direction() == Direction::Backward {
+            return Ok(self);
+        }
         let rows = states.read(&self.source, &self.request, walk.revision);
         if let Some(rows) = rows.map_err(StoreError::from)? {
             for (key, record) in rows.iter() {
@@ -163,26 +166,28 @@ impl Walk {
                 Some(shortcut) => self.turn_with(shortcut, source, budget)?,
                 None => self.turn(source, budget)?,
             };
-            let Some(next) = rest.filter(|_| !self.span.is_key()) else { return Ok(true) };
-            self.span = starting_at(&self.span, next);
+            let Some(rest) = rest.filter(|rest| !self.span.is_key() && !rest.is_empty()) else {
+                return Ok(true);
+            };
+            self.span = rest;
             if budget.is_spent() {
                 return Ok(false);
             }
         }
     }
 
-    /// Reads or counts some keys. Returns the key to continue from, unless the range is finished.
+    /// Reads or counts some keys. Returns the rest of the span, unless that is finished.
     fn turn(
         &mut self,
         source: &dyn Source,
         budget: &mut Budget,
-    ) -> Result<Option<Bytes>, StoreError> {
+    ) -> Result<Option<KeySpan>, StoreError> {
         let span = &self.span;
         let found = &mut self.found;
         match self.at {
             _ if found.only_counts() && !span.is_key() => self.count(source, budget),
             None => collect_current(source, span, found, budget),
-            Some(at) => collect_at(source, span, at, found, budget),
+            Some(at) => collect_at(source, (span, found.direction()), at, found, budget),
         }
     }
 
@@ -192,7 +197,7 @@ impl Walk {
         mut shortcut: RecentChanges,
         source: &dyn Source,
         budget: &mut Budget,
-    ) -> Result<Option<Bytes>, StoreError> {
+    ) -> Result<Option<KeySpan>, StoreError> {
         shortcut.advance(source, &self.span, budget)?;
         if self.found.only_counts()
             && let Some(surplus) = shortcut.surplus(source, &self.span)
@@ -210,9 +215,18 @@ impl Walk {
         Ok(rest)
     }
 
-    /// Counts some of the remaining keys. Returns the key to continue from, unless the range is
-    /// finished.
+    /// Counts some of the remaining keys. Returns the rest of the span, unless that is finished.
     fn count(
+        &mut self,
+        source: &dyn Source,
+        budget: &mut Budget,
+    ) -> Result<Option<KeySpan>, StoreError> {
+        let next = self.count_first_keys(source, budget)?;
+        Ok(next.map(|next| starting_at(&self.span, next)))
+    }
+
+    /// Counts forwards, also after a backward scan. Returns the key to continue from.
+    fn count_first_keys(
         &mut self,
         source: &dyn Source,
         budget: &mut Budget,
@@ -235,8 +249,10 @@ impl Walk {
                 Some(end) => KeySpan::Range { start: stretch.start, end },
                 None => KeySpan::From(stretch.start),
             };
-            let rest = collect_at(source, &stretch, at, &mut self.found, budget)?;
-            return Ok(rest.or(until).filter(is_before_end));
+            let forwards = (&stretch, Direction::Forward);
+            let rest = collect_at(source, forwards, at, &mut self.found, budget)?;
+            let next = rest.map(|rest| live_range(&rest).start);
+            return Ok(next.or(until).filter(is_before_end));
         }
         let max = source.key_counts().length().min(budget.left()).max(1);
         let counted = match known.is_within || self.found.count() < CACHED_KEYS_MAX {
@@ -267,21 +283,22 @@ fn revision_of(head: &Head, request: &RangeRequest) -> Result<i64, KvError> {
     Ok(at)
 }
 
-/// Collects current keys. Returns the key to continue from, if the budget was spent before the end
+/// Collects current keys. Returns the rest of the span, if the budget was spent before the end
 /// or the remaining keys only need to be counted.
 fn collect_current(
     source: &dyn Source,
     span: &KeySpan,
     found: &mut FoundKeys,
     budget: &mut Budget,
-) -> Result<Option<Bytes>, StoreError> {
+) -> Result<Option<KeySpan>, StoreError> {
+    let direction = found.direction();
     let mut rest = None;
-    visit_current(source, span, |key, record| {
+    visit_current_in(source, span, direction, |key, record| {
         budget.spend(record.len());
-        if budget.is_spent() || found.takes_one_more() {
-            rest = Some(key_after(&key));
+        found.add_live(key.clone(), record)?;
+        if !span.is_key() && (budget.is_spent() || found.only_counts()) {
+            rest = Some(beyond(span, &key, direction));
         }
-        found.add_live(key, record)?;
         Ok(found.goes_on() && rest.is_none())
     })?;
     Ok(rest.filter(|_| found.goes_on()))

@@ -1,13 +1,14 @@
 //! Common parts of all reads: scanning records and building the response.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
 
 use bytes::Bytes;
 use quorate_kv_api::{
     KeySpan, KeyValue, KvError, Limits, RangeRequest, RangeResponse, ResponseHeader, SortOrder,
     SortTarget, key_after,
 };
-use quorate_storage::{KeyRange, reserve_in_own_heap};
+use quorate_storage::{Direction, KeyRange, reserve_in_own_heap};
 
 use crate::keys::record::{Attributes, HistoryRecord, KeyChange, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
@@ -18,6 +19,9 @@ use crate::{HISTORY, StoreError};
 pub(crate) const STORED_SIZE_MAX: usize = 2 << 20;
 const _: () = assert!(quorate_kv_api::extended::RESULT_SIZE_MAX <= STORED_SIZE_MAX);
 
+/// The cluster version from which the keys that a range reads and drops take no space.
+pub(crate) const DROPPED_KEYS_VERSION: u32 = 8;
+
 /// The space left in a response, and whether a caller needs its content.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseRoom {
@@ -26,17 +30,26 @@ pub(crate) struct ResponseRoom {
     is_wanted: bool,
     /// Whether no caller waits here, and it is only stored if it is small.
     is_only_stored: bool,
+    /// Whether a sorted or filtered range takes the space of all its keys.
+    counts_dropped_keys: bool,
 }
 
 impl ResponseRoom {
     /// Creates the space of a complete response.
     pub(crate) fn new(is_wanted: bool) -> Self {
-        Self { bytes_left: Limits::RESPONSE_BYTES_MAX, is_wanted, is_only_stored: false }
+        let bytes_left = Limits::RESPONSE_BYTES_MAX;
+        Self { bytes_left, is_wanted, is_only_stored: false, counts_dropped_keys: false }
+    }
+
+    /// Returns the space of a command, which must be refused at all members or at none.
+    pub(crate) fn at_cluster_version(self, version: u32) -> Self {
+        Self { counts_dropped_keys: version < DROPPED_KEYS_VERSION, ..self }
     }
 
     /// Returns the space of a response that every member stores.
     pub(crate) fn for_storing(self) -> Self {
-        Self { is_only_stored: self.is_only_stored || !self.is_wanted, ..Self::new(true) }
+        let is_only_stored = self.is_only_stored || !self.is_wanted;
+        Self { is_only_stored, counts_dropped_keys: self.counts_dropped_keys, ..Self::new(true) }
     }
 
     /// Returns whether a list with so many bytes of keys and values needs no further ones, because
@@ -75,9 +88,12 @@ pub(crate) fn response_size(key: &[u8], value_len: usize) -> u64 {
 pub(crate) struct FoundKeys {
     kvs: Vec<KeyValue>,
     count: i64,
-    /// The number of keys added to the response, kept or not.
+    /// The number of keys that have passed the filter, kept or not.
     taken: usize,
     taken_max: usize,
+    /// The order in which the keys must be added.
+    direction: Direction,
+    filter: RevisionFilter,
     /// Whether to stop once enough keys are found.
     stops_when_full: bool,
     /// Whether the response contains values or is sorted by them.
@@ -90,30 +106,87 @@ pub(crate) struct FoundKeys {
     selection: Option<Box<KeySelection>>,
 }
 
-/// Drops the keys that a filter or the limit of a sorted range excludes, while they are read.
+/// The bounds of the revisions of the wanted keys; 0 for no bound.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct RevisionFilter {
+    mod_min: i64,
+    mod_max: i64,
+    create_min: i64,
+    create_max: i64,
+}
+
+impl RevisionFilter {
+    fn of(request: &RangeRequest) -> Self {
+        Self {
+            mod_min: request.min_mod_revision,
+            mod_max: request.max_mod_revision,
+            create_min: request.min_create_revision,
+            create_max: request.max_create_revision,
+        }
+    }
+
+    fn is_set(&self) -> bool {
+        *self != Self::default()
+    }
+
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M38c))]
+    fn passes(&self, kv: &KeyValue) -> bool {
+        let is_within = |min: i64, max: i64, revision: i64| {
+            (min == 0 || revision >= min) && (max == 0 || revision <= max)
+        };
+        is_within(self.mod_min, self.mod_max, kv.mod_revision)
+            && is_within(self.create_min, self.create_max, kv.create_revision)
+    }
+}
+
+/// Drops the keys beyond the limit of a range that is not read in the order of its response.
 struct KeySelection {
     request: RangeRequest,
+    /// The limit, and one more to determine `more`.
+    count_max: usize,
     held_size: u64,
     /// The size at which it selects again.
     due_size: u64,
-    dropped_size: u64,
+    /// The sizes of the `count_max` largest keys so far, and their sum. The response takes that
+    /// space, so that a member without a caller needs no values to know whether it is too large.
+    largest: BinaryHeap<Reverse<u64>>,
+    reserved_size: u64,
 }
 
 impl KeySelection {
+    fn new(request: &RangeRequest, count_max: usize) -> Self {
+        Self {
+            request: request.clone(),
+            count_max,
+            held_size: 0,
+            due_size: 0,
+            largest: BinaryHeap::new(),
+            reserved_size: 0,
+        }
+    }
+
+    /// Returns the further space that the response needs for a key of this size.
+    fn reserve(&mut self, size: u64) -> u64 {
+        self.largest.push(Reverse(size));
+        let mut growth = size;
+        if self.largest.len() > self.count_max {
+            let Reverse(smallest) = self.largest.pop().expect("one was just added");
+            growth -= smallest;
+        }
+        self.reserved_size += growth;
+        growth
+    }
+
     /// Notes that a key of this size was added to `kvs`.
     fn thin(&mut self, kvs: &mut Vec<KeyValue>, size: u64) {
         self.held_size += size;
         if self.held_size < self.due_size {
             return;
         }
-        select(&self.request, kvs);
-        if let Ok(limit @ 1..) = usize::try_from(self.request.limit) {
-            kvs.truncate(limit.saturating_add(1));
-        }
-        let left: u64 = kvs.iter().map(|kv| response_size(&kv.key, kv.value.len())).sum();
-        self.dropped_size += self.held_size - left;
-        self.held_size = left;
-        self.due_size = 2 * left;
+        sort(&self.request, kvs);
+        kvs.truncate(self.count_max);
+        self.held_size = kvs.iter().map(|kv| response_size(&kv.key, kv.value.len())).sum();
+        self.due_size = 2 * self.held_size;
     }
 }
 
@@ -121,26 +194,41 @@ impl FoundKeys {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M38g))]
     pub(crate) fn new(request: &RangeRequest, room: ResponseRoom) -> Self {
         let is_sorted_by_value = request.sort_target() == SortTarget::Value;
-        let taken_max = taken_max(request);
-        let is_whole = request.limit <= 0 && !is_filtered(request);
-        let selection = || KeySelection {
-            request: request.clone(),
-            held_size: 0,
-            due_size: 0,
-            dropped_size: 0,
-        };
+        let filter = RevisionFilter::of(request);
+        let mut taken_max = if request.count_only { 0 } else { usize::MAX };
+        let mut direction = Direction::Forward;
+        let mut selection = None;
+        if request.limit > 0 && !request.count_only {
+            // One more than the limit, to determine `more`.
+            let count_max = usize::try_from(request.limit).unwrap_or(usize::MAX).saturating_add(1);
+            match direction_to_limit(request, room) {
+                Some(found) => {
+                    taken_max = count_max;
+                    direction = found;
+                }
+                None => selection = Some(Box::new(KeySelection::new(request, count_max))),
+            }
+        }
+        let is_whole = request.limit <= 0 && !filter.is_set();
         Self {
             kvs: Vec::new(),
             count: 0,
             taken: 0,
             taken_max,
+            direction,
+            filter,
             stops_when_full: false,
             with_values: !request.keys_only || is_sorted_by_value,
             room,
             refused: None,
             listed_size: (is_whole && !(request.keys_only && is_sorted_by_value)).then_some(0),
-            selection: (!is_whole && taken_max == usize::MAX).then(|| Box::new(selection())),
+            selection,
         }
+    }
+
+    /// Returns the order in which keys must be added, until they only need to be counted.
+    pub(crate) fn direction(&self) -> Direction {
+        self.direction
     }
 
     /// Stops at the limit instead of counting the keys beyond it.
@@ -156,11 +244,6 @@ impl FoundKeys {
     /// Returns whether further keys only need to be counted.
     pub(crate) fn only_counts(&self) -> bool {
         self.goes_on() && self.taken >= self.taken_max
-    }
-
-    /// Returns whether the next key is the last one added to the response.
-    pub(crate) fn takes_one_more(&self) -> bool {
-        self.taken.saturating_add(1) == self.taken_max
     }
 
     /// Adds the number of keys that were counted without being read.
@@ -189,8 +272,11 @@ impl FoundKeys {
 
     /// Returns the memory of the response so far.
     pub(crate) fn memory(&self) -> u64 {
-        let dropped = self.selection.as_ref().map_or(0, |it| it.dropped_size);
-        self.room().map_or(0, |room| room.used() - dropped)
+        let used = self.room().map_or(0, |room| room.used());
+        match &self.selection {
+            Some(selection) => used.saturating_sub(selection.reserved_size) + selection.held_size,
+            None => used,
+        }
     }
 
     /// Adds a record of `live`.
@@ -219,24 +305,33 @@ impl FoundKeys {
     }
 
     fn take(&mut self, mut kv: KeyValue) {
-        self.taken += 1;
         if !self.with_values {
             kv.value = Bytes::new();
         }
         let size = response_size(&kv.key, kv.value.len());
-        match self.room.take(size) {
-            Ok(())
-                if !self.room.is_wanted || self.room.is_futile(self.listed_size.unwrap_or(0)) => {}
-            Ok(()) => {
-                self.listed_size = self.listed_size.map(|it| it + kv.key.len() + kv.value.len());
-                reserve_in_own_heap(&mut self.kvs, 1);
-                self.kvs.push(kv);
-                self.selection.iter_mut().for_each(|it| it.thin(&mut self.kvs, size));
-            }
-            Err(refused) => {
-                self.kvs = Vec::new();
-                self.refused = Some(refused);
-            }
+        let passes = self.filter.passes(&kv);
+        self.taken += usize::from(passes);
+        let needed = match &mut self.selection {
+            _ if self.room.counts_dropped_keys => size,
+            _ if !passes => 0,
+            Some(selection) => selection.reserve(size),
+            None => size,
+        };
+        if let Err(refused) = self.room.take(needed) {
+            self.kvs = Vec::new();
+            self.refused = Some(refused);
+            return;
+        }
+        if !passes || !self.room.is_wanted || self.room.is_futile(self.listed_size.unwrap_or(0)) {
+            return;
+        }
+        if let Some(listed_size) = &mut self.listed_size {
+            *listed_size += kv.key.len() + kv.value.len();
+        }
+        reserve_in_own_heap(&mut self.kvs, 1);
+        self.kvs.push(kv);
+        if let Some(selection) = &mut self.selection {
+            selection.thin(&mut self.kvs, size);
         }
     }
 }
@@ -265,25 +360,19 @@ pub(crate) fn put_record_at(
     Ok((record, attributes, value))
 }
 
-/// Returns the largest number of keys to fetch: one more than the limit, to determine `more`.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M38a))]
-fn taken_max(request: &RangeRequest) -> usize {
-    let is_filtered = is_filtered(request);
-    let is_sorted = request.sort_order() != SortOrder::None;
-    if request.count_only {
-        0
-    } else if request.limit <= 0 || is_sorted || is_filtered {
-        usize::MAX
-    } else {
-        usize::try_from(request.limit).map_or(usize::MAX, |limit| limit.saturating_add(1))
+/// Returns the direction of a scan that may stop at the limit of a request; `None` if all keys
+/// must be read.
+#[cfg_attr(feature = "mutants", quorate_types::seeded(M38a, M513))]
+fn direction_to_limit(request: &RangeRequest, room: ResponseRoom) -> Option<Direction> {
+    let is_filtered = RevisionFilter::of(request).is_set();
+    match (request.sort_target(), request.sort_order()) {
+        // With another target than the key, etcd sorts only these first keys, too.
+        (_, SortOrder::None) if !is_filtered => Some(Direction::Forward),
+        _ if room.counts_dropped_keys => None,
+        (SortTarget::Key, SortOrder::Descend) => Some(Direction::Backward),
+        (SortTarget::Key, _) => Some(Direction::Forward),
+        _ => None,
     }
-}
-
-fn is_filtered(request: &RangeRequest) -> bool {
-    request.min_mod_revision != 0
-        || request.max_mod_revision != 0
-        || request.min_create_revision != 0
-        || request.max_create_revision != 0
 }
 
 /// Converts a span into a range of the table `live`; a single key becomes a range of one key.
@@ -303,10 +392,36 @@ pub(crate) fn starting_at(span: &KeySpan, start: Bytes) -> KeySpan {
     }
 }
 
+/// Returns the rest of a span for a scan that has passed `key`. The span must not be a single key.
+pub(crate) fn beyond(span: &KeySpan, key: &Bytes, direction: Direction) -> KeySpan {
+    match direction {
+        Direction::Forward => starting_at(span, key_after(key)),
+        Direction::Backward => KeySpan::Range { start: live_range(span).start, end: key.clone() },
+    }
+}
+
+/// Returns whether a scan meets `one` before `other`.
+pub(crate) fn precedes(one: &[u8], other: &[u8], direction: Direction) -> bool {
+    match direction {
+        Direction::Forward => one < other,
+        Direction::Backward => one > other,
+    }
+}
+
 /// Calls `visit` with the current records of a span in key order until it returns false.
 pub(crate) fn visit_current(
     source: &dyn Source,
     span: &KeySpan,
+    visit: impl FnMut(Bytes, Bytes) -> Result<bool, StoreError>,
+) -> Result<(), StoreError> {
+    visit_current_in(source, span, Direction::Forward, visit)
+}
+
+/// Does the same in either direction.
+pub(crate) fn visit_current_in(
+    source: &dyn Source,
+    span: &KeySpan,
+    direction: Direction,
     mut visit: impl FnMut(Bytes, Bytes) -> Result<bool, StoreError>,
 ) -> Result<(), StoreError> {
     match span {
@@ -317,7 +432,7 @@ pub(crate) fn visit_current(
         }
         _ if span.is_empty() => {}
         _ => {
-            for row in source.live_scan(&live_range(span))? {
+            for row in source.live_scan_in(&live_range(span), direction)? {
                 let (key, record) = row?;
                 if !visit(key, record)? {
                     break;
@@ -328,11 +443,11 @@ pub(crate) fn visit_current(
     Ok(())
 }
 
-/// Filters, sorts and truncates the found keys, in the same sequence as etcd.
+/// Sorts and truncates the found keys, in the same sequence as etcd.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M38e, M38g, M38b))]
 pub(crate) fn respond(request: &RangeRequest, revision: i64, found: FoundKeys) -> RangeResponse {
     let mut kvs = found.kvs;
-    select(request, &mut kvs);
+    sort(request, &mut kvs);
     let mut more = false;
     if let Ok(limit @ 1..) = usize::try_from(request.limit)
         && kvs.len() > limit
@@ -349,25 +464,8 @@ pub(crate) fn respond(request: &RangeRequest, revision: i64, found: FoundKeys) -
     RangeResponse { header: ResponseHeader::at(revision), kvs, more, count }
 }
 
-/// Filters and sorts. Ties keep their order, so it can be repeated after more were added.
-#[cfg_attr(feature = "mutants", quorate_types::seeded(M38c))]
-fn select(request: &RangeRequest, kvs: &mut Vec<KeyValue>) {
-    let is_within = |min: i64, max: i64, revision: i64| {
-        (min == 0 || revision >= min) && (max == 0 || revision <= max)
-    };
-    kvs.retain(|kv| {
-        is_within(request.min_mod_revision, request.max_mod_revision, kv.mod_revision)
-            && is_within(
-                request.min_create_revision,
-                request.max_create_revision,
-                kv.create_revision,
-            )
-    });
-    sort(request, kvs);
-}
-
 /// Sorts as requested. Without a sort order, a sort target other than the key sorts in ascending
-/// order.
+/// order. Ties keep their order, so it can be repeated after more keys were added.
 #[cfg_attr(feature = "mutants", quorate_types::seeded(M38d))]
 fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     let compare: fn(&KeyValue, &KeyValue) -> Ordering = match request.sort_target() {

@@ -6,9 +6,10 @@ use std::ops::Bound;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use quorate_storage::{KeyIndex, KeyRange, Scan, StorageError, Table, WriteBatch};
+use quorate_storage::{Direction, KeyIndex, KeyRange, Scan, StorageError, Table, WriteBatch};
 
 use crate::keys::record::{KeyTtl, put_version_value};
+use crate::keys::response::precedes;
 use crate::lease::attachment;
 
 /// The content of a row, which is encoded when it is written.
@@ -114,9 +115,14 @@ impl<R: RowContent> RowChanges<R> {
         self.rows.shrink_to(KEPT_ROWS_MAX);
     }
 
-    /// Returns the rows of a range in key order: the changed rows merged with the unchanged ones of
-    /// `below`.
-    pub(crate) fn above<'a>(&'a self, below: Scan<'a>, range: &KeyRange) -> Scan<'a> {
+    /// Returns the rows of a range in the order of `below`: the changed rows merged with its
+    /// unchanged ones.
+    pub(crate) fn above<'a>(
+        &'a self,
+        below: Scan<'a>,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Scan<'a> {
         let end = match &range.end {
             // `BTreeMap::range` panics on a range that ends before it starts.
             Some(end) if *end <= range.start => return Box::new(std::iter::empty()),
@@ -125,18 +131,19 @@ impl<R: RowContent> RowChanges<R> {
         };
         let order =
             self.order.get_or_init(|| self.iter().map(|it| it.0.clone()).zip(0..).collect());
-        let mut above = order.range((Bound::Included(range.start.clone()), end)).peekable();
-        if above.peek().is_none() {
+        let above = order.range((Bound::Included(range.start.clone()), end));
+        if above.clone().next().is_none() {
             return below;
         }
-        Box::new(MergedRows { below: below.peekable(), above, rows: &self.rows })
+        Box::new(MergedRows { below: below.peekable(), above, direction, rows: &self.rows })
     }
 }
 
 /// Merges two sorted streams; a key in `above` replaces the same key in `below`.
 struct MergedRows<'a, R> {
     below: Peekable<Scan<'a>>,
-    above: Peekable<btree_map::Range<'a, Bytes, usize>>,
+    above: btree_map::Range<'a, Bytes, usize>,
+    direction: Direction,
     rows: &'a [(Bytes, Option<R>)],
 }
 
@@ -145,18 +152,22 @@ impl<R: RowContent> Iterator for MergedRows<'_, R> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let Some((key, _)) = self.above.peek() else { return self.below.next() };
-            if let Some(below) = self.below.peek() {
-                match below {
-                    Ok((below, _)) if below < *key => return self.below.next(),
-                    Ok((below, _)) if below == *key => {
-                        self.below.next();
-                    }
-                    Ok(_) => {}
-                    Err(_) => return self.below.next(),
+            let mut rest = self.above.clone();
+            let changed = match self.direction {
+                Direction::Forward => rest.next(),
+                Direction::Backward => rest.next_back(),
+            };
+            let Some((key, position)) = changed else { return self.below.next() };
+            match self.below.peek() {
+                Some(Ok((below, _))) if precedes(below, key, self.direction) => {
+                    return self.below.next();
                 }
+                Some(Ok((below, _))) if below == key => drop(self.below.next()),
+                Some(Ok(_)) | None => {}
+                Some(Err(_)) => return self.below.next(),
             }
-            if let (key, Some(row)) = &self.rows[*self.above.next()?.1] {
+            self.above = rest;
+            if let (key, Some(row)) = &self.rows[*position] {
                 return Some(Ok((key.clone(), row.encode())));
             }
         }

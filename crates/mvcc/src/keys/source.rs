@@ -11,6 +11,9 @@ use crate::keys::record::{LiveHeader, Revision, decode_live};
 use crate::lease::lease_key;
 use crate::{HISTORY, LEASES, LIVE, StoreError, VERSIONS};
 
+/// A scan, unless its view could not be taken.
+pub(crate) type OpenedScan<'a> = Result<Scan<'a>, StorageError>;
+
 /// Reads the records of one consistent state.
 pub(crate) trait Source {
     /// Returns the record of a key in `live`.
@@ -40,7 +43,12 @@ pub(crate) trait Source {
     }
 
     /// Returns the records of a range of `live` in key order.
-    fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError>;
+    fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
+        self.live_scan_in(range, Direction::Forward)
+    }
+
+    /// Does the same in either direction.
+    fn live_scan_in(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_>;
 
     /// Counts the keys in a range of `live`, from its start up to `max` keys.
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError>;
@@ -59,8 +67,8 @@ pub(crate) trait Source {
     /// Returns the records of a range of `history` in order.
     fn history_scan(&self, range: Range<Revision>) -> Result<Scan<'_>, StorageError>;
 
-    /// Returns the records of a range of `versions` in key order.
-    fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError>;
+    /// Returns the records of a range of `versions`.
+    fn versions_scan(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_>;
 
     /// Returns whether the lease exists.
     fn has_lease(&self, id: i64) -> Result<bool, StorageError>;
@@ -82,8 +90,8 @@ impl Source for ViewSource {
         self.view.get(LIVE, key)
     }
 
-    fn live_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        Ok(self.view.scan(LIVE, range, Direction::Forward))
+    fn live_scan_in(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_> {
+        Ok(self.view.scan(LIVE, range, direction))
     }
 
     fn live_count(&self, range: &KeyRange, max: usize) -> Result<Counted, StorageError> {
@@ -106,8 +114,8 @@ impl Source for ViewSource {
         Ok(self.view.scan(HISTORY, &history_range(&range), Direction::Forward))
     }
 
-    fn versions_scan(&self, range: &KeyRange) -> Result<Scan<'_>, StorageError> {
-        Ok(self.view.scan(VERSIONS, range, Direction::Forward))
+    fn versions_scan(&self, range: &KeyRange, direction: Direction) -> OpenedScan<'_> {
+        Ok(self.view.scan(VERSIONS, range, direction))
     }
 
     fn has_lease(&self, id: i64) -> Result<bool, StorageError> {

@@ -1,40 +1,33 @@
 //! Search for the versions that were current at an older revision.
 
+use std::iter::Peekable;
+
 use bytes::Bytes;
 use quorate_kv_api::{KeySpan, KeyValue, key_after};
-use quorate_storage::{KeyRange, Scan};
+use quorate_storage::{Direction, KeyRange, Scan};
 
 use crate::budget::Budget;
 use crate::keys::record::{OldVersion, REVISION_LEN, Revision, encode_version_key, user_key};
+use crate::keys::response::beyond;
 use crate::keys::source::Source;
-use crate::tables::codec::{Malformed, put_escaped};
+use crate::tables::codec::put_escaped;
 use crate::{StoreError, VERSIONS};
 
-/// Iterates over the rows of `versions` that were current at one revision, in key order. There is
-/// at most one for each key.
+/// Iterates over the keys of a range that have rows in `versions`.
 pub(crate) struct OldVersions<'a> {
     source: &'a dyn Source,
     /// The main revision to read at.
     at: i64,
-    end: Option<Bytes>,
-    scan: Scan<'a>,
-    /// The number of rows of one key skipped since the last match or jump.
-    missed: u32,
-    missed_key: Bytes,
-    /// The last key found; its other rows can be skipped.
-    found: Option<Bytes>,
+    span: KeySpan,
+    direction: Direction,
+    scan: Peekable<Scan<'a>>,
 }
 
-/// The next item of the iteration.
-pub(crate) enum OldItem {
-    /// A key, and the revision of its version in `history`.
-    Found(Bytes, Revision),
-    /// The keys before this one have been checked. A merge with other keys can catch up here.
-    Reached(Bytes),
-    /// The budget is spent; this key and those after it have not been checked.
-    Paused(Bytes),
-    /// There are no more keys.
-    End,
+/// A key that was superseded or deleted at some time.
+pub(crate) struct OldKey {
+    pub(crate) key: Bytes,
+    /// The put in `history` that was current at the revision of the read, and is not any more.
+    pub(crate) version: Option<Revision>,
 }
 
 /// Returns the row of a version; `None` if it is still the current one.
@@ -44,85 +37,51 @@ pub(crate) fn superseded(
 ) -> Result<Option<OldVersion>, StoreError> {
     let row = |sub| encode_version_key(&kv.key, Revision::new(kv.mod_revision, sub));
     let range = KeyRange::new(row(i64::MAX), key_after(&row(0)));
-    let Some((key, value)) = source.versions_scan(&range)?.next().transpose()? else {
-        return Ok(None);
-    };
+    let mut scan = source.versions_scan(&range, Direction::Forward)?;
+    let Some((key, value)) = scan.next().transpose()? else { return Ok(None) };
     let version = OldVersion::decode(&key, &value);
     version.map(Some).map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))
 }
 
-/// The number of skipped rows of one key after which the iteration seeks instead of stepping. A
-/// seek costs as much as a few dozen steps.
-const MISSES_MAX: u32 = 32;
+/// The number of rows of one key after which the iteration seeks instead of stepping. A seek costs
+/// as much as a few dozen steps.
+const STEPS_MAX: u32 = 32;
 
 impl<'a> OldVersions<'a> {
-    pub(crate) fn new(source: &'a dyn Source, span: &KeySpan, at: i64) -> Result<Self, StoreError> {
-        // No key existed before revision 0, and a negative revision cannot be encoded.
-        let at = at.max(0);
-        let KeyRange { start, end } = rows(span, at);
-        let scan = source.versions_scan(&KeyRange { start, end: end.clone() })?;
-        Ok(Self { source, at, end, scan, missed: 0, missed_key: Bytes::new(), found: None })
+    /// Begins the iteration. The span must not be a single key.
+    pub(crate) fn new(
+        source: &'a dyn Source,
+        (span, direction): (&KeySpan, Direction),
+        at: i64,
+    ) -> Result<Self, StoreError> {
+        let scan = source.versions_scan(&all_versions(span), direction)?.peekable();
+        Ok(Self { source, at, span: span.clone(), direction, scan })
     }
 
-    /// Returns the next key with a version that was current at the revision, or one that was
-    /// reached on the way.
-    pub(crate) fn next(&mut self, budget: &mut Budget) -> Result<OldItem, StoreError> {
-        while let Some(row) = self.scan.next() {
-            let (key, value) = row?;
-            let corrupt = |detail| StoreError::corrupt(VERSIONS, &key, detail);
-            if budget.is_spent() {
-                let key = user_key(&key).map_err(corrupt)?;
-                let was_found = self.found.as_ref() == Some(&key);
-                return Ok(OldItem::Paused(if was_found { key_after(&key) } else { key }));
-            }
+    /// Returns the next key, after reading its rows. These count for the budget.
+    pub(crate) fn next(&mut self, budget: &mut Budget) -> Result<Option<OldKey>, StoreError> {
+        let Some((row, value)) = self.scan.next().transpose()? else { return Ok(None) };
+        let key = user_key(&row).map_err(|detail| StoreError::corrupt(VERSIONS, &row, detail))?;
+        let mut version = if_current(&row, &value, self.at)?;
+        budget.spend(0);
+        // No escaped key is the start of another one.
+        let escaped = &row[..row.len() - REVISION_LEN];
+        for _ in 1..STEPS_MAX {
+            let is_other = |next: &Result<(Bytes, Bytes), _>| {
+                next.as_ref().is_ok_and(|(row, _)| !row.starts_with(escaped))
+            };
+            let Some((row, value)) = self.scan.next_if(|next| !is_other(next)).transpose()? else {
+                return Ok(Some(OldKey { key, version }));
+            };
+            version = version.or(if_current(&row, &value, self.at)?);
             budget.spend(0);
-            let version = OldVersion::decode(&key, &value).map_err(corrupt)?;
-            if version.was_current_at(self.at) {
-                self.missed = 0;
-                let key = user_key(&key).map_err(corrupt)?;
-                self.found = Some(key.clone());
-                return Ok(OldItem::Found(key, version.revision));
-            }
-            if self.is_stuck(&key) {
-                let start = self.jump(&key, &version).map_err(corrupt)?;
-                let range = KeyRange { start, end: self.end.clone() };
-                self.scan = self.source.versions_scan(&range)?;
-            } else if self.missed == 1 {
-                return Ok(OldItem::Reached(user_key(&key).map_err(corrupt)?));
-            }
         }
-        Ok(OldItem::End)
-    }
-
-    /// Counts a skipped row; returns whether the limit is reached.
-    fn is_stuck(&mut self, key: &Bytes) -> bool {
-        // The row was decoded, so it is at least as long as a revision.
-        let key = key.slice(..key.len() - REVISION_LEN);
-        if key != self.missed_key {
-            self.missed = 0;
-            self.missed_key = key;
+        if version.is_none() {
+            version = old_version(self.source, &key, self.at)?;
         }
-        self.missed += 1;
-        if self.missed < MISSES_MAX {
-            return false;
-        }
-        self.missed = 0;
-        true
-    }
-
-    /// Returns the key to seek to after a skipped row.
-    fn jump(&self, key: &Bytes, version: &OldVersion) -> Result<Bytes, Malformed> {
-        if version.revision.main > self.at {
-            return Ok(encode_version_key(&user_key(key)?, Revision::new(self.at, i64::MAX)));
-        }
-        // This version ended before the revision, and so did all older ones: seek to the next key.
-        // Its escaped form is greater than this one's with the last byte of the terminator
-        // incremented.
-        let mut next = key[..key.len() - REVISION_LEN].to_vec();
-        if let Some(last) = next.last_mut() {
-            *last += 1;
-        }
-        Ok(next.into())
+        let rest = beyond(&self.span, &key, self.direction);
+        *self = Self::new(self.source, (&rest, self.direction), self.at)?;
+        Ok(Some(OldKey { key, version }))
     }
 }
 
@@ -132,11 +91,18 @@ pub(crate) fn old_version(
     key: &Bytes,
     at: i64,
 ) -> Result<Option<Revision>, StoreError> {
-    // The first row is the newest version that is not newer than the revision.
-    let mut scan = source.versions_scan(&rows(&KeySpan::Key(key.clone()), at.max(0)))?;
-    let Some((key, value)) = scan.next().transpose()? else { return Ok(None) };
-    let version = OldVersion::decode(&key, &value);
-    let version = version.map_err(|detail| StoreError::corrupt(VERSIONS, &key, detail))?;
+    // The first row is the newest version that is not newer than the revision. No key existed
+    // before revision 0, and a negative revision cannot be encoded.
+    let range = rows(&KeySpan::Key(key.clone()), at.max(0));
+    let mut scan = source.versions_scan(&range, Direction::Forward)?;
+    let Some((row, value)) = scan.next().transpose()? else { return Ok(None) };
+    if_current(&row, &value, at)
+}
+
+/// Returns the put that a row of `versions` describes, if that was current at `at`.
+fn if_current(row: &Bytes, value: &Bytes, at: i64) -> Result<Option<Revision>, StoreError> {
+    let version = OldVersion::decode(row, value);
+    let version = version.map_err(|detail| StoreError::corrupt(VERSIONS, row, detail))?;
     Ok(version.was_current_at(at).then_some(version.revision))
 }
 

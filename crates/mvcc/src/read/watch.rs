@@ -3,20 +3,18 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_kv_api::{KvError, WatchBatch, WatchPosition, WatchQuery};
-use quorate_storage::{Direction, KeyRange};
 
-use crate::budget::Budget;
-use crate::keys::record::{Revision, decode_history};
+use crate::keys::record::Revision;
 use crate::read::Reader;
+use crate::read::catch_up::catch_up;
 use crate::tables::meta::Head;
 use crate::watch::announcer::{EventSource, PositionState, WaitOutcome};
 use crate::watch::collect::{BatchBuilder, WatchView};
 use crate::watch::recent::EventSet;
 use crate::watch::waiters::{Waiter, WakeFn};
 use crate::watch::{Milestone, Subscription, Watching};
-use crate::{HISTORY, RequestError, StoreError};
+use crate::{RequestError, StoreError};
 
 impl Reader {
     /// Returns the events from `query.from` on. If there are none, `wake` is called once there may
@@ -211,25 +209,8 @@ impl Reader {
         if end <= from {
             return Ok(collector.finish(from, last));
         }
-        let key = |at: Revision| Bytes::copy_from_slice(&at.to_key());
-        let start = key(Revision::new(from.revision, from.event));
-        let range = KeyRange::new(start, key(Revision::new(end.revision, 0)));
-        let view = &snapshot.0.view;
-        let mut budget = Budget::exactly(self.limits.watch_records_max);
-        for row in view.scan(HISTORY, &range, Direction::Forward) {
-            let (key, record) = row.map_err(StoreError::from)?;
-            let corrupt = |detail| StoreError::corrupt(HISTORY, &key, detail);
-            let at = Revision::from_key(&key).map_err(corrupt)?;
-            if budget.is_spent() && !collector.has_begun(at.main) {
-                let here = WatchPosition { revision: at.main, event: at.sub };
-                return Ok(collector.finish(here, last));
-            }
-            budget.spend(record.len());
-            let record = decode_history(at, record)?;
-            if !collector.offer(at, &record, || Ok(snapshot.clone()))? {
-                break;
-            }
-        }
+        let records_max = self.limits.watch_records_max;
+        let end = catch_up(&snapshot, query, from..end, records_max, &mut collector)?;
         Ok(collector.finish(end, last))
     }
 }

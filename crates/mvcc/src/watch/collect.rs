@@ -54,6 +54,15 @@ impl<'a> BatchBuilder<'a> {
         self.last == main
     }
 
+    pub(crate) fn event_count(&self) -> usize {
+        self.events.len()
+    }
+
+    /// Returns whether a record did not fit.
+    pub(crate) fn has_refused(&self) -> bool {
+        self.refused.is_some()
+    }
+
     /// Returns whether the batch takes no further revision.
     fn is_full(&self) -> bool {
         self.revisions >= self.limits.watch_revisions_max

@@ -3,7 +3,8 @@
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::receipts::{RECEIPTS_VERSION, WriteTag};
 use quorate_kv_api::{
-    Caller, DeleteRangeRequest, OpResponse, PutRequest, RangeRequest, TxnRequest,
+    Caller, DeleteRangeRequest, KvError, OpResponse, PutRequest, RangeRequest, SortOrder,
+    SortTarget, TxnRequest,
 };
 use quorate_types::{LoggedCommand, MemberId};
 
@@ -42,4 +43,40 @@ fn only_the_member_of_the_caller_builds_a_response_that_is_too_large_for_a_recei
         assert_eq!((own, other), (count, count.min(21)));
         assert!(rows == expected, "the members store the same");
     }
+}
+
+/// Reads 5 MB so often that all of it exceeds the limit of a response. Returns whether the command
+/// is applied, at a member with its caller and at one without.
+fn reads_often(version: u32, request: &RangeRequest) -> [bool; 2] {
+    [1, 2].map(|member| {
+        let mut test = TestStore::new();
+        test.store = test.store.responding_only(MemberId::new(member));
+        test.apply(bootstrap(version)).expect("it is the first command");
+        for key in 0..50 {
+            test.apply(PutRequest::new(format!("a{key}"), vec![0; 100_000])).expect("it is valid");
+        }
+        let mut success = vec![request.clone().into(); 250];
+        success.push(PutRequest::new("done", "").into());
+        match test.apply(TxnRequest { success, ..TxnRequest::default() }) {
+            Err(KvError::ResponseTooLarge { .. }) => false,
+            other => other.map(|_| true).expect("nothing else is wrong"),
+        }
+    })
+}
+
+#[test]
+fn keys_that_a_command_reads_and_drops_take_space_only_up_to_cluster_version_7() {
+    let first = RangeRequest { range_end: "b".into(), limit: 1, ..RangeRequest::key("a") };
+    let sorted = |target: SortTarget| RangeRequest {
+        sort_order: SortOrder::Descend as i32,
+        sort_target: target as i32,
+        ..first.clone()
+    };
+    let filtered = RangeRequest { min_mod_revision: 50, limit: 0, ..first.clone() };
+    for request in [sorted(SortTarget::Key), sorted(SortTarget::Value), filtered] {
+        assert_eq!(reads_often(7, &request), [false; 2], "{request:?}");
+        assert_eq!(reads_often(8, &request), [true; 2], "{request:?}");
+    }
+    assert_eq!(reads_often(7, &first), [true; 2]);
+    assert_eq!(reads_often(8, &RangeRequest { limit: 49, ..sorted(SortTarget::Mod) }), [false; 2]);
 }

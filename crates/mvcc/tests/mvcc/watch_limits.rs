@@ -88,7 +88,8 @@ fn one_view_is_used_for_a_limited_part_of_the_history() {
     let commands: Vec<_> = (0..250).map(|_| put("other", "")).collect();
     let limits = ReadLimits { watch_records_max: 100, ..ReadLimits::default() };
     let store = store(&commands, 0).with_read_limits(limits);
-    let mut query = WatchQuery::new(KeySpan::Key("k".into()), 2);
+    // The key has too many versions to list them.
+    let mut query = WatchQuery { puts: false, ..WatchQuery::new(KeySpan::Key("other".into()), 2) };
     let mut parts = Vec::new();
     while parts.last().is_none_or(|revision| *revision < 252) {
         let part = store.reader().watch_part(&query).expect("memory does not fail");

@@ -17,7 +17,8 @@ use quorate_kv_api::extended::{ExtendedRequest, PutOptions, visit_puts_mut};
 use quorate_kv_api::group::{GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::{
-    Caller, Command, CommandKind, CommandResponse, Constraint, KeySpan, TxnResponse,
+    Caller, Command, CommandKind, CommandResponse, Constraint, DeleteRangeRequest, KeySpan,
+    OpResponse, TxnResponse,
 };
 use quorate_types::Instant;
 
@@ -157,6 +158,22 @@ impl HistoryLog {
         history.calls.len() - 1
     }
 
+    /// Lets a call that has taken an item of a queue delete only that key.
+    fn name_taken_item(&self, call: usize, result: &Result<protocol::Response, Error>) {
+        let Ok(protocol::Response::Command(protocol::CommandResponse::Extended(response))) = result
+        else {
+            return;
+        };
+        let first = response.txn.responses.first().and_then(|op| op.response.as_ref());
+        let Some(OpResponse::DeleteRange(deleted)) = first else { return };
+        if let Some(item) = deleted.prev_kvs.first()
+            && let Request::Write(Command { kind: Some(CommandKind::Txn(txn)), .. }) =
+                &mut self.lock().calls[call].request
+        {
+            txn.success[0] = DeleteRangeRequest::key(item.key.clone()).into();
+        }
+    }
+
     fn end(&self, call: usize, at: Instant, result: &Result<protocol::Response, Error>) {
         self.lock().calls[call].ended = Some((at, result.clone().map(Response::from_present)));
     }
@@ -177,6 +194,7 @@ impl RecordingBackend {
     fn recorded(
         &self,
         requests: impl IntoIterator<Item = Request>,
+        is_take: bool,
         send: impl FnOnce() -> Pending<protocol::Response>,
     ) -> Pending<protocol::Response> {
         let Self { notebook, clock, actor, node, .. } = self.clone();
@@ -187,7 +205,13 @@ impl RecordingBackend {
         if calls.is_empty() {
             return send();
         }
-        Pending::waiting(Box::new(RecordedCall { pending: Some(send()), notebook, clock, calls }))
+        Pending::waiting(Box::new(RecordedCall {
+            pending: Some(send()),
+            notebook,
+            clock,
+            calls,
+            is_take,
+        }))
     }
 }
 
@@ -221,17 +245,21 @@ impl Backend for RecordingBackend {
             protocol::Command::Group(group) => group.requests().map(ordinary).collect(),
             other => Vec::from_iter(CommandKind::try_from(other.clone())),
         };
+        let is_take = match &command {
+            protocol::Command::Extended(request) => request.queue_rank_size().is_some(),
+            _ => false,
+        };
         let requests = kinds.into_iter().map(|kind| Request::Write(kind.into()));
-        self.recorded(requests, || self.backend.submit(command, timeout))
+        self.recorded(requests, is_take, || self.backend.submit(command, timeout))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<protocol::Response> {
         match query {
             // The checks of a history expect that a quorum has confirmed it.
             Query::Known(query) => self.query(*query, timeout),
-            query => {
-                self.recorded(query.clone().try_into().ok(), || self.backend.query(query, timeout))
-            }
+            query => self.recorded(query.clone().try_into().ok(), false, || {
+                self.backend.query(query, timeout)
+            }),
         }
     }
 
@@ -266,6 +294,8 @@ struct RecordedCall {
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     /// One call, or one for each transaction of a group.
     calls: Vec<usize>,
+    /// Whether its deletion of a prefix deletes only the first item of that queue.
+    is_take: bool,
 }
 
 impl RecordedCall {
@@ -280,6 +310,9 @@ impl RecordedCall {
                 }
                 whole => whole,
             };
+            if self.is_take {
+                self.notebook.name_taken_item(*call, own);
+            }
             self.notebook.end(*call, (self.clock)(), own);
         }
         result

@@ -62,7 +62,8 @@ fn describe_extended(mut request: ExtendedRequest) -> String {
         put.value = (value + &ttl).into();
     });
     let once = if request.receipt.is_some() { "once: " } else { "" };
-    format!("{once}{}", describe_txn(&request.txn))
+    let first = if request.queue_rank_size().is_some() { "only the first item: " } else { "" };
+    format!("{once}{first}{}", describe_txn(&request.txn))
 }
 
 pub(crate) fn describe_command(command: Command) -> String {

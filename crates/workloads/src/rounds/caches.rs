@@ -1,5 +1,6 @@
 //! Caches and live values, compared with the store at their revisions.
 
+mod feeds;
 mod outages;
 
 use std::time::Duration;
@@ -8,6 +9,7 @@ use quorate::recipes::LiveConfig;
 use quorate::{Client, Range, add, delete, put};
 use tokio::time::timeout;
 
+pub(super) use self::feeds::feed;
 pub(super) use self::outages::catch_up;
 use super::number_in;
 use crate::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate, unique};

@@ -7,6 +7,7 @@ mod versions;
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::ops::{Bound, RangeBounds};
 
 use quorate::recipes::RecipeError;
 use quorate::typed::{Change, Indexed, PageQuery};
@@ -164,7 +165,15 @@ pub(super) async fn read_late(me: &Caller) -> Tried {
 async fn compare(db: &Client) -> Tried {
     let rows = rows(db)?;
     let term = pick(&[None, Some(pick(&TERMS[..3]))]);
-    let mut query = Some(PageQuery::first(pick(&[1, 2, 50])));
+    let is_backward = chance(40);
+    let limit = pick(&[1, 2, 50]);
+    let bound = || {
+        let name = pick(&TERMS);
+        pick(&[Bound::Included(name), Bound::Excluded(name), Bound::Unbounded, Bound::Unbounded])
+    };
+    let names = (bound(), bound());
+    let first = if is_backward { PageQuery::last(limit) } else { PageQuery::first(limit) };
+    let mut query = Some(first.names(names));
     let mut pages = Vec::new();
     while let Some(next) = query {
         let page = if let Some(term) = term {
@@ -176,11 +185,16 @@ async fn compare(db: &Client) -> Tried {
         pages.push(page);
     }
     let all = rows.page(PageQuery::first(0).revision(pages[0].revision)).await?.entries;
-    let expected = all.iter().filter(|it| term.is_none_or(|term| it.value.0 == term));
+    let mut expected = Vec::from_iter(&all);
+    expected.retain(|it| RangeBounds::<str>::contains(&names, it.name.as_str()));
+    expected.retain(|it| term.is_none_or(|term| it.value.0 == term));
+    if is_backward {
+        expected.reverse();
+    }
     ensure(
-        expected.eq(pages.iter().flat_map(|it| &it.entries)),
+        expected.into_iter().eq(pages.iter().flat_map(|it| &it.entries)),
         "the pages of a query have its values at one revision",
-        (term, &pages, &all),
+        (term, names, &pages, &all),
     );
     let codes = Vec::from_iter(all.iter().filter_map(|it| it.value.1.as_ref()));
     ensure(

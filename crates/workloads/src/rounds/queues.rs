@@ -1,5 +1,7 @@
 //! Queues and barriers.
 
+mod crowds;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -14,6 +16,7 @@ use quorate_kv_api::KvError;
 use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
+pub(super) use self::crowds::{outnumber, take_restored};
 use super::keeps_waiting;
 use super::lagging_member::LaggingMember;
 use super::staged_writes::{WriteStage, soon};
@@ -195,7 +198,7 @@ async fn take_in_doubt(me: &Caller) -> Tried {
     const PROMISE: &str = "a queue hands out each item once";
     let (db, stage) = WriteStage::open(me);
     let (queue, other) = (Queue::new(&db, "queue"), Queue::new(&stage.direct, "queue"));
-    for item in ["a", "b", "c", "d", "e", "f", "g"] {
+    for item in ["a", "b", "c", "d", "e", "f"] {
         other.add(item).await?;
     }
     let mut taken = Vec::new();
@@ -216,10 +219,11 @@ async fn take_in_doubt(me: &Caller) -> Tried {
     stage.catch("Txn", &mut taking).await?.respond(Err(KvError::NoSpace.into()));
     late.apply().await?;
     taken.push(taking.await?);
-    // A caller gives up an item that another one gets first.
+    // A caller gives up the last item, which another one gets first.
     let abandoned = stage.catch("Txn", queue.take()).await?;
     taken.push(other.try_take().await?);
     abandoned.pass().await?;
+    other.add("g").await?;
     // A caller gives up an item that it has taken. Each step of its return fails at first.
     let abandoned = stage.catch("Txn", queue.take()).await?;
     abandoned.apply().await?;

@@ -1,5 +1,6 @@
 //! Closures that contend, and idempotency keys.
 
+mod pages;
 mod programs;
 
 use std::cell::Cell;
@@ -14,6 +15,7 @@ use quorate_kv_api::extended::parse_number;
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::pages::{meet_phantoms, serve_a_list};
 pub(super) use self::programs::run_programs;
 use super::number_in;
 use crate::caller::{

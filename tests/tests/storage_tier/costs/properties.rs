@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{KeySpan, RangeRequest};
+use quorate_kv_api::{KeySpan, RangeRequest, SortOrder};
 use quorate_mvcc::{DiffQuery, HistoryQuery, WatchQuery};
 use quorate_types::SplitMix64;
 
@@ -97,6 +97,10 @@ impl Case {
         let mut expected = subject.keys_at(&span, request.revision);
         let count = expected.len();
         let limit = if request.limit == 0 { count } else { request.limit as usize };
+        let is_backward = request.sort_order() == SortOrder::Descend;
+        if is_backward {
+            expected.reverse();
+        }
         expected.truncate(if request.count_only { 0 } else { limit });
         let changes = subject.changes(request.revision, i64::MAX);
         let by_changes = expected.len() as u64 + 5 * changes + 4 * COUNTED_KEYS as u64;
@@ -107,6 +111,9 @@ impl Case {
         assert!(keys == expected, "{name}: wrong keys for {request:?}");
         assert!(is_part || found.count == count as i64, "{name}: wrong count for {request:?}");
         let last = found.kvs.last().filter(|_| found.more)?;
+        if is_backward {
+            return Some(RangeRequest { range_end: last.key.clone(), ..request.clone() });
+        }
         Some(RangeRequest { key: [&last.key[..], &[0]].concat().into(), ..request.clone() })
     }
 
@@ -156,7 +163,7 @@ impl Case {
     }
 }
 
-/// The most deleted rows between two rows: the write buffer and RocksDB jump over more.
+/// The most deleted rows between two rows: a range with more is copied.
 const SKIPPED_MAX: u64 = 200;
 
 /// Calls `check` many times for each seed and engine.
@@ -179,6 +186,7 @@ fn ranges_and_counts_cost_their_response_and_the_changes_since() {
         let mut request = Some(RangeRequest {
             revision: case.revision(),
             limit: case.pick(&[0, 1, 10, 500]),
+            sort_order: case.pick(&[SortOrder::None, SortOrder::Descend]).into(),
             keys_only: case.pick(&[false, true]),
             count_only: case.pick(&[false, false, false, true]),
             ..case.keys()
@@ -199,7 +207,9 @@ fn watches_and_histories_cost_their_response_and_the_changes_since() {
         let changes = case.subject.changes(after, last);
         let expected = case.subject.changes_of(&span, after);
         let watch = WatchQuery { prev_kv: true, ..WatchQuery::new(span.clone(), after + 1) };
-        assert_eq!(case.check(&watch, changes + expected + 30, || case.events(&watch)), expected);
+        // It may list the revisions of its keys, in vain or with a seek for each.
+        let rows_max = changes + changes / 4 + 2 * expected + 30;
+        assert_eq!(case.check(&watch, rows_max, || case.events(&watch)), expected);
         let newest_first = case.pick(&[false, true]);
         let query = HistoryQuery { span, after: Some(after), last, newest_first, from: None };
         let rows_max = 3 * changes + 4 * expected + 30;

@@ -1,35 +1,14 @@
 //! What the calls of a service cost at one member. `docs/performance.md` explains the counts.
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-use quorate::backend::{Backend, WatchPermit};
-use quorate::monitoring::{Consensus, Status};
 use quorate::recipes::Jobs;
-use quorate::{Client, Config, MemoryData, Node, Pending};
-use quorate_kv_api::expiry::TickRequest;
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
+use quorate::{Config, MemoryData, Node};
 use quorate_storage::rocks;
 use quorate_types::SplitMix64;
 
 use super::counting::measure;
-use super::subject::{Kind, Subject};
+use super::direct::{DirectBackend, Traffic};
+use super::subject::Kind;
 use super::workloads::Workload;
-
-/// Serves each request on the thread of its caller.
-struct DirectBackend {
-    subject: Mutex<Subject>,
-    traffic: Mutex<Traffic>,
-    limits: Limits,
-}
-
-#[derive(Default)]
-struct Traffic {
-    quorum_reads: u64,
-    commands: u64,
-    log_size: u64,
-}
 
 /// For one call: quorum reads, commands, their bytes, rows that are read, skipped and written, and
 /// lookups and seeks in RocksDB.
@@ -48,10 +27,7 @@ const CALLS: u32 = 2_000;
 #[test]
 fn the_calls_of_a_service_stay_within_their_counts() {
     let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
-    let subject = Subject::new(Kind::RocksDb).into();
-    let backend =
-        Arc::new(DirectBackend { subject, traffic: Mutex::default(), limits: Limits::default() });
-    let db = Client::over(backend.clone(), node.runtime(), Duration::from_secs(600));
+    let (db, backend) = DirectBackend::open(Kind::RocksDb, &node);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut random = SplitMix64::new(1);
     let mut round = |workload: Workload| {
@@ -89,61 +65,3 @@ fn the_calls_of_a_service_stay_within_their_counts() {
     }
     assert!(are_within);
 }
-
-impl DirectBackend {
-    /// Starts the new timers, as a leader does ten times a second.
-    fn tick(&self) {
-        let mut subject = self.subject.lock().expect(INTACT);
-        let clock = subject.store.reader().expiry_clock();
-        subject.apply(TickRequest {
-            previous_ms: clock.time_ms,
-            time_ms: clock.time_ms + 100,
-            serial_last: clock.serial_last,
-            grace_ms: 0,
-        });
-    }
-}
-
-impl Backend for DirectBackend {
-    fn submit(&self, command: Command, _: Duration) -> Pending<Response> {
-        let mut traffic = self.traffic.lock().expect(INTACT);
-        traffic.commands += 1;
-        traffic.log_size += command.encoded_len() as u64;
-        Pending::ready(Ok(self.subject.lock().expect(INTACT).apply(command).into()))
-    }
-
-    fn query(&self, query: Query, _: Duration) -> Pending<Response> {
-        let Query::Range(read) = query else { unreachable!("no call needs {query:?}") };
-        self.traffic.lock().expect(INTACT).quorum_reads += u64::from(!read.range.serializable);
-        let reader = self.subject.lock().expect(INTACT).store.reader();
-        let found =
-            if read.is_part { reader.range_part(&read.range) } else { reader.range(&read.range) };
-        Pending::ready(Ok(Response::Range(found.expect("the revision is readable"))))
-    }
-
-    fn watch(&self, _: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
-        unreachable!("no call waits")
-    }
-
-    fn status(&self, _: Option<(&Consensus, Duration)>) -> Pending<Status> {
-        unreachable!("no call needs the status")
-    }
-
-    fn narrowed(&self, _: Constraint) -> Arc<dyn Backend> {
-        unreachable!("the application makes all calls")
-    }
-
-    fn caller(&self) -> &Caller {
-        Caller::application()
-    }
-
-    fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    fn cluster_version(&self) -> u32 {
-        COMMANDS_VERSION
-    }
-}
-
-const INTACT: &str = "no request has panicked";

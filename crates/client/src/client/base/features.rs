@@ -13,6 +13,7 @@ use quorate_kv_api::indexes::INDEXES_VERSION;
 use quorate_kv_api::jobs::{CLAIMS_VERSION, STEPS_VERSION};
 use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
 use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _, Query, Response};
+use quorate_kv_api::queues::TAKE_VERSION;
 use quorate_kv_api::{COMMANDS_VERSION, GUARDED_VERSION, KvError, MembersResponse};
 
 use crate::client::base::background::in_background;
@@ -42,6 +43,8 @@ pub(crate) enum Feature {
     ExpiryComparison,
     /// Jobs store steps and sleep, and a claim can be withdrawn.
     JobSteps,
+    /// The state machine finds the first item of a queue.
+    QueueTakes,
 }
 
 impl Feature {
@@ -58,6 +61,7 @@ impl Feature {
             Self::Claims => CLAIMS_VERSION,
             Self::ExpiryComparison => EXPIRY_COMPARED_VERSION,
             Self::JobSteps => STEPS_VERSION,
+            Self::QueueTakes => TAKE_VERSION,
         }
     }
 }

@@ -71,7 +71,7 @@ impl Client {
     pub fn get(&self, key: impl Into<Range>) -> Pending<Option<KeyValue>> {
         let mut range = key.into();
         if !range.request.range_end.is_empty() {
-            range.request.limit = 1;
+            range = range.limit(1).without_count();
         }
         self.read(range, |response| response.kvs.into_iter().next())
     }

@@ -3,18 +3,19 @@
 use std::iter::FusedIterator;
 use std::task::{Context, Poll, ready};
 
-use quorate_kv_api::{KvError, RangeRequest, RangeResponse, SortOrder, SortTarget, key_after};
+use quorate_kv_api::{KvError, RangeResponse, key_after};
 
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::streamed::Streamed;
 use crate::client::keys::request::Range;
+use crate::client::keys::span::KeyOrder;
 
 impl Client {
     /// Reads a large range in parts, all at one revision and with bounded memory.
     ///
-    /// The range may have a limit and a revision.
+    /// The range may have a limit and a revision, and may be sorted by descending keys.
     ///
     /// ```
     /// # use quorate::Range;
@@ -29,7 +30,7 @@ impl Client {
     ///
     /// Returned as the last item:
     ///
-    /// - [`KvError::UnorderedStream`] if the range has another order than ascending keys, or
+    /// - [`KvError::UnorderedStream`] if the range is sorted by something else than its keys, or
     ///   filters by revision.
     /// - [`KvError::Compacted`] if the revision was compacted before all parts were read.
     /// - Otherwise the [errors of every request](crate::Client#errors).
@@ -41,7 +42,7 @@ impl Client {
 /// A large range in parts: a blocking iterator of responses, or a stream through [`Self::stream`].
 /// See [`Client::range_parts`].
 ///
-/// All parts are read at the revision of the first, and the keys ascend over all parts. In each
+/// All parts are read at the revision of the first, and the keys are sorted over all parts. In each
 /// response, `more` says whether another part follows; only the last response has the `count` of
 /// all keys. The iterator ends with its first error, for example [`KvError::Compacted`] if the
 /// revision was compacted in the meantime.
@@ -117,7 +118,7 @@ impl RangeParts {
 
     pub(crate) fn new(client: Client, range: Range) -> Self {
         let left = (range.request.limit > 0).then_some(range.request.limit);
-        let refused = refusal(&range.request);
+        let refused = refusal(&range);
         let pending = refused.map(|cause| Pending::ready(Err(cause.into())));
         Self { client, range, left, given: 0, part: PART_FIRST, pending, ended: false }
     }
@@ -146,6 +147,7 @@ impl RangeParts {
     fn accept(&mut self, reply: Result<RangeResponse, Error>) -> Result<RangeResponse, Error> {
         self.pending = None;
         let mut response = reply.inspect_err(|_| self.ended = true)?;
+        let order = KeyOrder::of(&self.range).expect("other ranges are refused");
         let request = &mut self.range.request;
         if request.count_only {
             self.ended = true;
@@ -168,7 +170,11 @@ impl RangeParts {
                 request.serializable = true;
                 self.range.at_least = None;
                 self.range.by_clock = false;
-                request.key = key_after(&last.key);
+                match order {
+                    KeyOrder::Ascending => request.key = key_after(&last.key),
+                    // A smaller key follows, so this one is not the range end that means "no end".
+                    KeyOrder::Descending => request.range_end = last.key.clone(),
+                }
                 response.count = 0;
             }
             _ => {
@@ -181,14 +187,8 @@ impl RangeParts {
 }
 
 /// Returns the error for a range that cannot be read in parts.
-fn refusal(request: &RangeRequest) -> Option<KvError> {
-    let is_ordered = request.sort_target == i32::from(SortTarget::Key)
-        && request.sort_order != i32::from(SortOrder::Descend);
-    let is_filtered = request.min_mod_revision != 0
-        || request.max_mod_revision != 0
-        || request.min_create_revision != 0
-        || request.max_create_revision != 0;
-    (!is_ordered || is_filtered).then_some(KvError::UnorderedStream)
+fn refusal(range: &Range) -> Option<KvError> {
+    (KeyOrder::of(range).is_none() || range.is_filtered()).then_some(KvError::UnorderedStream)
 }
 
 /// Returns the number of keys of the next part, after a part of `part` keys took `size` bytes.

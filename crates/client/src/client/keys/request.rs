@@ -65,6 +65,15 @@ impl Range {
         RangeRequest::header_only().into()
     }
 
+    /// Returns whether it has a bound for the revisions of its keys.
+    pub(crate) fn is_filtered(&self) -> bool {
+        let request = &self.request;
+        request.min_mod_revision != 0
+            || request.max_mod_revision != 0
+            || request.min_create_revision != 0
+            || request.max_create_revision != 0
+    }
+
     /// Creates a range of one key.
     ///
     /// ```
@@ -211,6 +220,9 @@ impl Range {
     }
 
     /// Sorts the response by `target`. The default order is by ascending keys.
+    ///
+    /// An order by key is the direction of the scan, so a limit ends it. Any other order reads the
+    /// whole range, and keeps only the limit in memory.
     ///
     /// ```
     /// # use quorate::Range;

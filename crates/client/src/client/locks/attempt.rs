@@ -76,19 +76,19 @@ impl TxnAttempt {
         create_revision(self.void.clone()).equals(0)
     }
 
-    /// Returns whether the transaction took effect although it failed with `error`: whether there
-    /// was an event of `key` that `is_trace` accepts. If not, it will not take effect anymore.
+    /// Returns the revision at which the transaction took effect although it failed with `error`:
+    /// that of an event of `key` that `is_trace` accepts. Without one, it will not take effect.
     ///
     /// # Errors
     ///
     /// `error` if that one is more specific, and [`Error::OutcomeUnknown`] if the outcome cannot be
     /// determined.
-    pub(super) async fn has_happened(
+    pub(super) async fn revision_after(
         &self,
         error: Error,
         key: &str,
         is_trace: impl Fn(&Event) -> bool,
-    ) -> Result<bool, Error> {
+    ) -> Result<Option<i64>, Error> {
         if !matches!(error, Error::OutcomeUnknown | Error::AnswerLost) {
             return Err(error);
         }
@@ -106,25 +106,26 @@ impl TxnAttempt {
         Ok(txn.header.revision)
     }
 
-    /// Returns whether there was such an event up to the revision `end`; `None` if the history was
-    /// compacted.
+    /// Returns the revision of such an event up to `end`, if there was one. The outer `None` means
+    /// that the history was compacted.
     async fn find(
         &self,
         key: &str,
         end: i64,
         is_trace: &impl Fn(&Event) -> bool,
-    ) -> Result<Option<bool>, Error> {
+    ) -> Result<Option<Option<i64>>, Error> {
         let watch = Watch::key(key.to_owned()).from_revision(self.since + 1);
         let mut changes = ChangeFeed::of(&self.client, watch).await?;
         loop {
             match changes.progress().await {
-                Ok(Some(revision)) if revision >= end => return Ok(Some(false)),
+                Ok(Some(revision)) if revision >= end => return Ok(Some(None)),
                 Ok(Some(_)) => self.client.after(RETRY_INTERVAL).await?,
-                Ok(None) => match changes.next().await? {
-                    Some(events) if events.iter().any(is_trace) => return Ok(Some(true)),
-                    Some(_) => {}
-                    None => return Ok(None),
-                },
+                Ok(None) => {
+                    let Some(events) = changes.next().await? else { return Ok(None) };
+                    if let Some(trace) = events.iter().find(|event| is_trace(event)) {
+                        return Ok(Some(Some(trace.revision())));
+                    }
+                }
                 Err(Error::Refused(KvError::Compacted { .. })) => return Ok(None),
                 Err(error) => return Err(error),
             }
@@ -132,7 +133,7 @@ impl TxnAttempt {
     }
 
     /// Repeats `work`, which must be idempotent, while [`RetryPolicy`] allows it.
-    async fn persistently<T, F>(&self, work: impl Fn() -> F) -> Result<T, Error>
+    pub(super) async fn persistently<T, F>(&self, work: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {

@@ -14,8 +14,8 @@ use crate::client::base::lazy_request::LazyRequest;
 /// Taking an item removes it. If the consumer crashes before it has processed the item, the item is
 /// lost: this queue has no acknowledgements. [`Jobs`](crate::recipes::Jobs) has them.
 ///
-/// When an item is added, all waiting consumers read the queue, and one of them takes the item. The
-/// others send no writes, unless they try at the same moment.
+/// Each take is one write, however many consumers there are. If they outnumber the items, those
+/// that have come too late pause before their next write, for a random time of at most a second.
 ///
 /// ```
 /// use quorate::recipes::Queue;
@@ -111,7 +111,8 @@ impl Queue {
     }
 
     /// Takes the oldest item, or returns `None` if there is none within `timeout`. The call may
-    /// take longer by the duration of its requests: when it returns `None`, no item was removed.
+    /// take longer by its requests and by such a [pause](Queue). When it returns `None`, no item
+    /// was removed.
     ///
     /// ```
     /// use std::time::Duration;

@@ -16,6 +16,7 @@ mod lane;
 mod nesting;
 #[cfg(feature = "serde")]
 mod once;
+mod ranges;
 mod request;
 #[cfg(feature = "serde")]
 mod result_slot;

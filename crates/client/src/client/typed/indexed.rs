@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::index::{Index, IndexKeys, plain_terms, sorted_terms};
 use super::storing::{remove_alone, store_alone};
 use super::term::{IndexTerm as _, IndexTerms, bytes_of};
-use super::{Collection, Encoding, Entry, Json, Page, PageQuery, Typed};
+use super::{Changes, Collection, Encoding, Entry, Feed, Json, Page, PageQuery, Typed};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
@@ -190,6 +190,42 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     /// As [`Typed::page`].
     pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
         self.values.page(query)
+    }
+
+    /// Reads all values, sorted by name. They must fit into memory.
+    ///
+    /// # Errors
+    ///
+    /// As [`Typed::list`].
+    pub fn list(&self) -> Pending<Vec<Entry<T>>> {
+        self.values.list()
+    }
+
+    /// Watches all values from now on.
+    ///
+    /// # Errors
+    ///
+    /// As [`Typed::watch`].
+    pub fn watch(&self) -> Pending<Changes<T, E>> {
+        self.values.watch()
+    }
+
+    /// Returns all values, sorted by name, and then each change; see [`Feed`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Typed::follow`].
+    pub fn follow(&self) -> Feed<T, E> {
+        self.values.follow()
+    }
+
+    /// Does the same for the values whose names begin with `prefix`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Typed::follow`].
+    pub fn follow_prefix(&self, prefix: &str) -> Feed<T, E> {
+        self.values.follow_prefix(prefix)
     }
 
     /// Stores a value in a transaction of its own, and returns the revision.

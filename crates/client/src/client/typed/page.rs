@@ -1,5 +1,7 @@
 //! Pages of values.
 
+use std::ops::{Bound, RangeBounds};
+
 use bytes::Bytes;
 use quorate_kv_api::{RangeResponse, key_after, prefix_end};
 use serde::de::DeserializeOwned;
@@ -8,8 +10,9 @@ use super::{Encoding, Entry, Typed};
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::keys::request::Range;
+use crate::client::keys::span::{KeyOrder, ReadSpan};
 
-/// Selects a page of values, in the order of their names.
+/// Selects a page of values, in the order of their names or in the reverse one.
 ///
 /// ```
 /// use quorate::typed::PageQuery;
@@ -28,7 +31,13 @@ use crate::client::keys::request::Range;
 pub struct PageQuery {
     pub(super) limit: u32,
     pub(super) skips_malformed: bool,
-    pub(super) after: Option<String>,
+    pub(super) order: KeyOrder,
+    /// The wanted names.
+    pub(super) names: ReadSpan,
+    /// The cursor after which it begins. A name that another writer has stored may be no text.
+    pub(super) after: Option<Bytes>,
+    /// The same as a text.
+    cursor: Option<String>,
     pub(super) revision: i64,
 }
 
@@ -36,7 +45,8 @@ pub struct PageQuery {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Page<T> {
-    /// The values, sorted by name; those of a range first by their terms.
+    /// The values, sorted by name; those of a range first by their terms. With
+    /// [`PageQuery::last`], the greatest comes first.
     pub entries: Vec<Entry<T>>,
     /// The revision that was read.
     pub revision: i64,
@@ -80,7 +90,7 @@ impl<T> Page<T> {
     /// Returns the text with which [`PageQuery::after`] continues in a later request; `None` after
     /// the last page.
     pub fn cursor(&self) -> Option<&str> {
-        self.next.as_ref()?.after.as_deref()
+        self.next.as_ref()?.cursor.as_deref()
     }
 
     pub(super) fn at(revision: i64) -> Self {
@@ -107,7 +117,81 @@ impl<T> Page<T> {
 impl PageQuery {
     /// Selects up to `limit` values at the newest revision; all with 0.
     pub fn first(limit: u32) -> Self {
-        Self { limit, skips_malformed: false, after: None, revision: 0 }
+        Self {
+            limit,
+            skips_malformed: false,
+            order: KeyOrder::Ascending,
+            names: ReadSpan::ALL,
+            after: None,
+            cursor: None,
+            revision: 0,
+        }
+    }
+
+    /// Does the same from the end: the greatest name or term comes first, and further pages go on
+    /// backwards.
+    ///
+    /// ```
+    /// # use quorate::typed::PageQuery;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let totals = node.typed::<u32>("totals/");
+    /// totals.put("2031-05-01", &40).wait()?;
+    /// totals.put("2031-05-02", &55).wait()?;
+    /// assert_eq!(totals.page(PageQuery::last(1)).wait()?.entries[0].value, 55);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn last(limit: u32) -> Self {
+        Self { order: KeyOrder::Descending, ..Self::first(limit) }
+    }
+
+    /// Keeps the values whose names begin with `prefix`. Entries and cursors have the whole names.
+    ///
+    /// ```
+    /// # use quorate::typed::PageQuery;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let seats = node.typed::<bool>("seats/");
+    /// seats.put("event-7/12a", &true).wait()?;
+    /// seats.put("event-8/12a", &true).wait()?;
+    /// let page = seats.page(PageQuery::first(100).prefix("event-7/")).wait()?;
+    /// assert_eq!((page.entries.len(), &*page.entries[0].name), (1, "event-7/12a"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn prefix(self, prefix: impl AsRef<str>) -> Self {
+        let prefix = Bytes::copy_from_slice(prefix.as_ref().as_bytes());
+        // A text has no byte 0xff, so only the empty one has no end.
+        let end = (!prefix.is_empty()).then(|| prefix_end(&prefix));
+        Self { names: self.names.within(&ReadSpan { start: prefix, end }), ..self }
+    }
+
+    /// Keeps the values whose names are in a range, by their bytes. Beside [`Self::prefix`], both
+    /// must hold.
+    ///
+    /// ```
+    /// # use quorate::typed::PageQuery;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let totals = node.typed::<u32>("totals/");
+    /// totals.put("2031-05-31", &40).wait()?;
+    /// totals.put("2031-06-01", &55).wait()?;
+    /// let may = PageQuery::first(31).names("2031-05-01"..="2031-05-31");
+    /// assert_eq!(totals.page(may).wait()?.entries.len(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn names<'a>(self, names: impl RangeBounds<&'a str>) -> Self {
+        self.between(names.start_bound().cloned(), names.end_bound().cloned())
+    }
+
+    fn between(self, start: Bound<&str>, end: Bound<&str>) -> Self {
+        let start = match start {
+            Bound::Included(name) => Bytes::copy_from_slice(name.as_bytes()),
+            Bound::Excluded(name) => key_after(name.as_bytes()),
+            Bound::Unbounded => Bytes::new(),
+        };
+        let end = match end {
+            Bound::Included(name) => Some(key_after(name.as_bytes())),
+            Bound::Excluded(name) => Some(Bytes::copy_from_slice(name.as_bytes())),
+            Bound::Unbounded => None,
+        };
+        Self { names: self.names.within(&ReadSpan { start, end }), ..self }
     }
 
     /// Goes on past values that cannot be decoded, and names them in [`Page::malformed`].
@@ -115,9 +199,10 @@ impl PageQuery {
         Self { skips_malformed: true, ..self }
     }
 
-    /// Begins after a [`Page::cursor`]. Except for a range of terms, that is the name of a value.
+    /// Begins after a [`Page::cursor`], in the direction of the query. Except for a range of terms,
+    /// that is the name of a value.
     pub fn after(self, name: impl Into<String>) -> Self {
-        Self { after: Some(name.into()), ..self }
+        self.after_name(name.into().as_bytes())
     }
 
     /// Reads the values as they were at `revision`; 0 means the newest one.
@@ -125,24 +210,26 @@ impl PageQuery {
         Self { revision, ..self }
     }
 
-    /// Returns the range of the page among keys that consist of `prefix` and a name.
-    pub(super) fn range(&self, prefix: &str) -> Range {
-        let range = match &self.after {
-            Some(name) => {
-                let start: Bytes = key_after(format!("{prefix}{name}").as_bytes());
-                Range::between(start, prefix_end(prefix.as_bytes()))
-            }
-            None => Range::prefix(prefix.to_owned()),
+    /// Returns the keys that may be in the page, among those that consist of `prefix` and a name.
+    pub(super) fn keys(&self, prefix: &str) -> ReadSpan {
+        let names = match &self.after {
+            Some(name) => self.names.beyond(name, self.order),
+            None => self.names.clone(),
         };
-        range.limit(self.limit.into()).revision(self.revision).without_count()
+        names.below(prefix.as_bytes())
     }
 
-    /// Returns the page for the response to that range, still without entries.
-    pub(super) fn page<T>(self, prefix_size: usize, found: &RangeResponse) -> Page<T> {
+    /// Returns the query that goes on after a name.
+    pub(super) fn after_name(self, name: &[u8]) -> Self {
+        let cursor = Some(String::from_utf8_lossy(name).into_owned());
+        Self { cursor, after: Some(Bytes::copy_from_slice(name)), ..self }
+    }
+
+    /// Returns the page for the response to the range of its keys, still without entries.
+    fn page<T>(self, prefix_size: usize, found: &RangeResponse) -> Page<T> {
         let revision = if self.revision > 0 { self.revision } else { found.header.revision };
         let last = found.kvs.last().filter(|_| found.more);
-        let name = last.map(|last| String::from_utf8_lossy(&last.key[prefix_size..]));
-        let next = name.map(|name| self.after(name).revision(revision));
+        let next = last.map(|last| self.after_name(&last.key[prefix_size..]).revision(revision));
         Page { next, ..Page::at(revision) }
     }
 }
@@ -166,8 +253,9 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
         let reader = self.reader();
         let skips_malformed = query.skips_malformed;
+        let range = query.keys(&self.prefix).range(query.order).limit(query.limit.into());
         super::decoding::decoded(
-            self.client.range(query.range(&self.prefix)),
+            self.client.range(range.revision(query.revision)),
             move |found| query.clone().page(reader.prefix, found),
             move |page, kv| page.add(reader.read(kv), reader.prefix, skips_malformed),
         )

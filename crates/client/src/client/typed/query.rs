@@ -1,26 +1,29 @@
 //! Finds values by their terms.
 
 mod candidates;
+mod in_transaction;
 mod search;
 mod span;
-
-use std::collections::BTreeMap;
+mod transaction_search;
+mod window;
 
 use quorate_kv_api::KeyValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::in_transaction::TxnPage;
 use self::search::TermSearch;
+use self::span::ResultOrder;
 pub(super) use self::span::TermSpan;
-use self::span::{ResultOrder, ResultPosition};
-use super::index::view::READS_AT_ONCE;
+use self::window::ResultWindow;
+#[cfg(doc)]
+use super::Typed;
 use super::index::{Index, ValueTerms};
-use super::{Encoding, Entry, Indexed, Page, PageQuery, TermRange, Typed};
+use super::{Encoding, Entry, Indexed, Page, PageQuery, TermRange};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 #[cfg(doc)]
 use crate::client::base::recipe_error::RecipeError;
-use crate::client::transactions::transact::AsyncTransaction;
 
 impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Indexed<T, E> {
     /// Reads a page of the values that have `term` in an index. The result is complete: while the
@@ -42,7 +45,7 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     /// [`RecipeError::IndexNotReady`], [`RecipeError::InvalidSetting`] for an unknown index or one
     /// whose terms are no texts, and the errors of [`Typed::page`].
     pub fn find(&self, index: &str, term: &str, query: PageQuery) -> LazyRequest<Page<T>> {
-        self.query(self.by_text(index, term), ResultOrder::Names, query)
+        self.query(self.by_text(index, term), query)
     }
 
     /// Reads the first value that has `term` in an index.
@@ -62,7 +65,9 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
     }
 
     /// Reads a page of the values that have some terms in a [sorted index](Self::sorted_index), in
-    /// the order of these. A value with several of them comes once, at its first one.
+    /// the order of these. A value with several of them comes once, at the first one that the query
+    /// meets. [`PageQuery::prefix`] and [`PageQuery::names`] only filter here, so the entries of
+    /// other names are read, too.
     ///
     /// ```
     /// # use quorate::{Config, Error, MemoryData, Node};
@@ -90,19 +95,19 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
         terms: impl TermRange,
         query: PageQuery,
     ) -> LazyRequest<Page<T>> {
-        self.query(self.by_range(index, terms), ResultOrder::Terms, query)
+        self.query(self.by_range(index, terms), query)
     }
 
     fn query(
         &self,
         selection: Result<TermSelection<T>, Error>,
-        order: ResultOrder,
         query: PageQuery,
     ) -> LazyRequest<Page<T>> {
         let client = &self.values.client;
         let reader = self.values.reader();
-        let opened = selection.map(|TermSelection { index, span }| {
-            (TermSearch { index: index.open(&self.values, client), span }, index.terms)
+        let opened = selection.and_then(|TermSelection { index, span, kind }| {
+            let window = ResultWindow::new(span, kind, query)?;
+            Ok((TermSearch { index: index.open(&self.values, client), window }, index.terms))
         });
         LazyRequest::new(client.runtime(), async move {
             let (search, terms_of) = opened?;
@@ -115,85 +120,34 @@ impl<T: Serialize + DeserializeOwned + Send + Unpin + 'static, E: Encoding> Inde
                 }
                 Ok(is_taken)
             };
-            let Page { revision, next, malformed, .. } =
-                search.page(order, query, &mut take).await?;
+            let Page { revision, next, malformed, .. } = search.page(&mut take).await?;
             Ok(Page { entries, revision, next, malformed })
         })
-    }
-}
-
-impl AsyncTransaction {
-    /// Reads the names and values that have `term` in an index. It counts as one read, and a value
-    /// that gets the term in the meantime is a conflict.
-    ///
-    /// # Errors
-    ///
-    /// As [`Indexed::find`] and [`Self::get`], also for a value whose terms are unknown.
-    pub async fn find<T: Serialize + DeserializeOwned + 'static, E: Encoding>(
-        &self,
-        collection: &Indexed<T, E>,
-        index: &str,
-        term: &str,
-    ) -> Result<Vec<(String, T)>, Error> {
-        collection.by_text(index, term)?.all(&collection.values, self).await
-    }
-
-    /// Does the same for some terms of a sorted index.
-    ///
-    /// # Errors
-    ///
-    /// As [`Indexed::find_range`] and [`Self::get`].
-    pub async fn find_range<T: Serialize + DeserializeOwned + 'static, E: Encoding>(
-        &self,
-        collection: &Indexed<T, E>,
-        index: &str,
-        terms: impl TermRange,
-    ) -> Result<Vec<(String, T)>, Error> {
-        collection.by_range(index, terms)?.all(&collection.values, self).await
     }
 }
 
 impl<T, E> Indexed<T, E> {
     fn by_text(&self, index: &str, term: &str) -> Result<TermSelection<T>, Error> {
         let index = self.named(index)?.clone();
-        Ok(TermSelection { span: TermSpan::of_text(&index.keys, term)?, index })
+        Ok(TermSelection {
+            span: TermSpan::of_text(&index.keys, term)?,
+            index,
+            kind: ResultOrder::Names,
+        })
     }
 
     fn by_range(&self, index: &str, terms: impl TermRange) -> Result<TermSelection<T>, Error> {
         let index = self.named(index)?.clone();
-        Ok(TermSelection { span: TermSpan::of_range(&index.keys, &terms)?, index })
+        Ok(TermSelection {
+            span: TermSpan::of_range(&index.keys, &terms)?,
+            index,
+            kind: ResultOrder::Terms,
+        })
     }
 }
 
 struct TermSelection<T> {
     index: Index<T>,
     span: TermSpan,
-}
-
-impl<T: DeserializeOwned + 'static> TermSelection<T> {
-    async fn all<E: Encoding>(
-        &self,
-        values: &Typed<T, E>,
-        tx: &AsyncTransaction,
-    ) -> Result<Vec<(String, T)>, Error> {
-        tx.client.check_same_namespace(&values.client)?;
-        let index = self.index.open(values, &tx.client);
-        let keys = search::candidate_keys(tx, &index, &self.span).await?;
-        let reader = values.reader();
-        let mut found = BTreeMap::new();
-        for keys in keys.chunks(READS_AT_ONCE) {
-            for stored in search::read_existing(tx, keys).await? {
-                let entry = reader.read(stored)?;
-                if let Some(position) = self.position(&entry) {
-                    found.insert(position, (entry.name, entry.value));
-                }
-            }
-        }
-        Ok(found.into_values().collect())
-    }
-
-    fn position(&self, entry: &Entry<T>) -> Option<ResultPosition> {
-        let term = self.span.first_of(&(self.index.terms)(&entry.value))?;
-        Some(ResultPosition { term, name: entry.name.clone().into() })
-    }
+    kind: ResultOrder,
 }

@@ -100,10 +100,13 @@ fn watch_of_a_long_history_yields() {
         .wait()
         .unwrap();
     }
-    let mut watcher = node.watch(Watch::key("last").from_revision(1)).wait().unwrap();
+    // The key has too many versions to list them.
+    (0..20).for_each(|_| drop(node.put("last", "v").wait().unwrap()));
+    let watch = Watch::key("last").without_puts().from_revision(1);
+    let mut watcher = node.watch(watch).wait().unwrap();
     let (given, done) = turns(watcher.progress());
     assert!(given >= 1 && done == Some(node.status().wait().unwrap().revision), "{given} {done:?}");
     assert!(watcher.next_timeout(Duration::ZERO).is_none());
-    node.put("last", "v").wait().unwrap();
+    node.delete("last").wait().unwrap();
     assert_eq!(watcher.next().unwrap().unwrap().events.len(), 1);
 }

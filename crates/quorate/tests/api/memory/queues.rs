@@ -127,3 +127,16 @@ fn every_item_is_taken_once() {
     let left = nodes[0].range(Range::prefix("queue/").keys_only()).wait().unwrap();
     assert_eq!(left.kvs.len(), 1, "only the trace of the last take is left: {left:?}");
 }
+
+#[test]
+fn a_long_queue_that_was_restored_hands_out_its_items() {
+    let node = open();
+    let queue = Queue::new(&node, "queue");
+    (0..1_100).for_each(|number| queue.add(number.to_string()).wait().unwrap());
+    let full = node.delete_prefix("queue/").wait().unwrap().header.revision - 1;
+    node.restore(quorate::history::Keys::prefix("queue/"), full).wait().unwrap();
+    queue.add("1100").wait().unwrap();
+    for number in 0..=1_100 {
+        assert_eq!(queue.try_take().wait().unwrap().unwrap(), number.to_string());
+    }
+}

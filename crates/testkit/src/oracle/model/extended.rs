@@ -7,8 +7,8 @@ use quorate_kv_api::extended::{
     key_at_revision,
 };
 use quorate_kv_api::{
-    Caller, KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest, RangeResponse,
-    ResponseOp, TxnRequest, TxnResponse,
+    Caller, DeleteRangeRequest, KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest,
+    RangeResponse, ResponseOp, TxnRequest, TxnResponse,
 };
 
 use super::native::WrittenSizes;
@@ -63,6 +63,7 @@ impl Model {
         caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
+        let request = &self.with_first_item(request);
         let txn = &request.txn;
         let counts = request.details.as_ref().map(|details| &details.key_counts);
         let failed = (0..).zip(&txn.compare).position(|(at, compared)| {
@@ -87,6 +88,23 @@ impl Model {
         }
         response.txn.header = header(self.present());
         Ok(response)
+    }
+
+    /// Lets a request that takes from a queue name the oldest item of the lowest rank. Simulated
+    /// queues are shorter than the limit of the store's search.
+    fn with_first_item(&self, request: &ExtendedRequest) -> ExtendedRequest {
+        let mut request = request.clone();
+        let Some(rank_size) = request.queue_rank_size() else { return request };
+        let Some(OpRequest::DeleteRange(delete)) = &mut request.txn.success[0].request else {
+            unreachable!("only a queue sends such a request")
+        };
+        let rank = |kv: &KeyValue| kv.key[delete.key.len()..][..rank_size as usize].to_vec();
+        let items = self.versions.span(&delete.key, &delete.range_end, self.revision);
+        match items.min_by_key(|kv| (rank(kv), kv.create_revision)).map(|kv| kv.key.clone()) {
+            Some(key) => *delete = DeleteRangeRequest { key, range_end: Bytes::new(), ..*delete },
+            None => request.txn.success.clear(),
+        }
+        request
     }
 
     pub(super) fn take_turn(

@@ -62,6 +62,7 @@ impl Model {
             {
                 EXPIRY_SINCE
             }
+            Command::Extended(request) if request.queue_rank_size().is_some() => TAKES_SINCE,
             Command::SessionGrant(_) => super::room::RESERVE_SINCE,
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
             Command::Extended(request) if request.options.iter().any(|put| put.unless_equal) => {
@@ -276,3 +277,6 @@ const GUARDED_SINCE: u32 = 6;
 
 /// The cluster version from which a key with an equal value may differ in its expiry.
 const EXPIRY_SINCE: u32 = 8;
+
+/// The cluster version from which a command finds the first item of a queue.
+const TAKES_SINCE: u32 = 8;

@@ -108,7 +108,7 @@ pub const TABLE: &[Row] = &[
     row(Mutant::M86, M, "", "mvcc/src/store.rs"),
     row(Mutant::M87, S, "", "mvcc/src/lease/timing.rs"),
     recipe(Mutant::M88, M, "", "client/src/client/locks/queue_key.rs", Locks),
-    recipe(Mutant::M89, S, "", "client/src/client/locks/items.rs", Queues),
+    recipe(Mutant::M89, S, "", "client/src/client/locks/taking.rs", Queues),
     recipe(Mutant::M90, L, "", "client/src/client/keys/lease.rs", Locks),
     row(Mutant::M91, M, "Raft thesis, 6.4.1", "raft-node/src/core/reads/lease.rs"),
     row(Mutant::M92, M, "", "raft-node/src/core/reads/lease.rs"),
@@ -181,7 +181,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M155, M, "", "client/src/client/locks/items.rs", Queues),
     recipe(Mutant::M156, S, "", "client/src/client/keys/lease.rs", Sessions),
     recipe(Mutant::M157, S, "", "client/src/client/locks/rw_lock.rs", Grants),
-    recipe(Mutant::M158, S, "", "client/src/client/locks/items.rs", Grants),
+    recipe(Mutant::M158, S, "", "mvcc/src/apply/queues.rs", Grants),
     row(Mutant::M137, S, "", "mvcc/src/v2/timers.rs"),
     row(Mutant::M138, M, "", "mvcc/src/v2/change.rs"),
     row(Mutant::M139, M, "", "mvcc/src/v2/paths.rs"),
@@ -332,6 +332,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M510, M, "", "client/src/client/work/jobs/steps.rs", Platform),
     recipe(Mutant::M511, M, "", "client/src/client/work/jobs/steps.rs", Platform),
     recipe(Mutant::M512, M, "", "client/src/client/work/jobs/settling.rs", Platform),
+    row(Mutant::M513, S, "", "mvcc/src/keys/response.rs"),
+    recipe(Mutant::M514, M, "", "client/src/client/transactions/transact/ranges.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

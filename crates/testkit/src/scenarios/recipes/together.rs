@@ -9,6 +9,7 @@ mod assigning;
 mod computing;
 mod delivering;
 mod holding;
+mod paging;
 mod queueing;
 mod restoring;
 mod serializing;
@@ -34,7 +35,7 @@ use crate::runner::{Options, run_script};
 use crate::sim::{Sim, millis, secs};
 
 /// The features. Setups and trials run in this order.
-const FEATURES: [Feature; 12] = [
+const FEATURES: [Feature; 13] = [
     tenant::FEATURE,
     restoring::FEATURE,
     holding::FEATURE,
@@ -47,6 +48,7 @@ const FEATURES: [Feature; 12] = [
     working::FEATURE,
     assigning::FEATURE,
     serializing::FEATURE,
+    paging::FEATURE,
 ];
 
 type Outcome = Result<(), ActorError>;

@@ -3,7 +3,7 @@
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_jobs {
     ($($others:tt)*) => {
-        mutants! {
+        with_bugs_of_reads! {
             $($others)*
             /// A claim does not return the label, so a later attempt misses the stored steps.
             M507,

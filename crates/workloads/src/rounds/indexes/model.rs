@@ -24,9 +24,17 @@ struct Article {
 
 type Articles = BTreeMap<String, Article>;
 
+/// A query with its direction, and the start of the names that it wants.
+#[derive(Debug)]
+struct ArticleSearch {
+    terms: ArticleTerms,
+    is_backward: bool,
+    prefix: &'static str,
+}
+
 /// Selects a code in one of two indexes, or a range of sizes.
 #[derive(Debug)]
-enum ArticleSearch {
+enum ArticleTerms {
     Code(&'static str, String),
     Sizes((Bound<i64>, Bound<i64>)),
 }
@@ -45,33 +53,63 @@ impl ArticleSearch {
     fn near(article: &Article) -> Self {
         let bound = |it| pick(&[Bound::Included(it), Bound::Excluded(it), Bound::Unbounded]);
         let [one, other] = article.sizes;
-        match chance(50) {
-            true => Self::Code(pick(&["code", "code/s"]), article.code.clone()),
-            false => Self::Sizes((bound(one.min(other)), bound(one.max(other)))),
-        }
+        let terms = match chance(50) {
+            true => ArticleTerms::Code(pick(&["code", "code/s"]), article.code.clone()),
+            false => ArticleTerms::Sizes((bound(one.min(other)), bound(one.max(other)))),
+        };
+        Self { terms, is_backward: chance(40), prefix: pick(&["", "", "", "a", "a/"]) }
+    }
+
+    fn query(&self, limit: u32) -> PageQuery {
+        let query = if self.is_backward { PageQuery::last(limit) } else { PageQuery::first(limit) };
+        query.prefix(self.prefix)
     }
 
     async fn page(&self, all: &Indexed<Article>, query: PageQuery) -> Tried<Page<Article>> {
-        match self {
-            Self::Code(index, code) => all.find(index, code, query).await,
-            Self::Sizes(range) => all.find_range("size", *range, query).await,
+        match &self.terms {
+            ArticleTerms::Code(index, code) => all.find(index, code, query).await,
+            ArticleTerms::Sizes(range) => all.find_range("size", *range, query).await,
         }
     }
 
+    /// Reads all values, at once or in pages.
     async fn read(&self, db: &Client, tx: &AsyncTransaction) -> Tried<Vec<(String, Article)>> {
-        match self {
-            Self::Code(index, code) => tx.find(&articles(db)?, index, code).await,
-            Self::Sizes(range) => tx.find_range(&articles(db)?, "size", *range).await,
+        let all = articles(db)?;
+        if !self.is_backward && self.prefix.is_empty() && chance(50) {
+            return match &self.terms {
+                ArticleTerms::Code(index, code) => tx.find(&all, index, code).await,
+                ArticleTerms::Sizes(range) => tx.find_range(&all, "size", *range).await,
+            };
         }
+        let mut found = Vec::new();
+        let mut next = Some(self.query(pick(&[0, 1, 1, 2])));
+        while let Some(query) = next.filter(|_| found.len() <= TERMS.len()) {
+            let page = match &self.terms {
+                ArticleTerms::Code(index, code) => tx.find_page(&all, index, code, query).await?,
+                ArticleTerms::Sizes(range) => {
+                    tx.find_range_page(&all, "size", *range, query).await?
+                }
+            };
+            found.extend(page.values);
+            next = page.next;
+        }
+        Ok(found)
     }
 
     fn check(&self, found: &[(String, Article)], model: &Articles, promise: &'static str) {
-        let first = |it: &Article| match self {
-            Self::Code(_, code) => (it.code == *code).then_some(0),
-            Self::Sizes(range) => it.sizes.into_iter().filter(|it| range.contains(it)).min(),
+        let first = |it: &Article| match &self.terms {
+            ArticleTerms::Code(_, code) => (it.code == *code).then_some(0),
+            ArticleTerms::Sizes(range) => {
+                let sizes = it.sizes.into_iter().filter(|it| range.contains(it));
+                if self.is_backward { sizes.max() } else { sizes.min() }
+            }
         };
-        let mut due = Vec::from_iter(model.clone().into_iter().filter(|it| first(&it.1).is_some()));
+        let mut due = Vec::from_iter(model.clone());
+        due.retain(|(name, article)| name.starts_with(self.prefix) && first(article).is_some());
         due.sort_by_key(|it| (first(&it.1), Reverse(it.1.code.clone())));
+        if self.is_backward {
+            due.reverse();
+        }
         ensure(found == due, promise, (self, found, &due));
     }
 }
@@ -103,7 +141,7 @@ pub(in super::super) async fn follow_model(me: &Caller) -> Tried {
         let all = articles(pick(&[&far, &reader]))?;
         let limit = pick(&[1, 1, 2, 9]);
         let before = model.borrow().clone();
-        let mut page = search.page(&all, PageQuery::first(limit)).await?;
+        let mut page = search.page(&all, search.query(limit)).await?;
         change().await?;
         let mut found = Vec::new();
         loop {
@@ -180,7 +218,8 @@ async fn settle(me: &Caller, model: &Articles) -> Tried {
         Ok(marks.is_empty() && status[0].duplicates.len() == duplicates)
     };
     me.until(secs(8), "marks become entries or known duplicates", has_settled).await?;
-    let search = ArticleSearch::Sizes((Bound::Unbounded, Bound::Unbounded));
+    let terms = ArticleTerms::Sizes((Bound::Unbounded, Bound::Unbounded));
+    let search = ArticleSearch { terms, is_backward: chance(50), prefix: "" };
     let found = me.own.transact(async |tx| search.read(&me.own, tx).await).await?.value;
     search.check(&found, model, COMPLETE);
     clear(&me.own).await

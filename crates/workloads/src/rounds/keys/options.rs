@@ -25,6 +25,7 @@ pub(in super::super) async fn scan(me: &Caller) -> Tried {
     for _ in 0..5 {
         let range = Range::prefix("k").limit(pick(&[0, 0, 0, 3, 10, 11, 30, 31, 99]));
         let range = range.revision(pick(&[0, old]));
+        let range = range.sort(SortTarget::Key, pick(&[SortOrder::None, SortOrder::Descend]));
         let range = match random(0..6) {
             0 => range.count_only(),
             1 => range.keys_only(),
@@ -48,7 +49,6 @@ pub(in super::super) async fn scan(me: &Caller) -> Tried {
         ensure(found == whole.kvs, "a scan reads one revision, up to its limit", (range, found));
     }
     for range in [
-        Range::all().sort(SortTarget::Key, SortOrder::Descend),
         Range::all().sort(SortTarget::Mod, SortOrder::Ascend),
         Range::all().min_mod_revision(old),
         Range::all().max_mod_revision(old),

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate::api::{SortOrder, SortTarget};
 use quorate::recipes::{AsyncTransaction, RecipeError};
 use quorate::{Client, Error, Pending, Range, Txn};
 use quorate::{add, delete, delete_prefix, put, put_next, version};
@@ -25,6 +26,8 @@ enum ClosureStep {
     ReadBoth(&'static str, &'static str),
     Read(&'static str),
     List(&'static str),
+    /// Reads so many keys of a prefix, in an order.
+    Page(&'static str, SortOrder, usize),
     Put(&'static str, i64),
     Delete(&'static str),
     Clear(&'static str),
@@ -40,7 +43,8 @@ enum ClosureStep {
 }
 
 use ClosureStep::{
-    Add, Append, Bump, Clear, Count, Delete, Fail, List, Overdraw, Put, Read, ReadBoth, Require,
+    Add, Append, Bump, Clear, Count, Delete, Fail, List, Overdraw, Page, Put, Read, ReadBoth,
+    Require,
 };
 
 pub(in super::super) async fn run_programs(me: &Caller) -> Tried {
@@ -82,7 +86,9 @@ fn draw() -> ClosureStep {
     let prefix = pick(&["r/", "r/a", "r/b", "r/b/log/0"]);
     let clear = Clear(pick(&["r/a1", "r/b"]));
     let read = pick(&[Read(key), Read(COUNTER), ReadBoth(key, prefix)]);
-    pick(&[read, read, List(prefix), Put(key, unique()), Delete(key), clear, Add(key), Bump(key)])
+    let page = Page(prefix, pick(&[SortOrder::Ascend, SortOrder::Descend]), pick(&[1, 2, 3, 36]));
+    let set = Put(key, unique());
+    pick(&[read, read, List(prefix), page, page, set, Delete(key), clear, Add(key), Bump(key)])
 }
 
 /// Commits `intrusion` at the end of the attempt with the number `hit`.
@@ -92,7 +98,7 @@ async fn run(
     steps: &[ClosureStep],
     (hit, intrusion): (u64, Txn),
 ) -> Tried {
-    let writes = steps.iter().any(|it| !matches!(it, Read(_) | List(_) | ReadBoth(..)));
+    let writes = steps.iter().any(|it| !matches!(it, Read(_) | List(_) | Page(..) | ReadBoth(..)));
     let mark = format!("marks/{}", unique());
     let attempts = Cell::new(0);
     let intrusion = Cell::new(Some(intrusion));
@@ -146,6 +152,10 @@ async fn execute(tx: &mut AsyncTransaction, step: ClosureStep) -> Tried<NumberRo
         }
         Read(key) => return Ok(numbers(tx.read(key).await?.map(|it| (key.into(), it)))),
         List(prefix) => return tx.read_prefix(prefix).await.map(numbers),
+        Page(prefix, order, limit) => {
+            let range = Range::prefix(prefix).sort(SortTarget::Key, order).limit(limit as i64);
+            return tx.read_range(range).await.map(numbers);
+        }
         Add(key) => return Ok([(key.to_owned(), tx.add(add(key, 1)).await?)].into()),
         Put(key, number) => tx.write(put(key, number.to_string())),
         Delete(key) => tx.write(delete(key)),
@@ -177,10 +187,15 @@ fn model(rows: &mut NumberRows, step: ClosureStep, revision: i64) -> NumberRows 
     let is_read = |it: &str| match step {
         ReadBoth(key, prefix) => it == key || it.starts_with(prefix),
         Read(key) | Add(key) => it == key,
-        List(prefix) => it.starts_with(prefix),
+        List(prefix) | Page(prefix, ..) => it.starts_with(prefix),
         _ => false,
     };
-    rows.iter().filter(|it| is_read(it.0)).map(|it| (it.0.clone(), *it.1)).collect()
+    let read = rows.iter().filter(|it| is_read(it.0)).map(|it| (it.0.clone(), *it.1));
+    match step {
+        Page(_, SortOrder::Descend, limit) => read.rev().take(limit).collect(),
+        Page(_, _, limit) => read.take(limit).collect(),
+        _ => read.collect(),
+    }
 }
 
 fn numbers(pairs: impl IntoIterator<Item = (bytes::Bytes, bytes::Bytes)>) -> NumberRows {

@@ -1,13 +1,12 @@
 //! What the closure of a transaction reads and writes through.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::visit_puts;
-use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError, prefix_end};
+use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError};
 
 use crate::client::Client;
 use crate::client::base::claim_endings::ClaimEndings;
@@ -16,7 +15,7 @@ use crate::client::keys::computed::AddOp;
 use crate::client::keys::request::{Range, TxnOp};
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::attempts::TxnState;
-use crate::client::transactions::transact::draft::{KeyRead, TxnDraft, within};
+use crate::client::transactions::transact::draft::{KeyRead, TxnDraft};
 use crate::client::transactions::transact::group::TxnGroupView;
 
 /// One attempt of [`Client::transact`]. All reads see one revision, and the earlier writes of the
@@ -34,8 +33,6 @@ pub struct AsyncTransaction {
     /// Those of the claims that this run of the closure ends.
     pub(crate) endings: Vec<ClaimEndings>,
 }
-
-type KeyValues = Vec<(Bytes, Bytes)>;
 
 impl AsyncTransaction {
     /// Reads the value of `key`; `None` if it does not exist.
@@ -92,76 +89,6 @@ impl AsyncTransaction {
         };
         self.with_draft(|draft| draft.note_read(key, read));
         Ok(())
-    }
-
-    /// Reads all keys that start with `prefix`, in ascending order, with their values. A key that
-    /// is created or deleted in the meantime is a conflict, just as a changed one.
-    /// It counts as one read.
-    ///
-    /// ```
-    /// # use quorate::{Client, Error};
-    /// # async fn example(db: &Client) -> Result<(), Error> {
-    /// // An account gets at most five devices, even if several register at once.
-    /// db.transact(async |tx| {
-    ///     if tx.read_prefix("devices/account-7/").await?.len() < 5 {
-    ///         tx.write(quorate::put("devices/account-7/tablet", "active"));
-    ///     }
-    ///     Ok::<_, Error>(())
-    /// })
-    /// .await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::read`].
-    pub async fn read_prefix(
-        &self,
-        prefix: impl AsRef<[u8]>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let prefix = Bytes::copy_from_slice(prefix.as_ref());
-        let end = prefix_end(&prefix);
-        self.read_between(if prefix.is_empty() { "\0".into() } else { prefix }, end).await
-    }
-
-    /// Reads the keys from `start` (included) to `end` (excluded), as [`Self::read_prefix`] does.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::read`].
-    pub async fn read_between(
-        &self,
-        start: impl AsRef<[u8]>,
-        end: impl AsRef<[u8]>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let start = Bytes::copy_from_slice(start.as_ref());
-        let end = Bytes::copy_from_slice(end.as_ref());
-        self.read_span_boxed(start, end).await
-    }
-
-    /// Calls [`Self::read_span`] in a box, so that applications do not compile it.
-    fn read_span_boxed(&self, start: Bytes, end: Bytes) -> BoxFuture<'_, Result<KeyValues, Error>> {
-        Box::pin(self.read_span(start, end))
-    }
-
-    async fn read_span(&self, start: Bytes, end: Bytes) -> Result<KeyValues, Error> {
-        let span = KeySpan::new(&start, &end);
-        self.state.lock().begin_read();
-        self.check_known(&span).await?;
-        let stored = self.fetch(Range::between(start.clone(), end.clone())).await?;
-        let stored = stored.iter().map(|kv| (&kv.key, as_read(Some(kv))));
-        let TxnState { draft, attempt, .. } = &mut *self.state.lock();
-        let pending = attempt.view.iter().flat_map(|view| view.written(&span));
-        let mut found = BTreeSet::new();
-        for (key, read) in stored.chain(pending.map(|(key, read)| (key, read.clone()))) {
-            found.insert(key.clone());
-            draft.reads.insert(key.clone(), read);
-        }
-        draft.note_range_read(&span);
-        draft.check()?;
-        found.extend(within(&draft.writes, &span).map(|(key, _)| key.clone()));
-        draft.read_count += u32::from(draft.ranges.insert((start, end)));
-        Ok(found.into_iter().filter_map(|key| draft.value(&key)?.map(|it| (key, it))).collect())
     }
 
     /// Adds an operation to the commit.
@@ -307,7 +234,7 @@ impl AsyncTransaction {
     }
 
     /// Reads at the pinned revision. The first read pins it.
-    async fn fetch(&self, range: Range) -> Result<Vec<KeyValue>, Error> {
+    pub(super) async fn fetch(&self, range: Range) -> Result<Vec<KeyValue>, Error> {
         loop {
             let pinned = self.with_draft(|draft| draft.revision);
             let at_least = pinned.or(self.state.lock().attempt.confirmed);
@@ -325,7 +252,7 @@ impl AsyncTransaction {
     }
 }
 
-fn as_read(found: Option<&KeyValue>) -> KeyRead {
+pub(super) fn as_read(found: Option<&KeyValue>) -> KeyRead {
     let Some(kv) = found else { return KeyRead::default() };
     KeyRead { revision: kv.mod_revision, value: Some(kv.value.clone()), source: None }
 }

@@ -104,7 +104,7 @@ impl OpenIndex {
             let values = self.next_values(view, last.as_ref()).await?;
             last = values.get(BATCH_COUNT - 1).map(|value| value.name.clone());
             let may_match = |value: &TermedValue| {
-                value.terms.as_ref().map_or(true, |terms| span.first_of(terms).is_some())
+                value.terms.as_ref().map_or(true, |terms| span.has_any(terms))
             };
             coverage.values.extend(values.into_iter().filter(may_match));
             if last.is_none() {

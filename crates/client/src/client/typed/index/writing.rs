@@ -165,16 +165,14 @@ impl OpenIndex {
         Ok(state)
     }
 
-    /// Returns the names of all values that may have some terms. Any further one is a conflict.
-    pub(in crate::client::typed) async fn candidates(
+    /// Returns the names of the values that may have some terms although they lack those entries.
+    /// Any further one is a conflict.
+    pub(in crate::client::typed) async fn unlisted_candidates(
         &self,
         tx: &AsyncTransaction,
         span: &TermSpan,
     ) -> Result<BTreeSet<Bytes>, Error> {
         let layout = &self.keys.layout;
-        let entries = tx
-            .read_between(joined(&layout.entries, &span.start), joined(&layout.entries, &span.end))
-            .await?;
         let (view, state) = self.state_in(tx).await?;
         self.tend(&state);
         let Some(coverage) = self.coverage_in(tx).await? else { return self.run_again(tx).await };
@@ -183,7 +181,6 @@ impl OpenIndex {
         names.extend(
             coverage.values.iter().filter(|it| it.terms.is_err()).map(|it| it.name.clone()),
         );
-        names.extend(entries.into_iter().map(|(_, name)| name));
         tx.with_draft(|draft| {
             let written = draft.writes.range(layout.values.clone()..prefix_end(&layout.values));
             let is_kept =
@@ -254,7 +251,7 @@ impl OpenIndex {
             let found = coverage
                 .values
                 .iter()
-                .filter(|it| it.terms.as_ref().is_ok_and(|terms| span.first_of(terms).is_some()));
+                .filter(|it| it.terms.as_ref().is_ok_and(|terms| span.has_any(terms)));
             names.extend(found.map(|it| it.name.clone()));
         } else if state.record.is_established {
             return self.run_again(tx).await;

@@ -2,71 +2,55 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use quorate_kv_api::indexes::joined;
-use quorate_kv_api::key_after;
-
-use super::span::{ResultPosition, TermSpan};
+use super::span::ResultPosition;
+use super::window::{EntryLayout, ResultWindow};
 use crate::client::base::error::Error;
-use crate::client::keys::request::Range;
+use crate::client::keys::span::ReadSpan;
 use crate::client::typed::index::IndexKeys;
 use crate::client::typed::index::building::name_in;
 use crate::client::typed::index::coverage::IndexCoverage;
 use crate::client::typed::index::state::IndexState;
 use crate::client::typed::index::view::PinnedView;
 
-pub(super) struct CandidateMerge {
+pub(super) struct CandidateMerge<'a> {
+    window: &'a ResultWindow,
     sources: Vec<CandidateSource>,
     last: Option<ResultPosition>,
 }
 
-#[derive(Default)]
 struct CandidateSource {
     found: VecDeque<ResultPosition>,
     /// The keys that were not read yet.
-    rest: Option<(Bytes, Bytes)>,
-    prefix_size: usize,
-    /// Whether each key ends with the name.
-    has_names: bool,
+    rest: Option<(EntryLayout, ReadSpan)>,
     /// The keys of the next read.
     count: usize,
 }
 
-impl CandidateMerge {
+impl<'a> CandidateMerge<'a> {
     pub(super) fn new(
         keys: &IndexKeys,
         (state, coverage): (&IndexState, &IndexCoverage),
-        span: &TermSpan,
-        last: Option<ResultPosition>,
-        limit: usize,
+        window: &'a ResultWindow,
     ) -> Self {
-        let source = |prefix: &Bytes, has_names: bool| {
-            let resumed = last
-                .as_ref()
-                .map(|it| joined(&it.term, if has_names { &it.name[..] } else { b"" }));
-            let start = span.start.clone().max(resumed.unwrap_or_default());
-            let rest = Some((joined(prefix, start), joined(prefix, &span.end)));
+        let source = |layout: EntryLayout| CandidateSource {
+            found: VecDeque::new(),
+            rest: Some((layout.clone(), window.keys(&layout))),
             // The last one of the page before, and the first one of the next.
-            let count = limit.min(COUNT_MAX) + 2;
-            CandidateSource {
-                found: VecDeque::new(),
-                rest,
-                prefix_size: prefix.len(),
-                has_names,
-                count,
-            }
+            count: window.limit().min(COUNT_MAX) + 2,
         };
-        let mut marked = Vec::from_iter(coverage.values.iter().filter_map(|it| {
-            Some(ResultPosition {
-                term: span.first_of(it.terms.as_ref().ok()?)?,
-                name: it.name.clone(),
-            })
-        }));
-        marked.sort();
-        let marked = CandidateSource { found: marked.into(), ..CandidateSource::default() };
-        let mut sources = vec![marked, source(&keys.layout.entries, !keys.is_unique)];
-        sources.extend(state.is_shared.then(|| source(&keys.shared, true)));
-        Self { sources, last }
+        let mut marked = Vec::new();
+        for value in &coverage.values {
+            if let Ok(terms) = &value.terms {
+                marked.extend(window.position(&value.name, terms));
+            }
+        }
+        marked.sort_by(|one, other| window.order().compare(one, other));
+        let marked = CandidateSource { found: marked.into(), rest: None, count: 0 };
+        let mut sources = vec![marked, source(EntryLayout::of_entries(keys))];
+        if state.is_shared {
+            sources.push(source(EntryLayout::of_shared(keys)));
+        }
+        Self { window, sources, last: None }
     }
 
     /// Returns the next positions; fewer only at the end.
@@ -75,19 +59,19 @@ impl CandidateMerge {
         view: &PinnedView,
         count: usize,
     ) -> Result<Vec<ResultPosition>, Error> {
+        let order = self.window.order();
         let mut taken = Vec::new();
         while taken.len() < count {
             for source in &mut self.sources {
-                source.fill(view).await?;
+                source.fill(view, self.window).await?;
             }
-            let sources = self.sources.iter_mut().filter(|it| !it.found.is_empty());
-            let Some(first) = sources.min_by(|one, other| one.found[0].cmp(&other.found[0])) else {
-                break;
-            };
-            let next = first.found.pop_front();
-            if next > self.last {
-                taken.extend(next.clone());
-                self.last = next;
+            let sources = self.sources.iter_mut().filter(|source| !source.found.is_empty());
+            let first = sources.min_by(|one, other| order.compare(&one.found[0], &other.found[0]));
+            let Some(next) = first.and_then(|source| source.found.pop_front()) else { break };
+            // Several sources may have one position.
+            if self.last.as_ref().is_none_or(|last| order.compare(&next, last).is_gt()) {
+                taken.push(next.clone());
+                self.last = Some(next);
             }
         }
         Ok(taken)
@@ -95,20 +79,17 @@ impl CandidateMerge {
 }
 
 impl CandidateSource {
-    async fn fill(&mut self, view: &PinnedView) -> Result<(), Error> {
-        while let Some((start, end)) =
-            self.rest.take_if(|(start, end)| self.found.is_empty() && start < end)
+    async fn fill(&mut self, view: &PinnedView, window: &ResultWindow) -> Result<(), Error> {
+        while self.found.is_empty()
+            && let Some((layout, keys)) = self.rest.take()
         {
-            let entries = view.list(Range::between(start, end.clone()), self.count).await?;
-            self.rest = entries.get(self.count - 1).map(|last| (key_after(&last.key), end));
-            self.count = COUNT_MAX.min(self.count * 4);
-            for entry in entries {
-                let name = name_in(&entry);
-                let rest = &entry.key[self.prefix_size..];
-                let term = if self.has_names { rest.strip_suffix(&name[..]) } else { Some(rest) };
-                self.found
-                    .extend(term.map(|it| ResultPosition { term: entry.key.slice_ref(it), name }));
+            let entries = view.list(keys.range(window.order()), self.count).await?;
+            let positions = entries.iter().filter_map(|kv| layout.position(&kv.key, name_in(kv)));
+            self.found.extend(positions.filter(|position| window.admits(position)));
+            if let Some(last) = entries.get(self.count - 1) {
+                self.rest = Some((layout, keys.beyond(&last.key, window.order())));
             }
+            self.count = COUNT_MAX.min(self.count * 4);
         }
         Ok(())
     }

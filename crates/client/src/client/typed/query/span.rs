@@ -8,6 +8,7 @@ use quorate_kv_api::prefix_end;
 use crate::client::base::error::Error;
 use crate::client::base::http_status::CURSOR_SETTING;
 use crate::client::base::recipe_error::RecipeError;
+use crate::client::keys::span::KeyOrder;
 use crate::client::typed::index::{IndexKeys, ValueTerms, plain_term};
 use crate::client::typed::term::{IndexTerm as _, TermRange, bytes_of, describe};
 
@@ -24,7 +25,7 @@ pub(super) struct ResultPosition {
 }
 
 /// What a cursor has to say.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ResultOrder {
     Names,
     Terms,
@@ -69,24 +70,33 @@ impl TermSpan {
         Ok(Self { start, end })
     }
 
-    pub(in crate::client::typed) fn first_of(&self, terms: &ValueTerms) -> Option<Bytes> {
-        let (first, _) =
-            terms.range::<[u8], _>((Bound::Included(&self.start[..]), Bound::Unbounded)).next()?;
-        (*first < self.end).then(|| first.clone().into())
+    /// Returns whether a value has one of these terms.
+    pub(in crate::client::typed) fn has_any(&self, terms: &ValueTerms) -> bool {
+        self.first_of(terms, KeyOrder::Ascending).is_some()
+    }
+
+    /// Returns the term of a value that a read meets first.
+    pub(super) fn first_of(&self, terms: &ValueTerms, order: KeyOrder) -> Option<Bytes> {
+        let mut wanted = terms.keys().filter(|term| self.start <= **term && **term < self.end);
+        let first = match order {
+            KeyOrder::Ascending => wanted.next(),
+            KeyOrder::Descending => wanted.next_back(),
+        };
+        first.map(|term| term.clone().into())
     }
 }
 
 impl ResultOrder {
-    pub(super) fn cursor(self, position: &ResultPosition) -> String {
+    pub(super) fn cursor(self, position: &ResultPosition) -> Bytes {
         let hex =
             |bytes: &[u8]| Vec::from_iter(bytes.iter().map(|it| format!("{it:02x}"))).concat();
         match self {
-            Self::Names => String::from_utf8_lossy(&position.name).into_owned(),
-            Self::Terms => format!("{}-{}", hex(&position.term), hex(&position.name)),
+            Self::Names => position.name.clone(),
+            Self::Terms => format!("{}-{}", hex(&position.term), hex(&position.name)).into(),
         }
     }
 
-    pub(super) fn position(self, span: &TermSpan, cursor: &str) -> Result<ResultPosition, Error> {
+    pub(super) fn position(self, span: &TermSpan, cursor: &Bytes) -> Result<ResultPosition, Error> {
         let bytes = |hex: &str| -> Option<Bytes> {
             (0..hex.len())
                 .step_by(2)
@@ -94,9 +104,10 @@ impl ResultOrder {
                 .collect()
         };
         let parts = match self {
-            Self::Names => Some((span.start.clone(), cursor.to_owned().into())),
+            Self::Names => Some((span.start.clone(), cursor.clone())),
             Self::Terms => {
-                cursor.split_once('-').and_then(|(term, name)| bytes(term).zip(bytes(name)))
+                let parts = str::from_utf8(cursor).ok().and_then(|text| text.split_once('-'));
+                parts.and_then(|(term, name)| bytes(term).zip(bytes(name)))
             }
         };
         let (term, name) = parts
