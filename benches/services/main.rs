@@ -4,10 +4,12 @@
 //! cargo bench -p quorate-benches --bench services -- [PART...] [N]
 //! ```
 //!
-//! The parts are `rates`, `jobs`, `idle`, `caches`, `indexes`, `groups`, `backlog` and `expiry`.
-//! `N` is the number of jobs or keys of the last four parts; default a million.
+//! The parts are `rates`, `jobs`, `idle`, `caches`, `takers`, `pages`, `sessions`, `indexes`,
+//! `groups`, `backlog` and `expiry`. `N` is the number of jobs or keys of the last four parts;
+//! default a million.
 
 mod indexes;
+mod lists;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,9 +29,8 @@ fn main() -> Outcome {
     let count = parts.pop_if(|last| last.parse::<u64>().is_ok());
     let count = count.map_or(Ok(1_000_000), |count| count.parse())?;
     if parts.is_empty() {
-        parts = ["rates", "jobs", "idle", "caches", "indexes", "groups", "backlog", "expiry"]
-            .map(str::to_owned)
-            .into();
+        let all = "rates jobs idle caches takers pages sessions indexes groups backlog expiry";
+        parts = all.split(' ').map(str::to_owned).collect();
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
     for part in parts {
@@ -40,6 +41,9 @@ fn main() -> Outcome {
             "jobs" => runtime.block_on(rates(&callers(&members, 256), JOBS))?,
             "idle" => runtime.block_on(idle(&members))?,
             "caches" => runtime.block_on(caches(&callers(&members, 1)[0]))?,
+            "takers" => runtime.block_on(lists::takers(&members))?,
+            "pages" => runtime.block_on(lists::pages(&members.leader()))?,
+            "sessions" => runtime.block_on(lists::sessions(&members.leader()))?,
             "indexes" => runtime.block_on(indexes::build(&callers(&members, 16), count))?,
             "groups" => runtime.block_on(groups(&callers(&members, 64), count))?,
             "backlog" => runtime.block_on(backlog(&callers(&members, 256), count))?,

@@ -56,6 +56,7 @@ mod guide {
         counters: "counters.md",
         typed_values: "typed_values.md",
         transactions: "transactions.md",
+        lists: "lists.md",
         changing_data: "changing_data.md",
         jobs: "jobs.md",
         payment: "payment.md",
