@@ -5,7 +5,8 @@
 //! tree, which knows no deleted rows. The writer applies each batch to that tree, too. So later
 //! scans cost what they return, in both directions and after any number of spills.
 //!
-//! A copy always has exactly the rows of its range, in the view to which it belongs.
+//! A copy always has exactly the keys of its range, in the view to which it belongs. It has their
+//! values if those are short. An empty value says that a scan must look the key up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -97,8 +98,11 @@ impl RangeCopies {
         std::iter::from_fn(|| rows.next_shared(copier)).take(count_max).collect()
     }
 
-    /// Adds a copy. If there is no room for it, all others go.
+    /// Adds a copy. If there is no room for it, the longest one goes, and then all others.
     pub(super) fn add(&mut self, scanned: &ScannedRange, size_max: u64) {
+        if self.size() + scanned.size() > size_max {
+            self.remove_longest();
+        }
         if self.size() + scanned.size() > size_max {
             *self = Self::default();
         }
@@ -114,6 +118,15 @@ impl RangeCopies {
         copies.rows.delete_range(&scanned.range);
         for (key, value) in &scanned.rows {
             copies.rows.put(key, value);
+        }
+    }
+
+    /// Removes the copy with the most rows, so that a list that never fits spares the short ones.
+    fn remove_longest(&mut self) {
+        let tables = Arc::make_mut(&mut self.0).iter_mut();
+        let with_longest = tables.filter_map(|copies| Some((copies.longest()?, copies)));
+        if let Some(((_, start), copies)) = with_longest.max_by_key(|((count, _), _)| *count) {
+            copies.remove_around(&start);
         }
     }
 
@@ -135,11 +148,14 @@ impl RangeCopies {
         let room = size_max.saturating_sub(self.size());
         let copies = &mut Arc::make_mut(&mut self.0)[position];
         match op {
-            WriteOp::Put { key, value, .. } if row_size(key, value) > room => {
-                let range = copies.change_ranges(|ranges| ranges.remove_around(key));
-                copies.rows.delete_range(&range.expect("the key is copied"));
+            WriteOp::Put { key, value, .. } => {
+                let value = if is_short(value) { value } else { &[] };
+                if row_size(key, value) > room {
+                    copies.remove_around(key);
+                } else {
+                    copies.rows.put(key, value);
+                }
             }
-            WriteOp::Put { key, value, .. } => copies.rows.put(key, value),
             WriteOp::Delete { key, .. } => copies.rows.delete(key),
             WriteOp::DeleteRange { range, .. } => copies.rows.delete_range(range),
         }
@@ -168,6 +184,20 @@ impl TableCopies {
             WriteOp::Put { key, .. } | WriteOp::Delete { key, .. } => self.ranges.contains(key),
             WriteOp::DeleteRange { range, .. } => self.ranges.overlapping(range).next().is_some(),
         }
+    }
+
+    /// Returns the number of rows and the start of the range that has the most rows.
+    fn longest(&self) -> Option<(u64, Bytes)> {
+        let counted = |range: &KeyRange| {
+            let ranks = self.rows.rank_range(range);
+            (ranks.end.saturating_sub(ranks.start), range.start.clone())
+        };
+        self.ranges.list().iter().map(counted).max()
+    }
+
+    fn remove_around(&mut self, key: &[u8]) {
+        let range = self.change_ranges(|ranges| ranges.remove_around(key));
+        self.rows.delete_range(&range.expect("the key is copied"));
     }
 
     fn change_ranges<T>(&mut self, change: impl FnOnce(&mut Ranges) -> T) -> T {
@@ -239,6 +269,11 @@ impl CopyInbox {
     }
 }
 
+/// Returns whether a copy has a value.
+pub(super) fn is_short(value: &[u8]) -> bool {
+    value.len() <= VALUE_SIZE_MAX
+}
+
 /// Returns the memory of a copied row.
 pub(super) fn row_size(key: &[u8], value: &[u8]) -> u64 {
     (key.len() + value.len()) as u64 + ROW_OVERHEAD
@@ -247,6 +282,9 @@ pub(super) fn row_size(key: &[u8], value: &[u8]) -> u64 {
 fn range_size(range: &KeyRange) -> u64 {
     row_size(&range.start, range.end.as_deref().unwrap_or_default())
 }
+
+/// A lookup of a longer value takes about as long as a scan of it.
+const VALUE_SIZE_MAX: usize = 1 << 10;
 
 /// The memory of a row or a range besides its bytes.
 const ROW_OVERHEAD: u64 = 64;

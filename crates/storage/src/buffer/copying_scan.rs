@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::copies::{Row, ScannedRange, row_size};
+use super::copies::{Row, ScannedRange, is_short, row_size};
 use super::view::Layers;
 use crate::copier::RowCopier;
 use crate::ranges::{beyond, following, is_empty, through};
 use crate::skipped::skipped_rows;
-use crate::{Direction, KeyRange, Scan, StorageError, Table};
+use crate::{Direction, KeyRange, Scan, StorageError, Table, View as _};
 
 /// Reads a range in parts, each from a copy or from the layers.
 pub(super) struct CopyingScan<'a> {
@@ -66,7 +66,7 @@ impl<'a> CopyingScan<'a> {
     fn read(&mut self) -> Option<Result<Row, StorageError>> {
         loop {
             let row = match &mut self.part {
-                ScanPart::Copied(rows) => rows.next().map(Ok),
+                ScanPart::Copied(rows) => rows.next().map(|row| self.with_value(row)),
                 ScanPart::Stored(rows) => rows.next(),
             };
             if row.is_some() {
@@ -75,6 +75,15 @@ impl<'a> CopyingScan<'a> {
             let rest = self.rest.take()?;
             self.enter(&rest);
         }
+    }
+
+    /// Looks the value of a copied row up, unless the copy has it.
+    fn with_value(&self, (key, value): Row) -> Result<Row, StorageError> {
+        if !value.is_empty() {
+            return Ok((key, value));
+        }
+        let value = self.view.get(self.table, &key)?;
+        Ok((key, value.expect("a copy has only keys that exist")))
     }
 
     /// Opens the first part of the remaining keys.
@@ -102,15 +111,17 @@ impl<'a> CopyingScan<'a> {
     /// Adds a row to the stretch, or begins the next stretch after it.
     fn note(&mut self, row: &Row) {
         let Some(stretch) = &mut self.stretch else { return };
-        let size = row_size(&row.0, &row.1);
         let is_dense = stretch.rows.len() as u64 >= stretch.waste + DENSE_ROWS;
         if stretch.waste == 0 && stretch.after.is_some() {
             stretch.after = Some(row.0.clone());
-        } else if size > ROW_SIZE_MAX {
-            self.end_stretch(StretchEnd::Before(&row.0));
         } else {
-            stretch.rows.push(row.clone());
-            stretch.size += size;
+            // The key of a long row may share its memory with the value.
+            let copy = match is_short(&row.1) {
+                true => row.clone(),
+                false => (Bytes::copy_from_slice(&row.0), Bytes::new()),
+            };
+            stretch.size += row_size(&copy.0, &copy.1);
+            stretch.rows.push(copy);
             if is_dense || stretch.size >= STRETCH_SIZE_MAX {
                 self.end_stretch(StretchEnd::Through(&row.0));
             }
@@ -126,7 +137,7 @@ impl<'a> CopyingScan<'a> {
             let (layer, batch) = self.view.position();
             self.view.copies.offer(ScannedRange { table: self.table, range, rows, layer, batch });
         }
-        if let StretchEnd::Before(key) | StretchEnd::Through(key) = end {
+        if let StretchEnd::Through(key) = end {
             stretch.after = Some(key.clone());
         }
         stretch.rows.clear();
@@ -138,7 +149,6 @@ impl<'a> CopyingScan<'a> {
 /// How far a stretch reaches, in the direction of its scan.
 #[derive(Clone, Copy)]
 enum StretchEnd<'a> {
-    Before(&'a Bytes),
     Through(&'a Bytes),
     /// To the end of the scanned range.
     Whole,
@@ -157,9 +167,7 @@ impl Stretch {
         }
         match (direction, end) {
             (_, StretchEnd::Whole) => {}
-            (Direction::Forward, StretchEnd::Before(key)) => range.end = Some(copy(key)),
             (Direction::Forward, StretchEnd::Through(key)) => range.end = Some(following(key)),
-            (Direction::Backward, StretchEnd::Before(key)) => range.start = following(key),
             (Direction::Backward, StretchEnd::Through(key)) => range.start = copy(key),
         }
         range
@@ -216,7 +224,5 @@ const SEEK_WASTE: u64 = 8;
 /// A stretch ends when it has so many more rows than waste.
 const DENSE_ROWS: u64 = 16;
 
-/// A larger row is read where it is stored, because that takes longer than finding it.
-const ROW_SIZE_MAX: u64 = 4 << 10;
 /// A scan holds the rows of its stretch in memory.
 const STRETCH_SIZE_MAX: u64 = 256 << 10;

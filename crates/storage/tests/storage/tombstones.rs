@@ -164,6 +164,35 @@ fn a_copy_that_outgrows_its_share_goes() {
     assert!(engine.memory_bytes() <= below.memory_bytes() + 100_000);
 }
 
+#[test]
+fn long_values_are_found_through_a_copy_and_a_list_that_never_fits_spares_it() {
+    // The copies get 500 kB.
+    let engine = buffered(Arc::new(MemoryEngine::new(&TABLES)), 2_000_000);
+    let (short, long) = (0..400, 1_000..3_000);
+    let mut batch = WriteBatch::new();
+    short
+        .clone()
+        .step_by(2)
+        .for_each(|key: u16| batch.put(TABLES[0], key.to_be_bytes(), [0; 9_000]));
+    long.clone().step_by(2).for_each(|key: u16| batch.put(TABLES[0], key.to_be_bytes(), [0; 900]));
+    engine.write(&batch).unwrap();
+    engine.flush().unwrap();
+    batch.clear();
+    (1..3_000_u16).step_by(2).for_each(|key| batch.delete(TABLES[0], key.to_be_bytes()));
+    engine.write(&batch).unwrap();
+    let scan = |span: &Span| {
+        let (view, before) = (engine.view().unwrap(), skipped_rows());
+        let rows = view.scan(TABLES[0], &range(span), Direction::Forward);
+        let size: usize = rows.map(|row| row.unwrap().1.len()).sum();
+        (size, skipped_rows() - before)
+    };
+    assert_eq!(scan(&short), (200 * 9_000, 200));
+    for _ in 0..3 {
+        assert_eq!(scan(&long).0, 1_000 * 900);
+        assert_eq!(scan(&short), (200 * 9_000, 0));
+    }
+}
+
 fn buffered(below: Arc<dyn Engine>, layer_size: u64) -> BufferedEngine {
     let layer_size = quorate_types::ByteSize::new(layer_size);
     let options = BufferOptions { layer_size, spills_in_background: false };
