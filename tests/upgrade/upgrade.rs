@@ -457,6 +457,12 @@ fn check_later_commands_wait(cluster: &Cluster, version: u32) -> Outcome {
         details: Some(Box::new(TxnDetails { queue_rank_size: Some(0), ..TxnDetails::default() })),
         ..ExtendedRequest::default()
     }));
+    let item = quorate::put("queue/item/0000000000000000", "");
+    later.push(Command::from(ExtendedRequest {
+        txn: quorate_kv_api::TxnRequest { success: vec![item.into()], ..Default::default() },
+        details: Some(Box::new(TxnDetails { queue_name_size: Some(0), ..TxnDetails::default() })),
+        ..ExtendedRequest::default()
+    }));
     later.retain(|command| command.since() > version);
     assert!(!later.is_empty(), "no command is newer than cluster version {version}");
     for command in later {

@@ -72,6 +72,10 @@ pub struct TxnDetails {
     /// the size of a rank in the keys.
     #[prost(uint32, optional, tag = "6")]
     pub queue_rank_size: Option<u32>,
+    /// Present if the only operation puts an item of a queue, which gets the stamp of the present
+    /// revision. The number is the size of what follows the stamp in its key.
+    #[prost(uint32, optional, tag = "7")]
+    pub queue_name_size: Option<u32>,
 }
 
 /// What the state machine adds to a put.
@@ -281,6 +285,11 @@ impl ExtendedRequest {
         self.details.as_ref()?.queue_rank_size
     }
 
+    /// Returns [`TxnDetails::queue_name_size`].
+    pub fn queue_name_size(&self) -> Option<u32> {
+        self.details.as_ref()?.queue_name_size
+    }
+
     fn check_size(&self, limits: &Limits) -> Result<(), KvError> {
         let Some(details) = &self.details else { return self.txn.validate(limits) };
         let is_lowered = limits.txn_ops_max < Limits::default().txn_ops_max;
@@ -342,6 +351,12 @@ impl ExtendedRequest {
         if self.queue_rank_size().is_some() && queues::taken_span(&self.txn).is_none() {
             return Err(KvError::MalformedCommand);
         }
+        // With a further operation, the stamp could give two of them the same key.
+        let is_lone_put = self.txn.success.len() == 1 && self.receipt.is_none();
+        let adds = |size| is_lone_put && queues::stamped_item(&self.txn, size, 0).is_some();
+        if !self.queue_name_size().is_none_or(adds) {
+            return Err(KvError::MalformedCommand);
+        }
         self.indexes().iter().try_for_each(KeptIndex::check)?;
         match &self.receipt {
             Some(receipt) => check_ttl(receipt.ttl_ms),
@@ -390,7 +405,7 @@ impl CommandRequest for ExtendedRequest {
     }
 
     fn since(&self) -> u32 {
-        if self.queue_rank_size().is_some() {
+        if self.queue_rank_size().is_some() || self.queue_name_size().is_some() {
             return queues::TAKE_VERSION;
         }
         if self.options.iter().any(|options| options.unless_equal) {

@@ -92,6 +92,9 @@ impl Execution<'_, '_> {
         if let Some(rank_size) = request.queue_rank_size() {
             aim_at_first_item(&*self.changeset, &mut txn, rank_size)?;
         }
+        if let Some(name_size) = request.queue_name_size() {
+            self.stamp_item(&mut txn, name_size)?;
+        }
         let mut path = Path::evaluate(&*self.changeset, &txn)?;
         let failed_comparison = path.failed_comparison.map(|index| index as u32);
         let mut response = ExtendedResponse { failed_comparison, ..ExtendedResponse::default() };

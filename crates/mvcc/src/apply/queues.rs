@@ -1,13 +1,30 @@
-//! Takes the first item of a queue, so that its takers need not race for one key.
+//! Keeps the items of a queue in order, and takes the first one, so that takers need not race.
 
 use bytes::Bytes;
-use quorate_kv_api::queues::{COMPARED_ITEMS_MAX, stamp, taken_span};
+use quorate_kv_api::queues::{COMPARED_ITEMS_MAX, stamp, stamped_item, taken_span};
 use quorate_kv_api::{KeySpan, KvError, OpRequest, TxnRequest};
 
-use crate::RequestError;
+use crate::apply::execute::Execution;
 use crate::keys::record::decode_live;
 use crate::keys::response::{live_range, visit_current};
 use crate::keys::source::Source;
+use crate::{Operation, RequestError};
+
+impl Execution<'_, '_> {
+    /// Gives the item that a transaction adds the stamp of the present revision.
+    pub(super) fn stamp_item(
+        &self,
+        txn: &mut TxnRequest,
+        name_size: u32,
+    ) -> Result<(), RequestError> {
+        let put = stamped_item(txn, name_size, self.head.revision);
+        let put = put.expect("the options were checked");
+        // The command was authorized with another key.
+        self.authorize(&self.caller, Operation::Apply(&put.clone().into()))?;
+        txn.success[0] = put.into();
+        Ok(())
+    }
+}
 
 /// Lets the first operation delete the first item of its queue. If there is none, removes all
 /// operations.

@@ -16,6 +16,7 @@ use quorate_kv_api::TxnRequest;
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, visit_puts_mut};
 use quorate_kv_api::group::{GroupResponse, GroupedResult};
 use quorate_kv_api::protocol::{self, Query};
+use quorate_kv_api::queues::stamped_item;
 use quorate_kv_api::{
     Caller, Command, CommandKind, CommandResponse, Constraint, DeleteRangeRequest, KeySpan,
     OpResponse, TxnResponse,
@@ -158,19 +159,31 @@ impl HistoryLog {
         history.calls.len() - 1
     }
 
-    /// Lets a call that has taken an item of a queue delete only that key.
-    fn name_taken_item(&self, call: usize, result: &Result<protocol::Response, Error>) {
+    /// Lets a call of a queue name the key that the state machine has chosen.
+    fn name_item(&self, call: usize, kind: QueueCall, result: &Result<protocol::Response, Error>) {
         let Ok(protocol::Response::Command(protocol::CommandResponse::Extended(response))) = result
         else {
             return;
         };
-        let first = response.txn.responses.first().and_then(|op| op.response.as_ref());
-        let Some(OpResponse::DeleteRange(deleted)) = first else { return };
-        if let Some(item) = deleted.prev_kvs.first()
-            && let Request::Write(Command { kind: Some(CommandKind::Txn(txn)), .. }) =
-                &mut self.lock().calls[call].request
+        let mut history = self.lock();
+        let Request::Write(Command { kind: Some(CommandKind::Txn(txn)), .. }) =
+            &mut history.calls[call].request
+        else {
+            return;
+        };
+        let named = match (kind, response.txn.responses.first().and_then(|op| op.response.as_ref()))
         {
-            txn.success[0] = DeleteRangeRequest::key(item.key.clone()).into();
+            (QueueCall::Take, Some(OpResponse::DeleteRange(deleted))) => deleted
+                .prev_kvs
+                .first()
+                .map(|item| DeleteRangeRequest::key(item.key.clone()).into()),
+            (QueueCall::Add { name_size }, Some(OpResponse::Put(_))) => {
+                stamped_item(txn, name_size, response.header.revision - 1).map(Into::into)
+            }
+            _ => None,
+        };
+        if let Some(op) = named {
+            txn.success[0] = op;
         }
     }
 
@@ -194,7 +207,7 @@ impl RecordingBackend {
     fn recorded(
         &self,
         requests: impl IntoIterator<Item = Request>,
-        is_take: bool,
+        queue_call: Option<QueueCall>,
         send: impl FnOnce() -> Pending<protocol::Response>,
     ) -> Pending<protocol::Response> {
         let Self { notebook, clock, actor, node, .. } = self.clone();
@@ -210,7 +223,7 @@ impl RecordingBackend {
             notebook,
             clock,
             calls,
-            is_take,
+            queue_call,
         }))
     }
 }
@@ -245,19 +258,19 @@ impl Backend for RecordingBackend {
             protocol::Command::Group(group) => group.requests().map(ordinary).collect(),
             other => Vec::from_iter(CommandKind::try_from(other.clone())),
         };
-        let is_take = match &command {
-            protocol::Command::Extended(request) => request.queue_rank_size().is_some(),
-            _ => false,
+        let queue_call = match &command {
+            protocol::Command::Extended(request) => QueueCall::of(request),
+            _ => None,
         };
         let requests = kinds.into_iter().map(|kind| Request::Write(kind.into()));
-        self.recorded(requests, is_take, || self.backend.submit(command, timeout))
+        self.recorded(requests, queue_call, || self.backend.submit(command, timeout))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<protocol::Response> {
         match query {
             // The checks of a history expect that a quorum has confirmed it.
             Query::Known(query) => self.query(*query, timeout),
-            query => self.recorded(query.clone().try_into().ok(), false, || {
+            query => self.recorded(query.clone().try_into().ok(), None, || {
                 self.backend.query(query, timeout)
             }),
         }
@@ -294,8 +307,21 @@ struct RecordedCall {
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     /// One call, or one for each transaction of a group.
     calls: Vec<usize>,
-    /// Whether its deletion of a prefix deletes only the first item of that queue.
-    is_take: bool,
+    queue_call: Option<QueueCall>,
+}
+
+/// A command whose key the state machine chooses.
+#[derive(Clone, Copy)]
+enum QueueCall {
+    Add { name_size: u32 },
+    Take,
+}
+
+impl QueueCall {
+    fn of(request: &ExtendedRequest) -> Option<Self> {
+        let add = request.queue_name_size().map(|name_size| Self::Add { name_size });
+        add.or(request.queue_rank_size().map(|_| Self::Take))
+    }
 }
 
 impl RecordedCall {
@@ -310,8 +336,8 @@ impl RecordedCall {
                 }
                 whole => whole,
             };
-            if self.is_take {
-                self.notebook.name_taken_item(*call, own);
+            if let Some(kind) = self.queue_call {
+                self.notebook.name_item(*call, kind, own);
             }
             self.notebook.end(*call, (self.clock)(), own);
         }

@@ -77,7 +77,7 @@ impl TxnAttempt {
     }
 
     /// Returns the revision at which the transaction took effect although it failed with `error`:
-    /// that of an event of `key` that `is_trace` accepts. Without one, it will not take effect.
+    /// that of an event of `watch` that `is_trace` accepts. Without one, it will not take effect.
     ///
     /// # Errors
     ///
@@ -86,14 +86,14 @@ impl TxnAttempt {
     pub(super) async fn revision_after(
         &self,
         error: Error,
-        key: &str,
+        watch: Watch,
         is_trace: impl Fn(&Event) -> bool,
     ) -> Result<Option<i64>, Error> {
         if !matches!(error, Error::OutcomeUnknown | Error::AnswerLost) {
             return Err(error);
         }
         let end = self.persistently(|| self.prevent()).await?;
-        let found = self.persistently(|| self.find(key, end, &is_trace)).await;
+        let found = self.persistently(|| self.find(&watch, end, &is_trace)).await;
         found.and_then(|found| found.ok_or(Error::OutcomeUnknown))
     }
 
@@ -110,11 +110,11 @@ impl TxnAttempt {
     /// that the history was compacted.
     async fn find(
         &self,
-        key: &str,
+        watch: &Watch,
         end: i64,
         is_trace: &impl Fn(&Event) -> bool,
     ) -> Result<Option<Option<i64>>, Error> {
-        let watch = Watch::key(key.to_owned()).from_revision(self.since + 1);
+        let watch = watch.clone().from_revision(self.since + 1);
         let mut changes = ChangeFeed::of(&self.client, watch).await?;
         loop {
             match changes.progress().await {

@@ -1,7 +1,8 @@
 //! Spreads the takers of a queue that has fewer items than takers.
 //!
 //! All of them see a new item at once, and each would write a command to the log. So a taker whose
-//! command has found the queue empty pauses for a random time before its next one, and looks again.
+//! command has found no item pauses for a random time before its next one, and looks again. The
+//! same holds for takers that have to name their item.
 
 use std::time::Duration;
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::queues::stamp;
-use quorate_kv_api::{KeyValue, KvError, SortOrder, SortTarget};
+use quorate_kv_api::extended::{ExtendedRequest, TxnDetails};
+use quorate_kv_api::queues::{STAMP_SIZE, stamp};
+use quorate_kv_api::{Event, KeyValue, KvError, SortOrder, SortTarget};
 
 use super::attempt::TxnAttempt;
 use super::changes::ChangeFeed;
@@ -54,16 +55,24 @@ impl QueueItems {
     }
 
     async fn create(&self, attempt: TxnAttempt, key: String, value: Bytes) -> Result<(), Error> {
+        let name = key.get(self.prefix().len() + self.rank_size + STAMP_SIZE..);
+        let name = name.filter(|name| !name.is_empty());
+        let has_takes = self.client.features().await?.has(Feature::QueueTakes);
+        // An item that is put back exists already if a restore has brought it back.
         let txn = self.client.txn().when(attempt.may_happen());
         let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
-        let error = match txn.commit().await {
-            Ok(created) => {
-                assert!(created.succeeded, "the key is unique");
-                return Ok(());
+        let (sent, watch) = match name.filter(|_| has_takes) {
+            Some(name) => {
+                let queue_name_size = Some(name.len() as u32);
+                let details = Some(Box::new(TxnDetails { queue_name_size, ..Default::default() }));
+                let request = ExtendedRequest { details, ..txn.into_extended().1 };
+                (self.client.write(request).await.map(drop), Watch::prefix(self.prefix()))
             }
-            Err(error) => error,
+            None => (txn.commit().await.map(drop), Watch::key(key.clone())),
         };
-        let created = attempt.revision_after(error, &key, |event| !event.is_delete()).await?;
+        let Err(error) = sent else { return Ok(()) };
+        let is_own = |event: &Event| event.kv.key.ends_with(name.unwrap_or(&key).as_bytes());
+        let created = attempt.revision_after(error, watch.without_deletes(), is_own).await?;
         if created.is_some() { Ok(()) } else { Err(Error::TimedOut) }
     }
 
@@ -121,7 +130,10 @@ impl QueueItems {
                     return Ok(Err(revision));
                 }
                 TakeOutcome::Undecided => names_item = true,
-                TakeOutcome::Missed => {}
+                TakeOutcome::Missed => {
+                    self.collisions.note_collision(self.client.now() - begun);
+                    has_paused = false;
+                }
             }
         }
     }

@@ -97,7 +97,8 @@ impl TakeAttempt {
                 Err(error) => error,
             };
         let is_trace = |event: &Event| event.kv.value == trace;
-        let Some(revision) = self.attempt.revision_after(error, &taken_key, is_trace).await? else {
+        let traces = Watch::key(taken_key);
+        let Some(revision) = self.attempt.revision_after(error, traces, is_trace).await? else {
             return Ok(TakeOutcome::Missed);
         };
         if let Some(item) = self.named {

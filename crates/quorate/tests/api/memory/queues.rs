@@ -4,9 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::Range;
+use quorate::api::TxnRequest;
+use quorate::auth::Access;
+use quorate::error::KvError;
 use quorate::recipes::{PriorityQueue, Queue};
+use quorate::{Error, Range};
+use quorate_kv_api::extended::{ExtendedRequest, TxnDetails};
 
+use super::contention::join_all;
 use super::{open, open_three};
 
 const SHORT: Duration = Duration::from_millis(30);
@@ -139,4 +144,33 @@ fn a_long_queue_that_was_restored_hands_out_its_items() {
     for number in 0..=1_100 {
         assert_eq!(queue.try_take().wait().unwrap().unwrap(), number.to_string());
     }
+}
+
+/// A take compares all items whose stamps are older than the first one.
+#[test]
+fn items_that_are_added_at_once_are_stored_in_their_order() {
+    let node = open();
+    let queue = Queue::new(&node, "queue");
+    let added = join_all((0..1_500).map(|number| queue.add(number.to_string())));
+    assert!(added.iter().all(Result::is_ok));
+    for item in node.list(Range::prefix("queue/item/")).wait().unwrap() {
+        let start = format!("queue/item/{:016x}-", item.create_revision - 1);
+        assert!(item.key.starts_with(start.as_bytes()), "{item:?}");
+    }
+}
+
+#[test]
+fn a_stamp_cannot_move_an_item_beyond_the_rights_of_its_caller() {
+    let node = open();
+    let db = node.restricted_to("own/", Access::ReadWrite);
+    let add = |name_size| {
+        let success = vec![quorate::put("own/0000000000000000-name", "").into()];
+        let details = TxnDetails { queue_name_size: Some(name_size), ..TxnDetails::default() };
+        let txn = TxnRequest { success, ..TxnRequest::default() };
+        let request = ExtendedRequest { txn, details: Some(details.into()), ..Default::default() };
+        db.backend().submit(request.into(), db.timeout()).wait()
+    };
+    add(5).unwrap();
+    assert!(add(9).unwrap_err().is_permission_denied());
+    assert!(matches!(add(10), Err(Error::Refused(KvError::MalformedCommand))));
 }

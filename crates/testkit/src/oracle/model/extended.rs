@@ -63,7 +63,7 @@ impl Model {
         caller: &Caller,
         request: &ExtendedRequest,
     ) -> Result<ExtendedResponse, KvError> {
-        let request = &self.with_first_item(request);
+        let request = &self.with_stamp(self.with_first_item(request));
         let txn = &request.txn;
         let counts = request.details.as_ref().map(|details| &details.key_counts);
         let failed = (0..).zip(&txn.compare).position(|(at, compared)| {
@@ -104,6 +104,18 @@ impl Model {
             Some(key) => *delete = DeleteRangeRequest { key, range_end: Bytes::new(), ..*delete },
             None => request.txn.success.clear(),
         }
+        request
+    }
+
+    /// Lets a request that adds to a queue name the present revision in its key.
+    fn with_stamp(&self, mut request: ExtendedRequest) -> ExtendedRequest {
+        let Some(name_size) = request.queue_name_size() else { return request };
+        let Some(OpRequest::Put(put)) = &mut request.txn.success[0].request else {
+            unreachable!("only a queue sends such a request")
+        };
+        let (start, name) = put.key.split_at(put.key.len() - name_size as usize);
+        let stamp = format!("{:016x}", self.revision);
+        put.key = [&start[..start.len() - stamp.len()], stamp.as_bytes(), name].concat().into();
         request
     }
 

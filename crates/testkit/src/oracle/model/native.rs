@@ -62,7 +62,9 @@ impl Model {
             {
                 EXPIRY_SINCE
             }
-            Command::Extended(request) if request.queue_rank_size().is_some() => TAKES_SINCE,
+            Command::Extended(it) if it.queue_rank_size().or(it.queue_name_size()).is_some() => {
+                TAKES_SINCE
+            }
             Command::SessionGrant(_) => super::room::RESERVE_SINCE,
             Command::Group(_) | Command::Renew(_) => OWNED_SINCE,
             Command::Extended(request) if request.options.iter().any(|put| put.unless_equal) => {
@@ -278,5 +280,5 @@ const GUARDED_SINCE: u32 = 6;
 /// The cluster version from which a key with an equal value may differ in its expiry.
 const EXPIRY_SINCE: u32 = 8;
 
-/// The cluster version from which a command finds the first item of a queue.
+/// The cluster version from which commands stamp the items of a queue, and find the first one.
 const TAKES_SINCE: u32 = 8;
