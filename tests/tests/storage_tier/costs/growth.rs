@@ -31,7 +31,7 @@ fn name(number: u32) -> String {
 }
 
 fn guests(db: &Client) -> Indexed<u32> {
-    let all = db.typed::<u32>("guests/all/").indexed("guests/by/").unwrap();
+    let all = db.typed::<u32>("guests/all/").indexed("guests/by/").expect(WORKS);
     let all = all.index("state", |_| "waiting".to_owned()).unique("code", |number| name(*number));
     all.sorted_index("since", |number| *number)
 }
@@ -39,12 +39,12 @@ fn guests(db: &Client) -> Indexed<u32> {
 impl Filled {
     fn new(kind: Kind, node: &Node, count: u32) -> Self {
         let (db, backend) = DirectBackend::open(kind, node);
-        let first = db.put("quiet", "first").wait().unwrap().header.revision;
+        let first = db.put("quiet", "first").wait().expect(WORKS).header.revision;
         let mut filled = Self { db, backend, count, old: first, costs: BTreeMap::new() };
         let db = &filled.db;
         let all = guests(db);
         let jobs = Jobs::<u32>::json(db, "jobs");
-        all.ready().wait().unwrap();
+        all.ready().wait().expect(WORKS);
         for number in 0..count {
             let adding = db.transact(async |tx| {
                 tx.write(put(format!("rows/{}", name(number)), "old"));
@@ -52,16 +52,16 @@ impl Filled {
                 tx.enqueue(&jobs, &number)?;
                 tx.put(&all, &name(number), &number).await
             });
-            filled.old = adding.wait().unwrap().revision;
-            Queue::new(db, "queue").add("item").wait().unwrap();
-            PriorityQueue::new(db, "ranked").add(number % 3, "item").wait().unwrap();
+            filled.old = adding.wait().expect(WORKS).revision;
+            Queue::new(db, "queue").add("item").wait().expect(WORKS);
+            PriorityQueue::new(db, "ranked").add(number % 3, "item").wait().expect(WORKS);
         }
         for number in 0..count {
-            db.put(format!("rows/{}", name(number)), "new").wait().unwrap();
+            db.put(format!("rows/{}", name(number)), "new").wait().expect(WORKS);
         }
-        db.put("quiet", "second").wait().unwrap();
-        all.ready().wait().unwrap();
-        filled.backend.subject.lock().unwrap().flush();
+        db.put("quiet", "second").wait().expect(WORKS);
+        all.ready().wait().expect(WORKS);
+        filled.backend.subject.lock().expect(WORKS).flush();
         filled
     }
 
@@ -72,10 +72,10 @@ impl Filled {
         size: usize,
         call: impl FnOnce(&Client) -> Result<usize, Error>,
     ) {
-        let logged = || self.backend.traffic.lock().unwrap().log_size;
+        let logged = || self.backend.traffic.lock().expect(WORKS).log_size;
         let before = logged();
         let (found, cost) = measure(|| call(&self.db));
-        assert_eq!(found.unwrap(), size, "{what}");
+        assert_eq!(found.expect(WORKS), size, "{what}");
         let costs = [cost.read + cost.skipped + cost.written, logged() - before];
         assert!(self.costs.insert(what.to_owned(), costs).is_none());
     }
@@ -161,7 +161,7 @@ impl Filled {
         self.note("watch of a key from an old revision", 2, |db| {
             Ok(db.watch(Watch::key("quiet").from_revision(2)).wait()?.into_events().take(2).count())
         });
-        let now = self.db.put("rows/last", "").wait().unwrap().header.revision;
+        let now = self.db.put("rows/last", "").wait().expect(WORKS).header.revision;
         self.note("diff of few changes", 1, |db| {
             Ok(db.diff(Keys::prefix("rows/"), now - 1, now).count())
         });
@@ -186,7 +186,7 @@ impl Filled {
             let job = jobs.claim_timeout(Duration::ZERO).wait()?.expect("jobs are ready");
             job.acknowledge().wait().map(|_| 1)
         });
-        let session = Session::open(&self.db, 600).wait().unwrap();
+        let session = Session::open(&self.db, 600).wait().expect(WORKS);
         self.note("a free lock", 1, |_| {
             Mutex::new(&session, "locks/own").lock().wait()?.unlock().wait().map(|_| 1)
         });
@@ -195,7 +195,7 @@ impl Filled {
 
 #[test]
 fn a_call_costs_the_same_in_a_store_of_ten_times_the_size() {
-    let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
+    let node = Node::open(Config::in_memory(&MemoryData::new())).expect(WORKS);
     for kind in KINDS {
         let [small, large] = [200, 2_000].map(|count| {
             let mut filled = Filled::new(kind, &node, count);
@@ -216,3 +216,5 @@ fn a_call_costs_the_same_in_a_store_of_ten_times_the_size() {
         assert_eq!(grown, [""; 0], "{kind:?}");
     }
 }
+
+const WORKS: &str = "the store serves each call";

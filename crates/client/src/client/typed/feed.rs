@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::task::{Context, Poll, ready};
 
+use quorate_kv_api::{KvError, LimitKind};
 use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Json, Typed, ValueDecoder};
@@ -87,7 +88,8 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     ///
     /// # Errors
     ///
-    /// As items: [`Error::Malformed`], and the errors of [`Client::watch`] that do not pass.
+    /// As items: [`Error::Malformed`], the limits of watches, and the other errors of
+    /// [`Client::watch`] that do not pass.
     pub fn follow(&self) -> Feed<T, E> {
         self.follow_prefix("")
     }
@@ -184,7 +186,7 @@ impl KeyFeed {
                     self.held = Some(update);
                     return Poll::Ready(Some(Ok(reset)));
                 }
-                Err(error) if error.is_retryable() => {
+                Err(error) if error.is_retryable() && !is_limit_of_watches(&error) => {
                     self.pause = Some(self.client.after(RETRY_INTERVAL));
                 }
                 Err(error) => break error,
@@ -193,4 +195,15 @@ impl KeyFeed {
         self.follower = None;
         Poll::Ready(Some(Err(failure)))
     }
+}
+
+/// Such a refusal may last for good, and each further attempt would read all values again.
+fn is_limit_of_watches(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Refused(
+            KvError::TooManyWatches { .. }
+                | KvError::LimitExceeded { kind: LimitKind::Watches, .. }
+        )
+    )
 }

@@ -1,6 +1,8 @@
 //! All values of a collection, and then their changes.
 
 use quorate::auth::Access;
+use quorate::error::KvError;
+use quorate::limits::PrefixLimits;
 use quorate::typed::{Feed, FeedUpdate};
 use quorate::{Error, put};
 
@@ -62,4 +64,16 @@ fn a_feed_ends_with_an_error_that_does_not_pass() {
     assert_eq!(next_batch(&mut feed), ["reset"]);
     drop(node);
     assert!(matches!(&Vec::from_iter(feed)[..], [Err(Error::Stopped(_))]));
+}
+
+#[test]
+fn a_feed_ends_at_the_limit_of_watches() {
+    let node = open();
+    node.set_limits("n/", PrefixLimits::default().watches(1)).wait().unwrap();
+    let values = node.typed::<u32>("n/");
+    values.put("a", &1).wait().unwrap();
+    let _only_one = values.watch().wait().unwrap();
+    let updates = Vec::from_iter(values.follow().take(4));
+    let [Ok(FeedUpdate::Reset), Ok(_), Err(refusal)] = &updates[..] else { panic!("{updates:?}") };
+    assert!(matches!(refusal, Error::Refused(KvError::LimitExceeded { .. })));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorate::api::{SortOrder, SortTarget};
 use quorate::auth::Access;
@@ -9,7 +10,7 @@ use quorate::recipes::RecipeError;
 use quorate::typed::{Indexed, PageQuery, Typed};
 use quorate::{Client, Error, Range, add, delete, delete_prefix, put};
 
-use super::open;
+use super::{RESPONDS, open};
 
 /// Some follow each other directly, or look like the range end that means "no end".
 const NAMES: [&str; 8] = ["\0", "\0\0", "a", "a\0", "a/", "a/b", "b", "\u{10ffff}"];
@@ -18,7 +19,7 @@ fn in_pages(values: &Typed<u32>, query: PageQuery) -> Vec<String> {
     let mut names = Vec::new();
     let mut next = Some(query);
     while let Some(query) = next {
-        let page = values.page(query).wait().unwrap();
+        let page = values.page(query).wait().expect(RESPONDS);
         names.extend(page.entries.into_iter().map(|entry| entry.name));
         next = page.next;
     }
@@ -36,7 +37,7 @@ fn in_transaction(db: &Client, values: &Typed<u32>, query: PageQuery) -> Vec<Str
         }
         Ok::<_, Error>(names)
     });
-    reading.wait().unwrap().value
+    reading.wait().expect(RESPONDS).value
 }
 
 #[test]
@@ -124,7 +125,10 @@ fn a_transaction_refuses_what_it_cannot_read() {
 }
 
 fn waiting(db: &Client) -> Indexed<u32> {
-    db.typed("waiting/all/").indexed("waiting/by/").unwrap().sorted_index("since", |since| *since)
+    db.typed("waiting/all/")
+        .indexed("waiting/by/")
+        .expect("they differ")
+        .sorted_index("since", |since| *since)
 }
 
 #[test]
@@ -165,4 +169,46 @@ fn a_value_that_cannot_be_read_blocks_a_list_unless_it_is_skipped() {
     assert!(matches!(head(PageQuery::first(1)), Err(Error::Malformed { .. })));
     let page = head(PageQuery::first(1).skip_malformed()).unwrap().value;
     assert_eq!((&*page.values, &*page.malformed[0].name), (&[("b".to_owned(), 2)][..], "a"));
+}
+
+#[test]
+fn a_page_behind_other_names_has_no_conflict_with_what_follows_it() {
+    let db = open();
+    let waiting = db.typed::<u32>("all/").indexed("by/").unwrap().sorted_index("since", |it| *it);
+    for since in 0..60 {
+        let event = if since < 40 { "other" } else { "own" };
+        waiting.put(&format!("{event}/{since}"), &since).wait().unwrap();
+    }
+    let attempts = AtomicU32::new(0);
+    let given = db.transact(async |tx| {
+        let query = PageQuery::first(2).prefix("own/");
+        let head = tx.find_range_page(&waiting, "since", .., query).await?;
+        if attempts.fetch_add(1, Ordering::Relaxed) == 0 {
+            waiting.put("own/42", &43).await?;
+            waiting.put("other/last", &99).await?;
+        }
+        tx.delete(&waiting, &head.values[0].0).await?;
+        Ok::<_, Error>(Vec::from_iter(head.values.into_iter().map(|(_, since)| since)))
+    });
+    assert_eq!(given.wait().unwrap().value, [40, 41]);
+    assert_eq!(attempts.into_inner(), 1);
+}
+
+#[test]
+fn only_the_first_page_in_a_transaction_names_a_value_with_unknown_terms() {
+    let db = open();
+    let values = db.typed::<u32>("all/").indexed("by/").unwrap().sorted_index("n", |it| *it);
+    (0..3).for_each(|number| _ = values.put(&number.to_string(), &number).wait().unwrap());
+    db.put("all/bad", "invalid").wait().unwrap();
+    let counted = db.transact(async |tx| {
+        let mut counts = Vec::new();
+        let mut next = Some(PageQuery::first(1).skip_malformed());
+        while let Some(query) = next {
+            let page = tx.find_range_page(&values, "n", .., query).await?;
+            counts.push(page.malformed.len());
+            next = page.next;
+        }
+        Ok::<_, Error>(counts)
+    });
+    assert_eq!(counted.wait().unwrap().value, [1, 0, 0, 0]);
 }

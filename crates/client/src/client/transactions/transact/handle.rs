@@ -233,8 +233,8 @@ impl AsyncTransaction {
         Some(Arc::new(view))
     }
 
-    /// Reads at the pinned revision. The first read pins it.
-    pub(super) async fn fetch(&self, range: Range) -> Result<Vec<KeyValue>, Error> {
+    /// Reads at the pinned revision, without noting the read. The first read pins it.
+    pub(crate) async fn fetch(&self, range: Range) -> Result<Vec<KeyValue>, Error> {
         loop {
             let pinned = self.with_draft(|draft| draft.revision);
             let at_least = pinned.or(self.state.lock().attempt.confirmed);

@@ -14,6 +14,7 @@ use super::span::ResultPosition;
 use super::window::{EntryLayout, ResultWindow};
 use crate::client::base::error::Error;
 use crate::client::base::malformed::malformed;
+use crate::client::keys::span::ReadSpan;
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::typed::PageQuery;
 use crate::client::typed::index::OpenIndex;
@@ -75,6 +76,10 @@ impl TxnSearch<'_> {
     async fn run(mut self) -> Result<StoredPage, Error> {
         let unlisted = self.index.unlisted_candidates(self.tx, &self.window.terms).await?;
         self.read_values(unlisted).await?;
+        // The first page has named them. Without `skip_malformed`, each page must fail.
+        if self.window.query.skips_malformed && !self.window.is_first_page() {
+            self.errors.clear();
+        }
         self.read_entries().await?;
         let mut found = self.window.order().arrange(Vec::from_iter(self.found));
         found.truncate(self.window.limit());
@@ -90,7 +95,7 @@ impl TxnSearch<'_> {
         let layout = EntryLayout::of_entries(&self.index.keys);
         let mut keys = self.window.keys(&layout);
         let mut count = self.window.query.limit as usize;
-        let mut read_count = 0;
+        let mut wanted_count = 0;
         loop {
             let entries = self.tx.read_page(keys.clone(), order, count).await?;
             self.read_values(entries.iter().map(|(_, name)| name.clone()).collect()).await?;
@@ -104,10 +109,35 @@ impl TxnSearch<'_> {
             if settled >= limit {
                 return Ok(());
             }
-            // Some entries were outdated, or of other names. The more of those, the longer a read.
-            read_count += count;
-            count = limit - settled + read_count.saturating_sub(limit);
+            // Some entries were outdated. The more of those, the longer a read.
+            wanted_count += entries.iter().filter(|(_, name)| self.is_wanted(name)).count();
             keys = keys.beyond(key, order);
+            let missing = limit - settled + wanted_count.saturating_sub(limit);
+            count = self.count_to_reach(&keys, missing).await?;
+        }
+    }
+
+    fn is_wanted(&self, name: &[u8]) -> bool {
+        self.window.query.names.contains(name)
+    }
+
+    /// Returns how many of the first stored entries it takes to get some with wanted names. The
+    /// commit compares nothing for this, so it may look beyond them.
+    async fn count_to_reach(&self, keys: &ReadSpan, missing: usize) -> Result<usize, Error> {
+        if self.window.query.names == ReadSpan::ALL {
+            return Ok(missing);
+        }
+        let mut count = missing;
+        loop {
+            count = count.saturating_mul(4);
+            let range = keys.range(self.window.order());
+            let entries = self.tx.fetch(range.limit(i64::try_from(count).unwrap_or(0))).await?;
+            let mut wanted = (1..).zip(&entries).filter(|(_, entry)| self.is_wanted(&entry.value));
+            match wanted.nth(missing - 1) {
+                Some((number, _)) => return Ok(number),
+                None if entries.len() < count => return Ok(count),
+                None => {}
+            }
         }
     }
 
