@@ -16,6 +16,8 @@ mod forks;
 mod hostile;
 #[path = "core/membership.rs"]
 mod membership;
+#[path = "core/notices.rs"]
+mod notices;
 #[path = "core/peer_message.rs"]
 mod peer_message;
 #[path = "../../../tests/common/sampling.rs"]

@@ -4,6 +4,7 @@ pub(super) mod appends;
 pub(super) mod fetches;
 pub(super) mod flushes;
 mod in_flight;
+mod notices;
 pub(super) mod probes;
 pub(super) mod retention;
 mod sizes;

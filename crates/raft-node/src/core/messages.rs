@@ -159,6 +159,8 @@ impl<T, R> Core<T, R> {
                 if kind == MessageType::MsgHeartbeat {
                     message.commit = check::proven_commit(&message, &self.raw);
                 }
+                let is_notice = self.is_commit_notice(&message);
+                let committed = self.raw.raft.raft_log.committed;
                 self.note_probe_response(&message);
                 self.skip_known_entries(&mut message);
                 self.postpone_entries(&mut message);
@@ -168,6 +170,9 @@ impl<T, R> Core<T, R> {
                 // members.
                 if self.step_within_limit(message, now).is_err() {
                     self.refuse("response from an unknown member");
+                }
+                if is_notice {
+                    self.drop_response_to_notice(committed);
                 }
                 // The crate ignores heartbeats of older terms, so these renew no guarantee.
                 if kind == MessageType::MsgHeartbeat && term == self.raw.raft.term {
