@@ -1,94 +1,91 @@
-//! Three default replicas over TCP with a shared secret, with callers at all of them.
+//! Three replicas, each in a process of its own.
 
-use std::time::{Duration, Instant};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
-use quorate::recipes::Jobs;
-use quorate::{Config, Error, Replica, Replicas, Security};
 use quorate_benches::error::Outcome;
 use quorate_benches::folder::data_folder;
 use quorate_benches::process::cpu_time;
 use quorate_types::SplitMix64;
 use tempfile::TempDir;
-use tokio::task::JoinSet;
 
-use crate::Load;
 use crate::distance::Distance;
 use crate::ports::free_port;
+use crate::replica::{FLAG, ReplicaRequest};
+use crate::stores::Load;
 
 pub(crate) struct ReplicaSet {
-    replicas: Vec<Replica>,
+    /// The one that led at the start comes first.
+    processes: Vec<ReplicaProcess>,
     seeds: SplitMix64,
     _folder: TempDir,
 }
 
+struct ReplicaProcess {
+    child: Child,
+    responses: BufReader<ChildStdout>,
+}
+
 impl ReplicaSet {
-    pub(crate) fn start(distance: Distance) -> Outcome<Self> {
+    pub(crate) fn start(program: &Path, distance: Distance) -> Outcome<Self> {
         let folder = data_folder(&std::env::temp_dir())?;
         let ports = [free_port(), free_port(), free_port()];
         let address = |port: u16| format!("127.0.0.1:{port}");
         let outer = ports.iter().map(|port| distance.to(*port).map(address));
         let outer: Vec<String> = outer.collect::<Result<_, _>>()?;
-        let mut replicas = Vec::new();
+        let mut processes = Vec::new();
         for (port, at) in ports.into_iter().zip(&outer) {
-            let config =
-                Config::new(folder.path().join(port.to_string())).at(at).listen(address(port));
-            let config = config.over_tcp(Security::shared_secret(SECRET));
-            replicas.push(Replica::start(config, Replicas::list(outer.clone()))?);
+            let mut command = Command::new(program);
+            command.arg(FLAG).arg(folder.path().join(port.to_string()));
+            command.arg(address(port)).arg(at).args(&outer);
+            let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+            let responses = BufReader::new(child.stdout.take().expect("it is piped"));
+            processes.push(ReplicaProcess { child, responses });
         }
-        replicas.iter().try_for_each(|replica| replica.on_ready().wait())?;
-        Ok(Self { replicas, seeds: SplitMix64::new(1), _folder: folder })
-    }
-
-    /// Returns the calls a second, and the processor time of one. A failed call is an error.
-    pub(crate) fn run(&mut self, load: Load) -> Outcome<(f64, Duration)> {
-        let used_before = used()?;
-        let begun = Instant::now();
-        let count = self.call(load)?;
-        Ok((f64::from(count) / begun.elapsed().as_secs_f64(), (used()? - used_before) / count))
-    }
-
-    /// Returns the number of calls, and their processor time with the merges that follow them.
-    pub(crate) fn run_to_rest(&mut self, load: Load) -> Outcome<(u32, Duration)> {
-        let used_before = used()?;
-        let count = self.call(load)?;
-        for _ in 0..LOOKS_MAX {
-            let seen = used()?;
-            std::thread::sleep(LOOK_INTERVAL);
-            if used()? - seen < LOOK_INTERVAL / 4 {
-                return Ok((count, seen - used_before));
+        for position in 0..processes.len() {
+            processes[position].ask(&ReplicaRequest::Leads)?;
+            if processes[position].response()? == 1 {
+                processes.swap(0, position);
             }
         }
-        Err("the replicas do not come to rest".into())
+        Ok(Self { processes, seeds: SplitMix64::new(1), _folder: folder })
     }
 
-    fn call(&mut self, Load { workload, callers, time }: Load) -> Outcome<u32> {
-        let runtime = tokio::runtime::Runtime::new()?;
-        let begun = Instant::now();
-        let mut tasks = JoinSet::new();
-        for replica in self.replicas.iter().cycle().take(callers as usize) {
-            let db = replica.client();
-            let mut random = SplitMix64::new(self.seeds.draw());
-            let caller = async move {
-                let jobs = Jobs::json(&db, "jobs");
-                let mut count = 0;
-                while begun.elapsed() < time {
-                    workload.call(&db, &jobs, random.draw()).await?;
-                    count += 1;
-                }
-                Ok::<u32, Error>(count)
-            };
-            tasks.spawn_on(caller, runtime.handle());
+    /// Spreads the callers over the replicas. Returns the number of their calls.
+    pub(crate) fn call(&mut self, load: Load) -> Outcome<u32> {
+        let Load { workload, callers, time, kept_for } = load;
+        for (first, process) in (0..).zip(&mut self.processes) {
+            let seeds = (first..callers).step_by(3).map(|_| self.seeds.draw()).collect();
+            process.ask(&ReplicaRequest::Call { workload, seeds, time, kept_for })?;
         }
-        Ok(runtime.block_on(tasks.join_all()).into_iter().sum::<Result<u32, Error>>()?)
+        self.processes.iter_mut().map(ReplicaProcess::response).sum()
+    }
+
+    /// Returns the processor time of each replica so far.
+    pub(crate) fn used(&self) -> Option<[Duration; 3]> {
+        let used = |position: usize| cpu_time(Some(self.processes[position].child.id()));
+        Some([used(0)?, used(1)?, used(2)?])
     }
 }
 
-fn used() -> Outcome<Duration> {
-    Ok(cpu_time(None).ok_or("the processor time is unknown")?)
+impl ReplicaProcess {
+    fn ask(&mut self, request: &ReplicaRequest) -> Outcome {
+        let input = self.child.stdin.as_mut().expect("it is piped");
+        Ok(writeln!(input, "{}", serde_json::to_string(request)?)?)
+    }
+
+    fn response(&mut self) -> Outcome<u32> {
+        let mut line = String::new();
+        self.responses.read_line(&mut line)?;
+        Ok(line.trim().parse().map_err(|_| "a replica has ended; its error is above")?)
+    }
 }
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Two minutes are longer than any merge of these data takes.
-const LOOKS_MAX: u32 = 480;
-
-const SECRET: &str = "the secret of this benchmark alone";
+impl Drop for ReplicaProcess {
+    fn drop(&mut self) {
+        let _has_ended = self.child.kill();
+        let _status = self.child.wait();
+    }
+}

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use quorate_benches::error::Outcome;
 use quorate_benches::folder::data_folder;
+use quorate_benches::process::cpu_time_of_family;
 use tempfile::TempDir;
 
-use crate::Load;
 use crate::distance::Distance;
 use crate::ports::free_port;
-use crate::statements::{SCHEMA, VARIABLES};
+use crate::statements::{EXPIRY, SCHEMA, VARIABLES, cleanup};
+use crate::stores::Load;
+use crate::workloads::KEPT_FOR;
 
 pub(crate) struct Postgres {
     programs: PathBuf,
@@ -46,17 +48,12 @@ impl Postgres {
         Ok(server)
     }
 
-    /// Returns the calls a second with the best number of connections, and that number.
-    pub(crate) fn best_rate(&self, script: &str, load: Load) -> Outcome<(f64, u64)> {
-        let callers = self.best_connections(script, load)?;
-        Ok((self.rate(script, Load { callers, ..load })?, callers))
-    }
-
     /// Tries smaller pools of connections than there are callers.
     pub(crate) fn best_connections(&self, script: &str, load: Load) -> Outcome<u64> {
         let mut best = (0.0, load.callers);
         for callers in [8, 16, 32, 64].into_iter().filter(|it| *it <= load.callers) {
-            let rate = self.rate(script, Load { callers, time: TRIAL_TIME, ..load })?;
+            let trial = Load { callers, time: TRIAL_TIME, kept_for: KEPT_FOR, ..load };
+            let rate = self.rate(script, trial)?;
             if rate > best.0 {
                 best = (rate, callers);
             }
@@ -65,11 +62,41 @@ impl Postgres {
         Ok(best.1)
     }
 
-    pub(crate) fn rate(
-        &self,
-        script: &str,
-        Load { workload, callers, time }: Load,
-    ) -> Outcome<f64> {
+    /// Gives idempotency keys their time of creation, if they expire during the load.
+    pub(crate) fn prepare_expiry(&self, load: Load) -> Outcome {
+        if load.kept_for < KEPT_FOR {
+            self.run("psql", &["-X", "-c", EXPIRY])?;
+        }
+        Ok(())
+    }
+
+    /// Returns the calls a second. One more connection deletes idempotency keys that have expired.
+    pub(crate) fn rate(&self, script: &str, load: Load) -> Outcome<f64> {
+        if load.kept_for >= KEPT_FOR {
+            return self.rate_of_calls(script, load);
+        }
+        fs::write(self.folder.path().join("cleanup"), cleanup(load.kept_for))?;
+        let seconds = load.time.as_secs().to_string();
+        let clean = || self.run("pgbench", &["-n", "-f", "cleanup", "-T", &seconds]);
+        std::thread::scope(|scope| {
+            let cleaner = scope.spawn(|| clean().map_err(|error| error.to_string()));
+            let rate = self.rate_of_calls(script, load);
+            cleaner.join().map_err(|_| "the cleanup has panicked")??;
+            rate
+        })
+    }
+
+    /// Returns the processor time of each server so far.
+    pub(crate) fn used(&self) -> Option<[Duration; 3]> {
+        let [primary, first, second] = SERVERS.map(|name| {
+            let lock = fs::read_to_string(self.folder.path().join(name).join("postmaster.pid"));
+            cpu_time_of_family(lock.ok()?.lines().next()?.parse().ok()?)
+        });
+        Some([primary?, first?, second?])
+    }
+
+    fn rate_of_calls(&self, script: &str, load: Load) -> Outcome<f64> {
+        let Load { workload, callers, time, .. } = load;
         fs::write(self.folder.path().join("script"), [VARIABLES, script].concat())?;
         let options = format!(
             "-n -M prepared -f script -c {callers} -j {} -T {} -D n={}",

@@ -1,5 +1,7 @@
 //! The same calls as scripts of `pgbench`.
 
+use std::time::Duration;
+
 use crate::workloads::Workload;
 
 pub(crate) const SCHEMA: &str = "
@@ -21,19 +23,34 @@ pub(crate) const SCHEMA: &str = "
         update accounts set v = v - sign(a - b) where k = greatest(a, b);
     end $$;";
 
+/// What the idempotency keys need in addition if they expire.
+pub(crate) const EXPIRY: &str = "
+    alter table once add created timestamptz default now();
+    create index on once(created);";
+
+/// Returns a script that deletes the idempotency keys that have expired, once a second.
+pub(crate) fn cleanup(kept_for: Duration) -> String {
+    let seconds = kept_for.as_secs();
+    format!("delete from once where created < now() - interval '{seconds} s';\n\\sleep 1 s")
+}
+
 /// The start of each script. `n` is the number of keys.
 pub(crate) const VARIABLES: &str = r"
 \set r random(1, 9000000000000000000)
 \set a :r % :n
-\set b (:a + random(1, :n - 1)) % :n
+\set b (:a + random(1, greatest(1, :n - 1))) % :n
 \set c :r % 9973
 \set low least(:a, :b)
 \set high greatest(:a, :b)
 ";
 
 /// Returns the form in which the application decides between statements, as a closure does.
-pub(crate) fn usual(workload: Workload) -> &'static str {
-    match workload {
+pub(crate) fn usual(workload: Workload) -> Option<&'static str> {
+    Some(match workload {
+        Workload::CommandOrder(_)
+        | Workload::BareOrder
+        | Workload::CheckedOrder
+        | Workload::BareJob => return None,
         Workload::Put => "update kv set v = lpad(:r::text, 256, '0') where k = :a;",
         Workload::Transfer => {
             "begin;
@@ -43,7 +60,7 @@ pub(crate) fn usual(workload: Workload) -> &'static str {
             update accounts set v = v + 1 where k = :b;
             commit;"
         }
-        Workload::Order(_) | Workload::BareOrder | Workload::CheckedOrder => {
+        Workload::Order(_) => {
             "begin;
             insert into once values (:r, 0);
             insert into orders values (:r, :c, :r, lpad('', 200, '0'));
@@ -51,7 +68,7 @@ pub(crate) fn usual(workload: Workload) -> &'static str {
             update stock set v = v - 1 where k = :a returning v;
             commit;"
         }
-        Workload::Job | Workload::BareJob => {
+        Workload::Job => {
             r"insert into jobs(payload) values (:r);
             with job as (
                 update jobs set claimed = true where id = (
@@ -60,7 +77,7 @@ pub(crate) fn usual(workload: Workload) -> &'static str {
             ) select coalesce(max(id), 0) as id from job \gset
             delete from jobs where id = :id;"
         }
-    }
+    })
 }
 
 /// Returns the form with one round trip, unless each commit of the usual one has only one.
@@ -68,6 +85,7 @@ pub(crate) fn in_one(workload: Workload) -> Option<&'static str> {
     match workload {
         Workload::Put
         | Workload::Job
+        | Workload::CommandOrder(_)
         | Workload::BareOrder
         | Workload::CheckedOrder
         | Workload::BareJob => None,

@@ -5,9 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate::recipes::Jobs;
-use quorate::{Client, Error, Txn, add, delete, put, put_with_ttl, version};
+use quorate::typed::Indexed;
+use quorate::{Client, Error, IdempotencyKey, Txn, add, delete, put, put_with_ttl, version};
 
-#[derive(Clone, Copy)]
+/// The default time to live of an idempotency key.
+pub(crate) const KEPT_FOR: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Workload {
     /// One of 10,000 values of 256 bytes is overwritten.
     Put,
@@ -15,6 +19,8 @@ pub(crate) enum Workload {
     Transfer,
     /// An idempotency key, one of so many counters, a value with two indexes, and a job.
     Order(u64),
+    /// The same as one command, without a closure.
+    CommandOrder(u64),
     /// A job is enqueued, claimed and acknowledged.
     Job,
     /// The seven keys of an order as plain puts, without reads, comparisons or a timer.
@@ -38,7 +44,7 @@ impl Workload {
         match self {
             Self::Put | Self::Job | Self::BareOrder | Self::CheckedOrder | Self::BareJob => 10_000,
             Self::Transfer => 100,
-            Self::Order(counters) => counters,
+            Self::Order(counters) | Self::CommandOrder(counters) => counters,
         }
     }
 
@@ -48,6 +54,7 @@ impl Workload {
         db: &Client,
         jobs: &Jobs<String>,
         random: u64,
+        kept_for: Duration,
     ) -> Result<(), Error> {
         let count = self.key_count();
         let key = random % count;
@@ -56,7 +63,10 @@ impl Workload {
             Self::Transfer => {
                 transfer(db, [key, (key + 1 + (random >> 32) % (count - 1)) % count]).await
             }
-            Self::Order(_) => order(db, jobs, format!("stock/{key}"), random).await,
+            Self::Order(_) => Sale::new(db, key, random, kept_for)?.in_closure(db, jobs).await,
+            Self::CommandOrder(_) => {
+                Sale::new(db, key, random, kept_for)?.in_command(db, jobs).await
+            }
             Self::Job => {
                 jobs.enqueue(&random.to_string()).await?;
                 jobs.claim().await?.acknowledge().await
@@ -80,20 +90,43 @@ async fn transfer(db: &Client, numbers: [u64; 2]) -> Result<(), Error> {
     transfer.await.map(drop)
 }
 
-async fn order(db: &Client, jobs: &Jobs<String>, stock: String, random: u64) -> Result<(), Error> {
-    let orders = db.typed::<Order>("orders/").indexed("by/")?;
-    let orders = orders.index("customer", |order| order.customer.clone());
-    let orders = orders.unique("reference", |order| order.reference.clone());
-    let id = random.to_string();
-    let customer = (random % 9_973).to_string();
-    let order = Order { customer, reference: id.clone(), note: format!("{random:0200}") };
-    let sale = db.transact_once(id.as_str(), &order, async |tx| {
-        let left = tx.read_and_add(add(stock.clone(), -1)).await?;
-        tx.put(&orders, &id, &order).await?;
-        tx.enqueue(jobs, &id)?;
-        Ok::<_, Error>(left)
-    });
-    sale.await.map(drop)
+/// What both forms of an order begin with.
+struct Sale {
+    orders: Indexed<Order>,
+    id: String,
+    order: Order,
+    stock: String,
+    key: IdempotencyKey,
+}
+
+impl Sale {
+    fn new(db: &Client, stock: u64, random: u64, kept_for: Duration) -> Result<Self, Error> {
+        let orders = db.typed::<Order>("orders/").indexed("by/")?;
+        let orders = orders.index("customer", |order| order.customer.clone());
+        let orders = orders.unique("reference", |order| order.reference.clone());
+        let id = random.to_string();
+        let customer = (random % 9_973).to_string();
+        let order = Order { customer, reference: id.clone(), note: format!("{random:0200}") };
+        let key = IdempotencyKey::new(&id).kept_for(kept_for);
+        Ok(Self { orders, id, order, stock: format!("stock/{stock}"), key })
+    }
+
+    async fn in_closure(self, db: &Client, jobs: &Jobs<String>) -> Result<(), Error> {
+        let Self { orders, id, order, stock, key } = self;
+        let sale = db.transact_once(key, &order, async |tx| {
+            let left = tx.read_and_add(add(stock.clone(), -1)).await?;
+            tx.put(&orders, &id, &order).await?;
+            tx.enqueue(jobs, &id)?;
+            Ok::<_, Error>(left)
+        });
+        sale.await.map(drop)
+    }
+
+    async fn in_command(self, db: &Client, jobs: &Jobs<String>) -> Result<(), Error> {
+        let Self { orders, id, order, stock, key } = self;
+        let txn = db.txn().then(add(stock, -1)).then_insert(&orders, &id, &order);
+        txn.then(jobs.enqueuing(&id, Duration::ZERO)?).run_once(key).await.map(drop)
+    }
 }
 
 async fn bare_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
@@ -110,7 +143,7 @@ async fn checked_order(db: &Client, stock: u64, random: u64) -> Result<(), Error
     let absent = keys.iter().map(|key| version(key.clone()).equals(0));
     let txn = absent.fold(db.txn(), Txn::when);
     let [result, order, reference] = keys;
-    let txn = txn.then(put_with_ttl(result, format!("{random:040}"), Duration::from_secs(3_600)));
+    let txn = txn.then(put_with_ttl(result, format!("{random:040}"), KEPT_FOR));
     commit_order(txn.then(add(format!("bare/{stock}"), -1)), [order, reference], random).await
 }
 
@@ -155,7 +188,9 @@ impl fmt::Display for Workload {
         match self {
             Self::Put => write!(f, "put"),
             Self::Transfer => write!(f, "transfer"),
+            Self::Order(1) => write!(f, "order, one counter"),
             Self::Order(counters) => write!(f, "order, {counters} counters"),
+            Self::CommandOrder(counters) => write!(f, "order as a command, {counters} counters"),
             Self::Job => write!(f, "job"),
             Self::BareOrder => write!(f, "bare order"),
             Self::CheckedOrder => write!(f, "checked order"),

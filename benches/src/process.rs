@@ -7,14 +7,26 @@ use std::time::Duration;
 /// Returns the processor time of all threads of a process so far, of this one without an id; `None`
 /// if the system does not report it like Linux.
 pub fn cpu_time(process: Option<u32>) -> Option<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", name_of(process))).ok()?;
-    // The second field is a name in parentheses and may contain anything; user and system time are
-    // the fields 14 and 15, see proc(5).
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(Duration::from_millis((user + system) * MILLIS_PER_CLOCK_TICK))
+    let [_parent, own, _children] = stat_of(&name_of(process))?;
+    Some(Duration::from_millis(own * MILLIS_PER_CLOCK_TICK))
+}
+
+/// Returns the processor time of a process and of its children, also of those that have ended.
+pub fn cpu_time_of_family(process: u32) -> Option<Duration> {
+    let [_parent, own, ended] = stat_of(&process.to_string())?;
+    let names = fs::read_dir("/proc").ok()?.flatten().map(|it| it.file_name());
+    let others = names.filter_map(|name| stat_of(name.to_str()?));
+    let running: u64 = others.filter(|it| it[0] == u64::from(process)).map(|it| it[1]).sum();
+    Some(Duration::from_millis((own + ended + running) * MILLIS_PER_CLOCK_TICK))
+}
+
+/// Returns the parent of a process, its clock ticks, and those of its children that have ended.
+fn stat_of(name: &str) -> Option<[u64; 3]> {
+    let stat = fs::read_to_string(format!("/proc/{name}/stat")).ok()?;
+    // The second field is a name in parentheses and may contain anything; see proc(5).
+    let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());
+    let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
+    Some([field(4)?, field(14)? + field(15)?, field(16)? + field(17)?])
 }
 
 /// Returns the present memory of a process in bytes, of this one without an id; `None` if the

@@ -186,24 +186,22 @@ async fn store_order(
     headers: HeaderMap,
     Json(order): Json<Order>,
 ) -> Reply {
-    let stored = shop.db.transact_once(request_key(&headers)?, (&id, &order), async |tx| {
-        if tx.get(&shop.orders, &id).await?.is_some() {
-            return Err(Failure(StatusCode::CONFLICT, "the order exists".to_owned()));
-        }
-        let quantity = i64::from(order.quantity.get());
-        let left =
-            tx.read_and_add(add(format!("stock/{}", order.item), -quantity).at_least(0)).await?;
-        tx.write(add(format!("sold/{}", order.item), quantity));
-        tx.put(&shop.orders, &id, &order).await?;
-        tx.enqueue(&shop.shipping, &id)?;
-        Ok(left)
-    });
-    let stored = stored.await?;
+    let quantity = i64::from(order.quantity.get());
+    // If the stock is too low, or the id or the reference is taken, nothing is written.
+    let stored = shop
+        .db
+        .txn()
+        .then(add(format!("stock/{}", order.item), -quantity).at_least(0))
+        .then(add(format!("sold/{}", order.item), quantity))
+        .then_insert(&shop.orders, &id, &order)
+        .then(shop.shipping.enqueuing(&id, Duration::ZERO)?)
+        .run_once(request_key(&headers)?)
+        .await?;
     if headers.get("Await-Archive").is_some_and(|it| it == "true") {
         let no_archive = |error| Failure(StatusCode::BAD_REQUEST, format!("{error}"));
-        shop.replica.on_archived(stored.revision).map_err(no_archive)?.await?;
+        shop.replica.on_archived(stored.header.revision).map_err(no_archive)?.await?;
     }
-    Ok(Json(json!({ "stock": stored.value })))
+    Ok(Json(json!({ "stock": stored.number(0) })))
 }
 
 async fn read_order(State(shop): State<Shop>, Path(id): Path<String>) -> Reply {

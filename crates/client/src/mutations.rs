@@ -75,6 +75,18 @@ seed! { in fetch_page:
     mutant!(M514, span.through(last, order), ReadSpan::of(KeySpan::Key(last.clone())))
 }
 
+// client/typed/index/complete.rs
+seed! { in still_complete: mutant!(M515, conditions.extend(flags.iter().copied().map(lacks)), ()) }
+
+// client/typed/index/writing.rs
+seed! { in guard_free_terms: if mutant!(M518, !state.is_hidden, false) }
+
+// client/typed/inserting/sending.rs
+seed! { in fail_with:
+    mutant!(M516, { return Err(obstacle) });
+    match self.send_with
+}
+
 // client/base/backend.rs
 seed! { in is_local_txn:
     mutant!(M191, {

@@ -29,6 +29,10 @@ pub const TURN_MS_MAX: u32 = 5_000;
 /// for unchanged: by [`PutOptions::unless_equal`], and by differences, restores and undos.
 pub const EXPIRY_COMPARED_VERSION: u32 = 8;
 
+/// A transaction with an insert reads this revision to be refused. It is not the highest number,
+/// which an application might read.
+pub const HALT_REVISION: i64 = i64::MAX - 1;
+
 /// A transaction with options.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ExtendedRequest {
@@ -330,6 +334,14 @@ impl ExtendedRequest {
             Some(index) => (index as usize) < first_required,
             None => response.yielded.is_some(),
         }
+    }
+
+    /// Returns whether a refusal says that the conditions of an insert have failed. Its caller then
+    /// reads, and sends it again. The conditions are a nested transaction at the end.
+    pub fn has_halted(&self, cause: &KvError) -> bool {
+        let last = self.txn.success.last().and_then(|op| op.request.as_ref());
+        matches!(cause, KvError::FutureRevision { requested: HALT_REVISION, .. })
+            && matches!(last, Some(OpRequest::Txn(_)))
     }
 
     /// Checks what does not depend on the limits of a member.

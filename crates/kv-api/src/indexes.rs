@@ -10,8 +10,8 @@ use crate::{KeyVisitor, KvError};
 /// The cluster version from which indexes are tracked.
 pub const INDEXES_VERSION: u32 = 7;
 
-/// The cluster version from which a restricted caller has only a share of [`TRACKED_MAX`], and the
-/// marks of a put count for the limits of prefixes.
+/// The cluster version from which a restricted caller has only a share of [`TRACKED_MAX`], the
+/// marks of a put count for the limits of prefixes, and there is the flag [`STRIPPED`].
 pub const INDEX_GUARDS_VERSION: u32 = 8;
 
 /// The most tracked indexes. Every member keeps their layouts in memory.
@@ -26,6 +26,8 @@ pub const SHARED_ENTRIES: &str = "%index/shared/";
 
 /// A flag, whose key follows that of a record: some values may have marks.
 pub const MARKED: &str = "marked";
+/// A value has lost an entry. Each such loss puts the flag again, so that writers can compare it.
+pub const STRIPPED: &str = "stripped";
 /// Some entries may be outdated.
 pub const UNTIDY: &str = "untidy";
 /// Changes were not marked, so the index must be built again.

@@ -44,7 +44,9 @@ fn requests_stay_within_their_allocations() {
 /// A single caller pays for a whole log entry with each command, which the put shows.
 #[cfg(all(feature = "serde", feature = "rocksdb"))]
 fn check_calls_of_a_service() {
-    use workloads::Workload::{BareJob, BareOrder, CheckedOrder, Job, Order, Put, Transfer};
+    use workloads::Workload::{
+        BareJob, BareOrder, CheckedOrder, CommandOrder, Job, Order, Put, Transfer,
+    };
     let folder = tempfile::tempdir().expect("there is a temporary folder");
     let config = Config::new(folder.path().join("data")).request_timeout(Duration::from_secs(600));
     let node = Node::open(config).expect("the folder is new");
@@ -54,14 +56,16 @@ fn check_calls_of_a_service() {
         (Put, 52.0),
         (Transfer, 103.0),
         (Job, 270.0),
-        (Order(100), 254.0),
+        (Order(100), 275.0),
+        (CommandOrder(100), 292.0),
         (BareJob, 175.0),
         (BareOrder, 106.0),
         (CheckedOrder, 137.0),
     ];
     for (workload, limit) in limits {
         let call = || {
-            pollster::block_on(workload.call(&node, &jobs, random.draw())).expect("the member runs")
+            pollster::block_on(workload.call(&node, &jobs, random.draw(), workloads::KEPT_FOR))
+                .expect("the member runs")
         };
         let (count, size) = median_of(1, call);
         eprintln!("{workload}: {count} allocations, {size} bytes");

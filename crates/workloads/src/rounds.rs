@@ -74,7 +74,8 @@ workloads! {
     shards: hand_over, rearrange, contend;
     expiry: expire, keep_lease, lose_lease, limit_rate;
     deliveries: step_by_step, interrupt, persevere, contend => audit;
-    indexes: contend, query_beside_writes, reindex, read_late, roll, fill_last_seat,
+    indexes: contend, insert_once, strip_a_rival,
+        query_beside_writes, reindex, read_late, roll, fill_last_seat,
         follow_model, build, keep_values, make_permanent, change_form => audit;
     queues: take, outnumber, take_restored, lose_responses, meet, meet_again, meet_narrowly,
         close_again, look_at_once;

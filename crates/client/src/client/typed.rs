@@ -9,6 +9,7 @@ mod fields;
 mod finite;
 mod index;
 mod indexed;
+mod inserting;
 mod page;
 mod query;
 mod removal;

@@ -128,6 +128,7 @@ proto_enum! {
         16 => IndexNotReady { 1: index, 2: reason },
         17 => StepRepeated { 1: name },
         18 => Asleep { 1: name },
+        19 => AlreadyExists { 1: key },
     }
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },

@@ -25,9 +25,9 @@ impl Execution<'_, '_> {
     pub(super) fn settle(&mut self, command: Option<&Command>) -> Result<(), RequestError> {
         self.settle_jobs()?;
         let tracker = &self.cluster.indexes.tracker;
-        let are_limited = tracker.are_marks_limited(command)
-            && self.cluster.members().version() >= INDEX_GUARDS_VERSION;
-        let marks = tracker.marks_and_flags(&*self.changeset, command)?;
+        let has_guards = self.cluster.members().version() >= INDEX_GUARDS_VERSION;
+        let are_limited = has_guards && tracker.are_marks_limited(command);
+        let marks = tracker.marks_and_flags(&*self.changeset, command, has_guards)?;
         self.follow_up(marks)?;
         if are_limited {
             self.cluster.accounts.check()?;

@@ -68,6 +68,9 @@ impl<'a> Rates<'a> {
         let mut repeated = Vec::new();
         match (command, result) {
             (_, Err(KvError::NotKnownToAll)) => return Self::of(prefixes, command),
+            (Command::Extended(request), Err(cause)) => {
+                repeated.extend(request.has_halted(cause).then_some(request));
+            }
             (Command::Extended(request), Ok(CommandResponse::Extended(response))) => {
                 repeated.extend(request.has_conflicted(response).then_some(request));
             }

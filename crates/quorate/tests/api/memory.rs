@@ -25,6 +25,7 @@ mod index_expiry;
 mod index_forms;
 mod index_terms;
 mod indexes;
+mod inserts;
 mod job_groups;
 mod jobs;
 mod large_transactions;

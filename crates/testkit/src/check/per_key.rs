@@ -10,7 +10,7 @@ use quorate::api::{
     TxnResponse,
 };
 use quorate::seam::{Request, Response};
-use quorate_kv_api::indexes::{LOST, MARKED, UNTIDY};
+use quorate_kv_api::indexes::{LOST, MARKED, STRIPPED, UNTIDY};
 use quorate_kv_api::{Command, CommandKind, CommandResponse, KeySpan, OpRequest};
 use quorate_types::Instant;
 
@@ -182,7 +182,7 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
     // The state machine also puts and deletes the marks and flags of indexes.
     let is_of_index = |key: &[u8]| {
         let key = String::from_utf8_lossy(key);
-        let is_flag = [MARKED, UNTIDY, LOST].iter().any(|flag| key.ends_with(flag));
+        let is_flag = [MARKED, STRIPPED, UNTIDY, LOST].iter().any(|flag| key.ends_with(flag));
         key.contains("%index/marks/") || (key.contains("%index/state/") && is_flag)
     };
     keys.retain(|key| !others.contains(&key[..]) && !is_numbered(key) && !is_of_index(key));

@@ -1,5 +1,6 @@
 //! Typed values, their indexes and their pages.
 
+mod inserts;
 mod model;
 mod upkeep;
 mod values;
@@ -15,6 +16,7 @@ use quorate::{Client, Error, Range};
 use tokio::time::sleep;
 use tokio::try_join;
 
+pub(super) use self::inserts::{insert_once, strip_a_rival};
 pub(super) use self::model::{build, follow_model};
 pub(super) use self::upkeep::{change_form, make_permanent};
 pub(super) use self::values::keep_values;
@@ -41,7 +43,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
             tx.put(&rows, name, &row).await?;
             tx.find(&rows, "group", &row.0).await
         });
-        let result = match random(0..4) {
+        let result = match random(0..5) {
             0 => rows.delete(name).await.map(drop),
             1 => moved.await.map(|it| {
                 ensure(
@@ -50,6 +52,10 @@ pub(super) async fn contend(me: &Caller) -> Tried {
                     it,
                 )
             }),
+            2 => match me.db.txn().then_insert(&rows, name, &row).commit().await {
+                Err(Error::Recipe(RecipeError::AlreadyExists { .. })) => Ok(()),
+                other => other.map(drop),
+            },
             _ => rows.put(name, &row).await.map(drop),
         };
         is_refused(result, is_taken)?;

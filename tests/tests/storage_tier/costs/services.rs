@@ -8,14 +8,15 @@ use quorate_types::SplitMix64;
 use super::counting::measure;
 use super::direct::{DirectBackend, Traffic};
 use super::subject::Kind;
-use super::workloads::Workload;
+use super::workloads::{KEPT_FOR, Workload};
 
 /// For one call: quorum reads, commands, their bytes, rows that are read, skipped and written, and
 /// lookups and seeks in RocksDB.
-const LIMITS: [(Workload, [f64; 7]); 7] = [
+const LIMITS: [(Workload, [f64; 7]); 8] = [
     (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
     (Workload::Transfer, [1.0, 1.0, 105.0, 2.1, 0.0, 8.1, 0.2]),
-    (Workload::Order(100), [1.0, 1.0, 1_025.0, 15.1, 0.0, 23.1, 0.4]),
+    (Workload::Order(100), [1.0, 1.0, 1_085.0, 16.1, 0.0, 23.1, 0.4]),
+    (Workload::CommandOrder(100), [0.0, 1.0, 1_175.0, 13.1, 0.0, 23.1, 0.4]),
     (Workload::Job, [0.0, 3.0, 310.0, 10.1, 25.0, 27.1, 0.3]),
     (Workload::BareOrder, [0.0, 1.0, 655.0, 7.1, 0.0, 16.5, 0.4]),
     (Workload::BareJob, [0.0, 3.0, 310.0, 3.1, 0.0, 21.1, 0.3]),
@@ -33,7 +34,7 @@ fn the_calls_of_a_service_stay_within_their_counts() {
     let mut round = |workload: Workload| {
         let jobs = Jobs::json(&db, if matches!(workload, Workload::Job) { "work" } else { "jobs" });
         for number in 1..=CALLS {
-            runtime.block_on(workload.call(&db, &jobs, random.draw())).unwrap();
+            runtime.block_on(workload.call(&db, &jobs, random.draw(), KEPT_FOR)).unwrap();
             if number % 200 == 0 {
                 backend.tick();
             }

@@ -21,6 +21,36 @@ pub(crate) fn in_background(client: &Client, work: impl Future<Output = ()> + Se
     }
 }
 
+/// Returns the handle of `work`. The task that awaits the handle polls the work, which saves a
+/// change of threads. If the handle is dropped, the work goes on in the background.
+#[cfg(feature = "serde")]
+pub(crate) fn to_the_end<T: Send + 'static>(
+    client: Client,
+    work: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> Pending<T> {
+    struct Unfinished<T: 'static> {
+        client: Client,
+        work: Option<futures_util::future::BoxFuture<'static, T>>,
+    }
+
+    impl<T> Drop for Unfinished<T> {
+        fn drop(&mut self) {
+            if let Some(work) = self.work.take() {
+                in_background(&self.client, async { _ = work.await });
+            }
+        }
+    }
+
+    let runtime = client.runtime();
+    let mut unfinished = Unfinished { client, work: Some(Box::pin(work)) };
+    Pending::steps(runtime, async move {
+        let result = unfinished.work.as_mut().expect("it was set above").await;
+        unfinished.work = None;
+        drop(unfinished);
+        result
+    })
+}
+
 /// Awaits `work`, and returns `None` if the deadline comes first.
 ///
 /// # Errors

@@ -65,6 +65,7 @@ fn of_recipe(cause: &RecipeError) -> Option<u16> {
         RecipeError::InvalidName { .. } => 400,
         RecipeError::InvalidSetting { setting, .. } if setting == CURSOR_SETTING => 400,
         RecipeError::NotUnique { .. }
+        | RecipeError::AlreadyExists { .. }
         | RecipeError::RequirementFailed { .. }
         | RecipeError::AlreadyHeld { .. } => 409,
         RecipeError::TooManyConflicts { .. }

@@ -135,9 +135,20 @@ pub enum RecipeError {
         /// The name of the sleep.
         name: String,
     },
+    /// The name of a value that a transaction inserts is taken. Nothing was written.
+    #[error("the value {key:?} exists already")]
+    AlreadyExists {
+        /// The prefix of the collection, and the name.
+        key: String,
+    },
 }
 
 impl RecipeError {
+    /// Returns the error for a transaction with an insert that is used as an operation.
+    pub(crate) fn nested_insert() -> crate::Error {
+        Self::invalid("transaction", "one with an insert cannot be nested in another one")
+    }
+
     pub(crate) fn invalid(setting: &str, reason: impl std::fmt::Display) -> crate::Error {
         Self::InvalidSetting { setting: setting.to_owned(), reason: reason.to_string() }.into()
     }

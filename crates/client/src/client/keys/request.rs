@@ -446,6 +446,8 @@ pub struct TxnOp {
     pub(crate) at_least: Option<i64>,
     /// The options of its first puts.
     pub(crate) options: Vec<PutOptions>,
+    /// Whether it is a transaction with an insert, which no other one accepts.
+    pub(crate) has_insert: bool,
 }
 
 impl TxnOp {
@@ -456,7 +458,7 @@ impl TxnOp {
 
 impl From<RequestOp> for TxnOp {
     fn from(request: RequestOp) -> Self {
-        Self { request, at_least: None, options: Vec::new() }
+        Self { request, at_least: None, options: Vec::new(), has_insert: false }
     }
 }
 
@@ -474,7 +476,7 @@ impl From<DeleteRangeRequest> for TxnOp {
 
 impl From<Range> for TxnOp {
     fn from(Range { request, at_least, .. }: Range) -> Self {
-        Self { request: request.into(), at_least, options: Vec::new() }
+        Self { at_least, ..RequestOp::from(request).into() }
     }
 }
 

@@ -3,6 +3,7 @@
 mod idempotency;
 mod outcome;
 
+use std::any::Any;
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
@@ -11,6 +12,8 @@ use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
 
 pub use self::idempotency::IdempotencyKey;
 pub use self::outcome::TxnOutcome;
+#[cfg(feature = "serde")]
+pub(crate) use self::outcome::write_extended;
 use crate::client::Client;
 use crate::client::base::background::in_background;
 use crate::client::base::claim_endings::ClaimEndings;
@@ -34,6 +37,8 @@ impl Client {
             at_least: None,
             options: Default::default(),
             endings: None,
+            inserts: None,
+            has_nested_insert: false,
         }
     }
 
@@ -79,7 +84,7 @@ impl Client {
 /// ```
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Txn {
-    client: Client,
+    pub(crate) client: Client,
     pub(crate) request: TxnRequest,
     /// The minimum revision of the member's own state before the transaction starts.
     pub(crate) at_least: Option<i64>,
@@ -87,6 +92,14 @@ pub struct Txn {
     options: [BranchOptions; 2],
     /// Those of the claim that it ends.
     endings: Option<ClaimEndings>,
+    /// Present if some of its puts are inserts of typed values.
+    pub(crate) inserts: Option<Box<dyn InsertSender>>,
+    has_nested_insert: bool,
+}
+
+/// Sends a request with the entries and the conditions of its inserts. Typed values implement it.
+pub(crate) trait InsertSender: Any + Send + Sync {
+    fn send(self: Box<Self>, client: Client, request: ExtendedRequest) -> Pending<CommandResponse>;
 }
 
 /// The options of the first puts of a branch, and the number of all its puts.
@@ -167,6 +180,7 @@ impl Txn {
     fn take(&mut self, branch: usize, op: TxnOp) -> RequestOp {
         self.options[branch].append(op.options, count_puts(std::slice::from_ref(&op.request)));
         self.at_least = self.at_least.max(op.at_least);
+        self.has_nested_insert |= op.has_insert;
         op.request
     }
 
@@ -211,13 +225,17 @@ impl Txn {
     ///   [`Range::at_least`] in time; nothing is written then.
     /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
     pub fn commit(self) -> Pending<TxnResponse> {
-        if self.options.iter().any(|branch| !branch.options.is_empty()) {
+        if self.has_insert() || self.options.iter().any(|branch| !branch.options.is_empty()) {
             return self.run().then(|outcome| Ok(outcome.response));
         }
         let send = |txn: Self| {
             once_reached(txn.client, txn.at_least, |client| client.txn_with(txn.request))
         };
         self.send_with(send, |response| response.succeeded)
+    }
+
+    fn has_insert(&self) -> bool {
+        self.inserts.is_some() || self.has_nested_insert
     }
 
     pub(crate) fn into_extended(self) -> (Client, ExtendedRequest) {
@@ -263,10 +281,11 @@ where
 impl From<Txn> for TxnOp {
     fn from(txn: Txn) -> Self {
         // The outcome of an operation is not seen.
-        if let Some(endings) = txn.endings {
+        if let Some(endings) = &txn.endings {
             endings.note_sending();
         }
         Self {
+            has_insert: txn.has_insert(),
             request: txn.request.into(),
             at_least: txn.at_least,
             options: BranchOptions::joined(txn.options),

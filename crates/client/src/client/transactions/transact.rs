@@ -17,6 +17,8 @@ mod nesting;
 #[cfg(feature = "serde")]
 mod once;
 mod ranges;
+#[cfg(feature = "serde")]
+mod rehearsal;
 mod request;
 #[cfg(feature = "serde")]
 mod result_slot;

@@ -103,13 +103,20 @@ impl FieldRules {
         put: &PutRequest,
     ) -> Result<Bytes, Error> {
         let Some(round_trip) = self.round_trip else { return Ok(put.value.clone()) };
-        round_trip(&put.value).map_err(|cause| malformed(put.key.clone(), 0, cause.into()))?;
+        self.check_new(put)?;
         let Some(stored) = tx.read_uncounted(put.key.clone()).await? else {
             return Ok(put.value.clone());
         };
         let merged =
             self.converted(&stored).and_then(|it| merge::merged(&it, &put.value, round_trip));
         merged.map_err(|cause| malformed(put.key.clone(), tx.revision_of(&put.key), cause))
+    }
+
+    /// Refuses a value that a later put could not be merged with.
+    pub(super) fn check_new(&self, put: &PutRequest) -> Result<(), Error> {
+        let Some(round_trip) = self.round_trip else { return Ok(()) };
+        round_trip(&put.value).map_err(|cause| malformed(put.key.clone(), 0, cause.into()))?;
+        Ok(())
     }
 
     /// Puts in the background, because a put takes effect also if its caller does not wait.

@@ -1,6 +1,7 @@
 //! One index, whatever the type of its values; see "Indexes" in `docs/state_machine.md`.
 
 pub(super) mod building;
+mod complete;
 pub(super) mod coverage;
 pub(super) mod filling;
 mod keeper;

@@ -148,7 +148,7 @@ fn make_permanent(draft: &mut TxnDraft, entry: &Bytes, name: &Bytes) -> bool {
 }
 
 /// Returns the terms of an encoded value in each index; nothing without a value.
-fn terms_of(
+pub(super) fn terms_of(
     collection: &dyn UntypedCollection,
     value: Option<&Bytes>,
 ) -> Result<Vec<ValueTerms>, Malformed> {

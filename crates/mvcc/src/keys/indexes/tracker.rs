@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::indexes::{IndexLayout, LOST, MARKED, TRACKED_MAX, UNTIDY, joined};
+use quorate_kv_api::indexes::{IndexLayout, LOST, MARKED, STRIPPED, TRACKED_MAX, UNTIDY, joined};
 use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{KvError, OpRequest, TxnRequest, bookkeeping};
 
@@ -47,6 +47,8 @@ struct CommandNotes {
 struct IndexNotes {
     /// The names of the values whose marks are put or deleted.
     names: BTreeSet<Bytes>,
+    /// Whether one of them has lost an entry.
+    is_stripped: bool,
     is_untidy: bool,
     is_lost: bool,
 }
@@ -183,6 +185,7 @@ impl IndexTracker {
         &self,
         keys: &impl Source,
         command: Option<&Command>,
+        has_guards: bool,
     ) -> Result<FollowUp, StoreError> {
         let mut writes = FollowUp::new();
         let Some(running) = &self.running else { return Ok(writes) };
@@ -201,6 +204,10 @@ impl IndexTracker {
                 true => BTreeSet::from([LOST]),
                 false => notes.write_marks(keys, &self.layouts[record], &mut writes)?,
             };
+            let lacks_entries = notes.is_lost || flags.contains(MARKED);
+            if has_guards && notes.is_stripped && lacks_entries {
+                writes.insert(joined(record, STRIPPED), Some(bookkeeping::marked("")));
+            }
             if notes.is_untidy && !is_expiry {
                 flags.insert(UNTIDY);
             }
@@ -263,6 +270,7 @@ impl IndexNotes {
         self.is_untidy |= new.is_some() && new != old.as_ref();
         let Some(name) = old.filter(|old| Some(old) != new) else { return Ok(None) };
         let has_value = keys.is_live(&joined(&layout.values, &name))?;
+        self.is_stripped |= has_value;
         Ok(has_value.then(|| Bytes::copy_from_slice(&name)))
     }
 

@@ -78,6 +78,7 @@ impl Backend for FlakyBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let fate = match &command {
             Command::Txn(txn) => (self.fate.lock())(txn),
+            Command::Extended(request) => (self.fate.lock())(&request.txn),
             _ => Fate::Pass,
         };
         match fate {

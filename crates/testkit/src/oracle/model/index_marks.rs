@@ -21,6 +21,8 @@ pub(super) type TrackedIndexes = BTreeMap<Bytes, IndexLayout>;
 struct IndexDamage {
     /// The names of the values whose marks are put or deleted.
     names: Vec<Bytes>,
+    /// Whether one of them is there because of its entry.
+    is_stripped: bool,
     is_untidy: bool,
     is_lost: bool,
 }
@@ -97,6 +99,10 @@ impl Model {
                     flags.push("untidy");
                 }
             }
+            let lacks_entries = flags.contains(&"marked") || flags.contains(&"lost");
+            if damage.is_stripped && lacks_entries && self.cluster().version >= LIMITED_SINCE {
+                writes.insert(joined(record, "stripped"), Some(bookkeeping::marked("")));
+            }
             let flags = flags.into_iter().map(|flag| joined(record, flag));
             for flag in flags.filter(|flag| self.current(flag).is_none()) {
                 writes.insert(flag, Some(bookkeeping::marked("")));
@@ -145,6 +151,7 @@ impl Model {
                 if let Some(name) = name {
                     marks_size += layout.marks.len() + name.len() + MARK_OVERHEAD;
                     damage.is_lost = marks_size > MARKS_SIZE_MAX;
+                    damage.is_stripped |= !change.key.starts_with(&layout.values);
                     damage.names.push(name);
                 }
             }
@@ -198,7 +205,8 @@ fn knows_index(command: &Command, record: &Bytes, key: &Bytes) -> bool {
     named.any(|index| index.ops.is_empty() || index.ops.iter().any(writes_key))
 }
 
-/// The cluster version from which the marks of a put count for the limits of prefixes.
+/// The cluster version from which the marks of a put count for the limits of prefixes, and a lost
+/// entry has a flag.
 const LIMITED_SINCE: u32 = 8;
 
 /// The most bytes of the marks of one command, and what each mark counts besides its key.

@@ -3,7 +3,7 @@
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_reads {
     ($($others:tt)*) => {
-        mutants! {
+        with_bugs_of_orders! {
             $($others)*
             /// A range by descending keys applies its limit to the first keys.
             M513,

@@ -110,7 +110,13 @@ async fn serve<V: AppVersion, Other: AppVersion>(me: &Caller) -> Tried {
 async fn write<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
     let name = pick(&["a", "a/b", "b", "c", "x", "y", "z"]);
     let level = random(0..12);
-    let kind = random(0..8);
+    let kind = random(0..9);
+    if kind == 8 {
+        let mut user = V::default();
+        user.change(level);
+        let inserted = me.db.txn().then_insert(users, name, &user).commit().await;
+        return is_refused(inserted, |it| it.http_status() == 409).map(drop);
+    }
     let written = me.db.transact(async |tx| {
         let mut user = tx.get(users, name).await?.unwrap_or_default();
         user.change(level);

@@ -11,6 +11,7 @@ use super::{IdempotencyKey, Txn, once_reached};
 use crate::client::base::error::Error;
 use crate::client::base::features::Feature;
 use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
 use crate::client::{Client, IN_KIND};
 
 /// The result of [`Txn::run`]. It dereferences to the response, which has accessors for the reads.
@@ -52,14 +53,7 @@ impl Txn {
     ///
     /// As [`Self::commit`].
     pub fn run(self) -> Pending<TxnOutcome> {
-        self.send_with(Self::run_without_key, |outcome| outcome.succeeded)
-    }
-
-    fn run_without_key(self) -> Pending<TxnOutcome> {
-        let at_least = self.at_least;
-        let (client, request) = self.into_extended();
-        let response = once_reached(client.clone(), at_least, |client| client.write(request));
-        outcome_of(response, client)
+        self.run_counted(None)
     }
 
     /// Does the same at most once for `key`. Repeating the transaction with that key, from any
@@ -84,29 +78,42 @@ impl Txn {
     /// [`KvError::ResponseTooLarge`] for a result of more than 1 MiB, and the errors of
     /// [`Self::commit`].
     pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<TxnOutcome> {
-        self.run_counted(key.into())
+        self.run_counted(Some(key.into()))
     }
 
-    fn run_counted(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
-        self.send_with(|txn| txn.run_with_key(key), |outcome| outcome.succeeded)
+    fn run_counted(self, key: Option<IdempotencyKey>) -> Pending<TxnOutcome> {
+        self.send_with(|txn| txn.run_with(key), |outcome| outcome.succeeded)
     }
 
-    fn run_with_key(self, key: IdempotencyKey) -> Pending<TxnOutcome> {
-        let at_least = self.at_least;
-        let (client, mut request) = self.into_extended();
-        match key.receipt(&client, &request.encode_to_vec(), canonical(&request)) {
-            Ok(receipt) => request.receipt = Some(Box::new(receipt)),
-            Err(refused) => return Pending::ready(Err(refused.into())),
+    fn run_with(mut self, key: Option<IdempotencyKey>) -> Pending<TxnOutcome> {
+        if self.has_nested_insert {
+            return Pending::ready(Err(RecipeError::nested_insert()));
         }
-        let send = |client| write_or_repeat(client, request);
-        outcome_of(once_reached(client.clone(), at_least, send), client)
+        let at_least = self.at_least;
+        let inserts = self.inserts.take();
+        let (client, mut request) = self.into_extended();
+        if let Some(key) = key {
+            match key.receipt(&client, &request.encode_to_vec(), canonical(&request)) {
+                Ok(receipt) => request.receipt = Some(Box::new(receipt)),
+                Err(refused) => return Pending::ready(Err(refused.into())),
+            }
+        }
+        let send = |client| match inserts {
+            Some(inserts) => inserts.send(client, request),
+            None => write_extended(client, request),
+        };
+        once_reached(client.clone(), at_least, send).then_result(move |response| {
+            response.and_then(outcome).inspect_err(|error| client.note_bad_value(error))
+        })
     }
 }
 
-fn outcome_of(response: Pending<CommandResponse>, client: Client) -> Pending<TxnOutcome> {
-    response.then_result(move |response| {
-        response.and_then(outcome).inspect_err(|error| client.note_bad_value(error))
-    })
+/// Sends a request, with or without an idempotency key.
+pub(crate) fn write_extended(client: Client, request: ExtendedRequest) -> Pending<CommandResponse> {
+    match request.receipt {
+        Some(_) => write_or_repeat(client, request),
+        None => client.write(request),
+    }
 }
 
 /// Encodes a request with its JSON values in their canonical form, unless it has none.

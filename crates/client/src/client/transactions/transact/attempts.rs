@@ -117,6 +117,9 @@ impl AsyncTransaction {
             Box::pin(self.read_for_sequences()).await?;
         }
         let TxnState { client, draft, attempt, attempts } = self.state.get_mut();
+        if is_ok && draft.computed.iter().any(|op| op.has_insert) {
+            return Err(RecipeError::nested_insert());
+        }
         attempts.took = client.now() - attempt.begun;
         attempts.is_too_slow = attempts.took > client.timeout / 2;
         if is_ok && (attempt.has_written || !draft.requirements.is_empty()) && !attempt.is_outdated

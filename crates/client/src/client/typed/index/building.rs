@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::indexes::{LOST, MARKED, UNTIDY, joined};
+use quorate_kv_api::indexes::{LOST, MARKED, STRIPPED, UNTIDY, joined};
 use quorate_kv_api::{KeyValue, bookkeeping, prefix_end};
 
 use super::OpenIndex;
@@ -194,7 +194,7 @@ impl OpenIndex {
             counts.left += marks.len() as u64 - count + batch.unsent;
             last = marks.get(BATCH_COUNT - 1).map(|it| it.key.clone());
             if last.is_none() {
-                return self.lower_flag(MARKED, prefix, counts).await;
+                return self.lower_flags(&[MARKED, STRIPPED], prefix, counts).await;
             }
         }
     }
@@ -229,7 +229,7 @@ impl OpenIndex {
             }
             last = entries.get(BATCH_COUNT - 1).map(|it| it.key.clone());
             if last.is_none() {
-                return self.lower_flag(SHARED, &self.keys.shared, counts).await;
+                return self.lower_flags(&[SHARED], &self.keys.shared, counts).await;
             }
         }
     }
@@ -272,15 +272,16 @@ impl OpenIndex {
             .then(delete(entry.key.clone()))
     }
 
-    async fn lower_flag(
+    async fn lower_flags(
         &self,
-        flag: &str,
+        flags: &[&str],
         prefix: &Bytes,
         counts: VisitCounts,
     ) -> Result<VisitCounts, Error> {
         if counts.left == 0 {
             let is_empty = mod_revision(prefix.clone()).up_to(prefix_end(prefix)).equals(0);
-            self.client.txn().when(is_empty).then(delete(self.keys.flag(flag))).commit().await?;
+            let deletions = flags.iter().map(|flag| delete(self.keys.flag(flag)));
+            deletions.fold(self.client.txn().when(is_empty), Txn::then).commit().await?;
         }
         Ok(counts)
     }

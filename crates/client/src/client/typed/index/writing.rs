@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use quorate_kv_api::indexes::{LOST, MARKED, joined};
+use quorate_kv_api::indexes::{LOST, MARKED, STRIPPED, joined};
 use quorate_kv_api::{KeyValue, prefix_end};
 
 use super::building::name_in;
@@ -87,6 +87,7 @@ impl OpenIndex {
             let mut others = BTreeSet::from_iter(owner.clone().filter(|_| is_unique));
             if is_unique && !is_old {
                 others.extend(self.without_entries(tx, &TermSpan::of(term)).await?);
+                self.guard_free_terms(tx).await?;
             }
             others.remove(name);
             match self.first_with(tx, others, term).await? {
@@ -105,6 +106,19 @@ impl OpenIndex {
             self.ensure_record(tx).await?;
         }
         Ok(writes)
+    }
+
+    /// Makes it a conflict if a value loses an entry. Another writer may take a term after this one
+    /// has found it free, and the commit sees that only by the entry.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M518))]
+    async fn guard_free_terms(&self, tx: &AsyncTransaction) -> Result<(), Error> {
+        let (view, state) = self.state_in(tx).await?;
+        if !state.is_hidden {
+            let flag = self.keys.flag(STRIPPED);
+            let no_put = mod_revision(flag.clone()).less(view.revision + 1);
+            tx.with_draft(|draft| draft.guards.insert((flag, Bytes::new()), no_put));
+        }
+        Ok(())
     }
 
     async fn first_with(
@@ -267,7 +281,10 @@ impl OpenIndex {
         Ok(names)
     }
 
-    async fn state_in(&self, tx: &AsyncTransaction) -> Result<(PinnedView, IndexState), Error> {
+    pub(super) async fn state_in(
+        &self,
+        tx: &AsyncTransaction,
+    ) -> Result<(PinnedView, IndexState), Error> {
         let view = PinnedView { client: self.client.clone(), revision: tx.revision().await? };
         let prefix = &self.keys.states;
         if !IndexViews::of(tx).states.contains_key(prefix) {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 
 use quorate::api::{SortOrder, SortTarget};
-use quorate::typed::{Feed, FeedUpdate, Indexed, PageQuery, TxnPage};
+use quorate::recipes::AsyncTransaction;
+use quorate::typed::{Change, Feed, FeedUpdate, Indexed, PageQuery, TxnPage};
 use quorate::{Client, Error, Range, put};
 
 use super::tenant;
@@ -43,6 +44,7 @@ async fn call(me: &Actor, db: &Client, kind: u32) -> Outcome {
             Ok(())
         }
         1 => serve(me, db).await,
+        _ if me.random(0..4) == 0 => watch(me, db).await,
         _ => follow(me, db).await,
     }
 }
@@ -54,7 +56,7 @@ async fn serve(me: &Actor, db: &Client) -> Outcome {
     let way = me.random(0..4);
     let query = if is_backward { PageQuery::last(2) } else { PageQuery::first(2) };
     let query = query.names("0".."2");
-    let serving = db.transact(async |tx| {
+    let serving = db.transact(async |tx: &mut AsyncTransaction| {
         let page: TxnPage<u64> = match way {
             0 => tx.find_range_page(&guests, "priority", .., query.clone()).await?,
             1 => tx.find_page(&guests, "all", "", query.clone()).await?,
@@ -103,5 +105,25 @@ async fn follow(me: &Actor, db: &Client) -> Outcome {
     };
     let due = guests.page(PageQuery::first(0).prefix(prefix).revision(reached)).await?.entries;
     ensure!(view.values().eq(&due), "a feed has {view:?} instead of {due:?}");
+    Ok(())
+}
+
+/// Lists the guests after a watch has delivered a change of its own.
+async fn watch(me: &Actor, db: &Client) -> Outcome {
+    let guests = guests(db)?;
+    let mut changes = guests.watch().await?;
+    let changed = guests.put("1/own", &me.random(0..3)).await?;
+    loop {
+        let change = poll_fn(|context| changes.poll_next(context)).await;
+        if let Change::Put(entry) = change.expect("only an error ends it")?
+            && entry.revision >= changed
+        {
+            ensure!(entry.revision == changed, "a watch has left revision {changed} out");
+            break;
+        }
+    }
+    let all = guests.list().await?;
+    let is_stale = all.iter().any(|it| it.name == "1/own" && it.revision < changed);
+    ensure!(!is_stale, "the list {all:?} lacks revision {changed}");
     Ok(())
 }

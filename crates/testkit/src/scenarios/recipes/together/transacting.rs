@@ -79,11 +79,17 @@ async fn rename(me: &Actor, db: &Client) -> Outcome {
     let names: Indexed<u64> = db.typed("s/names/").indexed("s/by/")?.unique("it", u64::to_string);
     let name = me.random(0..3).to_string();
     let value = me.random(0..3);
-    match me.random(0..4) {
+    match me.random(0..5) {
         0 => drop(names.delete(&name).await?),
         1 if db.backend().cluster_version() >= INDEXES_VERSION => {
             drop(db.typed("s/names/").put_with_ttl(&name, &value, millis(500)).await?)
         }
+        2 => match db.txn().then_insert(&names, &name, &value).commit().await {
+            Err(Error::Recipe(
+                RecipeError::NotUnique { .. } | RecipeError::AlreadyExists { .. },
+            )) => {}
+            other => drop(other?),
+        },
         _ => match names.put(&name, &value).await {
             Err(Error::Recipe(RecipeError::NotUnique { .. })) => {}
             other => drop(other?),

@@ -1,0 +1,20 @@
+//! The seeded bugs of inserts, and of the timers of their results.
+
+/// Declares the given bugs, and these after them.
+macro_rules! with_bugs_of_orders {
+    ($($others:tt)*) => {
+        mutants! {
+            $($others)*
+            /// An insert overlooks a value that has its unique term without an entry.
+            M515,
+            /// The repetition of an insert is refused, because its name is taken.
+            M516,
+            /// A timer of an earlier cluster version is looked for by its revision.
+            M517,
+            /// A writer takes a unique term whose entry has come and gone since its read.
+            M518,
+        }
+    };
+}
+
+pub(super) use with_bugs_of_orders;
