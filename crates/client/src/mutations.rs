@@ -79,7 +79,7 @@ seed! { in fetch_page:
 seed! { in still_complete: mutant!(M515, conditions.extend(flags.iter().copied().map(lacks)), ()) }
 
 // client/typed/index/writing.rs
-seed! { in guard_free_terms: if mutant!(M518, !state.is_hidden, false) }
+seed! { in guard_free_terms: if mutant!(M517, !state.is_hidden, false) }
 
 // client/typed/inserting/sending.rs
 seed! { in fail_with:

@@ -3,6 +3,7 @@
 use quorate_types::seed;
 
 // apply/queues.rs
+seed! { in stamp_item: mutant!(M158, txn.success[0] = put.into(), ()) }
 seed! { in first_item: mutant!(M158, create_revision < oldest.create_revision, false) }
 
 // auth.rs
@@ -259,9 +260,6 @@ seed! { in check_compacted:
 // expiry.rs
 seed! { in tick: let deadline_ms = mutant!(M430, tick.time_ms, tick.previous_ms).saturating_add }
 seed! { in end_command: if mutant!(M431, !is_applied, false) }
-
-// expiry/records.rs
-seed! { in layout_at: Some(first) if mutant!(M517, revision >= first, first > 0) }
 
 // keys/turns.rs
 seed! { in wait: mutant!(M432, wait_behind(ahead, key), None) }

@@ -12,6 +12,7 @@ use crate::{Operation, RequestError};
 
 impl Execution<'_, '_> {
     /// Gives the item that a transaction adds the stamp of the present revision.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M158))]
     pub(super) fn stamp_item(
         &self,
         txn: &mut TxnRequest,

@@ -2,7 +2,6 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use quorate_storage::View;
 
 use crate::keys::record::KeyTtl;
 use crate::{META, StoreError};
@@ -11,11 +10,9 @@ use crate::{META, StoreError};
 pub(crate) const EXPIRY_PREFIX: &[u8] = b"@ttl/";
 
 pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
-const TIMERS_BY_KEY: &[u8] = b"@ttl/key/";
-const TIMERS_BY_REVISION: &[u8] = b"@ttl/rev/";
+const TIMERS: &[u8] = b"@ttl/key/";
 const SLOTS: &[u8] = b"@ttl/due/";
 const SLOT_SIZE: usize = SLOTS.len() + 16;
-const REVISION_SIZE: usize = 8;
 const BLOCK_SIZE: usize = 4 << 10;
 
 /// The clock by which keys expire. It counts only time that a leader has measured. Not for
@@ -40,41 +37,6 @@ pub struct ExpiryClock {
     /// No deadline is earlier than this; `None` if there is none.
     #[prost(uint64, optional, tag = "6")]
     pub due_ms: Option<u64>,
-    /// The first revision whose timers are stored by revision; `None` below cluster version 8.
-    #[prost(int64, optional, tag = "7")]
-    pub appended_from: Option<i64>,
-}
-
-impl ExpiryClock {
-    pub(super) fn read(view: &dyn View) -> Result<Self, StoreError> {
-        decode(CLOCK_KEY, &view.get(META, CLOCK_KEY)?.unwrap_or_default())
-    }
-
-    /// Returns where the timers of the keys with a mod revision are stored.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M517))]
-    pub(super) fn layout_at(&self, revision: i64) -> TimerLayout {
-        match self.appended_from {
-            Some(first) if revision >= first => TimerLayout::ByRevision(revision),
-            _ => TimerLayout::ByKey,
-        }
-    }
-}
-
-/// How the row of a timer is found.
-#[derive(Clone, Copy)]
-pub(super) enum TimerLayout {
-    /// As releases up to 0.1.3 store it.
-    ByKey,
-    ByRevision(i64),
-}
-
-impl TimerLayout {
-    pub(super) fn timer_key(self, key: &[u8]) -> Vec<u8> {
-        match self {
-            Self::ByKey => [TIMERS_BY_KEY, key].concat(),
-            Self::ByRevision(it) => [TIMERS_BY_REVISION, &it.to_be_bytes(), key].concat(),
-        }
-    }
 }
 
 /// The timer of a key.
@@ -113,32 +75,25 @@ impl KeyTimer {
     }
 
     /// Returns the rows by which the timer is found: by its key, and by its deadline.
-    pub(super) fn rows(
-        &self,
-        key: &[u8],
-        layout: TimerLayout,
-        block: &mut BytesMut,
-    ) -> [(Bytes, Bytes); 2] {
-        let (prefix, revision) = match layout {
-            TimerLayout::ByKey => (TIMERS_BY_KEY, &[][..]),
-            TimerLayout::ByRevision(revision) => (TIMERS_BY_REVISION, &revision.to_be_bytes()[..]),
-        };
-        let slot_size = SLOT_SIZE + revision.len();
-        let row_size = prefix.len() + revision.len() + key.len();
-        let size = slot_size + row_size + self.encoded_len();
+    pub(super) fn rows(&self, key: &[u8], block: &mut BytesMut) -> [(Bytes, Bytes); 2] {
+        let size = TIMERS.len() + key.len() + self.encoded_len() + SLOT_SIZE;
         if !block.try_reclaim(size) {
             *block = BytesMut::with_capacity(size.max(BLOCK_SIZE));
         }
-        for part in [&slot_key(self.slot()), revision, prefix, revision, key] {
-            block.extend_from_slice(part);
-        }
+        block.extend_from_slice(&slot_key(self.slot()));
+        block.extend_from_slice(TIMERS);
+        block.extend_from_slice(key);
         self.encode_raw(block);
         let mut rest = block.split().freeze();
-        let slot = rest.split_to(slot_size);
-        let row = rest.split_to(row_size);
-        let key = row.slice(row_size - key.len()..);
+        let slot = rest.split_to(SLOT_SIZE);
+        let row = rest.split_to(TIMERS.len() + key.len());
+        let key = row.slice(TIMERS.len()..);
         [(row, rest), (slot, key)]
     }
+}
+
+pub(super) fn timer_key(key: &[u8]) -> Bytes {
+    [TIMERS, key].concat().into()
 }
 
 pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> [u8; SLOT_SIZE] {
@@ -148,17 +103,10 @@ pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> [u8; SLOT_SIZE] {
     key
 }
 
-/// Returns the deadline and the serial number in the key of a row, and where its timer is.
-pub(super) fn decode_slot(row: &[u8]) -> Result<((u64, u64), TimerLayout), StoreError> {
-    let parts = row.strip_prefix(SLOTS).and_then(|rest| rest.split_first_chunk());
-    let (both, revision) = parts.ok_or_else(|| malformed(row))?;
-    let layout = match <[u8; REVISION_SIZE]>::try_from(revision) {
-        Ok(revision) => TimerLayout::ByRevision(i64::from_be_bytes(revision)),
-        Err(_) if revision.is_empty() => TimerLayout::ByKey,
-        Err(_) => return Err(malformed(row)),
-    };
-    let both = u128::from_be_bytes(*both);
-    Ok((((both >> 64) as u64, both as u64), layout))
+pub(super) fn decode_slot(row: &[u8]) -> Result<(u64, u64), StoreError> {
+    let both = row.strip_prefix(SLOTS).and_then(|rest| rest.try_into().ok());
+    let both = u128::from_be_bytes(both.ok_or_else(|| malformed(row))?);
+    Ok(((both >> 64) as u64, both as u64))
 }
 
 pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<T, StoreError> {
@@ -169,9 +117,7 @@ pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<
 pub(crate) fn check_record(row: &[u8], record: &[u8]) -> Result<(), StoreError> {
     match row {
         CLOCK_KEY => decode::<ExpiryClock>(row, record).map(drop),
-        _ if row.starts_with(TIMERS_BY_KEY) || row.starts_with(TIMERS_BY_REVISION) => {
-            decode::<KeyTimer>(row, record).map(drop)
-        }
+        _ if row.starts_with(TIMERS) => decode::<KeyTimer>(row, record).map(drop),
         _ => decode_slot(row).map(drop),
     }
 }

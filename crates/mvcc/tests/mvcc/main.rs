@@ -18,7 +18,6 @@ mod properties;
 mod responses;
 mod snapshots;
 mod steps;
-mod timers;
 mod transfer;
 mod v2;
 mod values;

@@ -1,4 +1,4 @@
-//! The seeded bugs of inserts, and of the timers of their results.
+//! The seeded bugs of inserts and of unique terms.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_orders {
@@ -9,10 +9,8 @@ macro_rules! with_bugs_of_orders {
             M515,
             /// The repetition of an insert is refused, because its name is taken.
             M516,
-            /// A timer of an earlier cluster version is looked for by its revision.
-            M517,
             /// A writer takes a unique term whose entry has come and gone since its read.
-            M518,
+            M517,
         }
     };
 }

@@ -40,14 +40,14 @@ impl OpenIndex {
     }
 
     /// Returns comparisons that hold while the index is the one that was seen complete, and while
-    /// a unique term without an entry is free. Returns `None` if it was not seen so.
+    /// a unique term without an entry is free. Returns `None` if it was not seen complete.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M515))]
     pub(in crate::client::typed) fn still_complete(&self) -> Option<Vec<Compare>> {
         let records = self.client.local.part::<CompleteIndexes>();
         let changed = *records.0.lock().get(&self.scoped_key())?;
         let lacks = |flag| version(self.keys.flag(flag)).equals(0);
         let mut conditions = vec![mod_revision(self.keys.record.clone()).equals(changed)];
-        // Marks cannot harm an insert into another index, but its writers must start the keeper.
+        // Marks do no harm unless the index is unique, but the call must then start the keeper.
         let flags: &[&str] = if self.keys.is_unique { &[MARKED, SHARED, LOST] } else { &[MARKED] };
         conditions.extend(flags.iter().copied().map(lacks));
         Some(conditions)

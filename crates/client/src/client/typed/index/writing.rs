@@ -110,7 +110,7 @@ impl OpenIndex {
 
     /// Makes it a conflict if a value loses an entry. Another writer may take a term after this one
     /// has found it free, and the commit sees that only by the entry.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M518))]
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M517))]
     async fn guard_free_terms(&self, tx: &AsyncTransaction) -> Result<(), Error> {
         let (view, state) = self.state_in(tx).await?;
         if !state.is_hidden {
