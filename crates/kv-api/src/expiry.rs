@@ -11,6 +11,9 @@ use crate::{CommandRequest, KeyVisitor, KvError, Limits};
 /// The most timers that one command starts, and the most that it ends.
 pub const TIMERS_PER_TICK_MAX: usize = 2_000;
 
+/// The cluster version from which new timers are stored in the order of their revisions.
+pub const APPENDED_TIMERS_VERSION: u32 = 8;
+
 /// Advances the expiry clock, starts new timers, and ends the keys that are due.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TickRequest {

@@ -2,6 +2,10 @@
 //!
 //! A put creates a timer without a deadline, because the state machine does not know the time. The
 //! next tick of the leader starts it.
+//!
+//! A timer has two rows: one by the revision of its key, and its *slot*, by its deadline. Keys that
+//! expire in the order of their arrival thus add rows at the end of both orders, and remove them at
+//! the start. A tick finds all that it needs in the slots, so it looks no timer up.
 
 mod records;
 
@@ -14,7 +18,7 @@ use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 
 pub use self::records::ExpiryClock;
-use self::records::{CLOCK_KEY, decode, decode_slot, slot_key, timer_key};
+use self::records::{CLOCK_KEY, SlotRow, TimerLayout, decode, slot_key};
 pub(crate) use self::records::{EXPIRY_PREFIX, KeyTimer, check_record};
 use crate::keys::record::KeyTtl;
 use crate::keys::rows::{KEPT_ROWS_MAX, RowChanges};
@@ -40,7 +44,7 @@ pub(crate) struct ExpiryTable {
 
 impl ExpiryTable {
     pub(crate) fn load(view: &dyn View) -> Result<Self, StoreError> {
-        let clock = decode(CLOCK_KEY, &view.get(META, CLOCK_KEY)?.unwrap_or_default())?;
+        let clock = ExpiryClock::read(view)?;
         let marked_after = Head::read(|key| view.get(META, key))?.revision;
         Ok(Self {
             clock,
@@ -69,7 +73,14 @@ impl ExpiryTable {
         if !may_exist {
             return Ok(None);
         }
-        Ok(self.read(engine, key)?.filter(|timer| timer.revision == revision))
+        let row = self.clock.layout_at(revision).timer_key(key);
+        Ok(self.read(engine, &row)?.filter(|timer| timer.revision == revision))
+    }
+
+    /// Stores the timers of the revisions from `first` on by revision, unless an earlier call has
+    /// said so. The timers that exist keep their rows until they end.
+    pub(crate) fn append_timers_from(&mut self, first: i64) {
+        self.clock.appended_from.get_or_insert(first);
     }
 
     /// Gives a timer to the version of a key that was put at `revision`, and has none.
@@ -97,7 +108,8 @@ impl ExpiryTable {
     /// Adds a new timer, or one that the running command has removed.
     pub(crate) fn insert(&mut self, key: &[u8], timer: KeyTimer) {
         self.clock.count += 1;
-        for (row, content) in timer.rows(key, &mut self.block) {
+        let layout = self.clock.layout_at(timer.revision);
+        for (row, content) in timer.rows(key, layout, &mut self.block) {
             self.undo.push((row.clone(), None));
             self.rows.set(row, Some(content));
         }
@@ -111,7 +123,8 @@ impl ExpiryTable {
 
     pub(crate) fn remove(&mut self, key: &[u8], timer: KeyTimer) {
         self.clock.count = self.clock.count.saturating_sub(1);
-        for (row, content) in timer.rows(key, &mut self.block) {
+        let layout = self.clock.layout_at(timer.revision);
+        for (row, content) in timer.rows(key, layout, &mut self.block) {
             self.undo.push((row.clone(), Some(content)));
             self.rows.set(row, None);
         }
@@ -165,14 +178,18 @@ impl ExpiryTable {
         let stored = view.scan(META, &range, Direction::Forward);
         let rows = self.rows.above(stored, &range, Direction::Forward);
         for (count, row) in rows.enumerate() {
-            let (row, key) = row?;
-            let slot = decode_slot(&row)?;
+            let (row, record) = row?;
+            let SlotRow { slot, key, timer } = SlotRow::decode(&row, record)?;
             if slot > last || count == TIMERS_PER_TICK_MAX || size >= TICK_SIZE_MAX {
                 batch.next = Some(slot);
                 break;
             }
             size += key.len();
-            match self.read(engine, &key)?.filter(|timer| timer.slot() == slot) {
+            let timer = match timer {
+                Some(timer) => Some(timer),
+                None => self.read(engine, &TimerLayout::ByKey.timer_key(&key))?,
+            };
+            match timer.filter(|timer| timer.slot() == slot) {
                 Some(timer) => batch.timers.push((key, timer)),
                 // The key was changed in etcd between an export and an import.
                 None => orphans.push(row),
@@ -183,10 +200,9 @@ impl ExpiryTable {
         Ok(batch)
     }
 
-    fn read(&self, engine: &dyn Engine, key: &[u8]) -> Result<Option<KeyTimer>, StoreError> {
-        let row = timer_key(key);
-        let record = self.rows.get(&row).cloned().map_or_else(|| engine.get(META, &row), Ok)?;
-        record.map(|record| decode(&row, &record)).transpose()
+    fn read(&self, engine: &dyn Engine, row: &[u8]) -> Result<Option<KeyTimer>, StoreError> {
+        let record = self.rows.get(row).cloned().map_or_else(|| engine.get(META, row), Ok)?;
+        record.map(|record| decode(row, &record)).transpose()
     }
 
     /// Ends the running command: keeps its changes if it was applied, and undoes them otherwise.
@@ -214,7 +230,8 @@ impl ExpiryTable {
 
 /// Returns whether a version that is current in a view has a timer.
 pub(crate) fn has_timer(view: &dyn View, kv: &KeyValue) -> Result<bool, StoreError> {
-    let row = timer_key(&kv.key);
+    let clock = ExpiryClock::read(view)?;
+    let row = clock.layout_at(kv.mod_revision).timer_key(&kv.key);
     let Some(record) = view.get(META, &row)? else { return Ok(false) };
     Ok(decode::<KeyTimer>(&row, &record)?.revision == kv.mod_revision)
 }

@@ -261,6 +261,9 @@ seed! { in check_compacted:
 seed! { in tick: let deadline_ms = mutant!(M430, tick.time_ms, tick.previous_ms).saturating_add }
 seed! { in end_command: if mutant!(M431, !is_applied, false) }
 
+// expiry/records.rs
+seed! { in layout_at: Some(first) if mutant!(M518, revision >= first, first > 0) }
+
 // keys/turns.rs
 seed! { in wait: mutant!(M432, wait_behind(ahead, key), None) }
 

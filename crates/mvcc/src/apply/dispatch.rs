@@ -1,6 +1,7 @@
 //! The way of a command from its payload to its result.
 
 use bytes::Bytes;
+use quorate_kv_api::expiry::APPENDED_TIMERS_VERSION;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
@@ -59,6 +60,9 @@ impl Execution<'_, '_> {
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
         let before = *self.head;
+        if self.cluster.members().version() >= APPENDED_TIMERS_VERSION {
+            self.cluster.expiry.append_timers_from(before.revision + 1);
+        }
         let executed = self.dispatch(command, since).and_then(|response| {
             let command = command.expect("an unknown command is refused");
             self.check_limits(command)?;

@@ -111,7 +111,8 @@ impl Execution<'_, '_> {
             self.cluster.expiry.spare(key, timer, grace_ms);
             return Ok(());
         }
-        self.delete(key, &current, &record)?;
+        self.cluster.expiry.remove(key, timer);
+        self.delete_without_timer(key, &current, &record, Some(timer.ttl()))?;
         if let Some((folder, id)) = jobs::split(key, jobs::LATER).filter(|_| timer.is_postponed) {
             return self.set(jobs::postponed_key(folder, id), Some(current.value(&record)));
         }

@@ -10,7 +10,7 @@ use quorate_kv_api::{
 use crate::apply::execute::{Execute, Execution};
 use crate::budget::Budget;
 use crate::keys::range::range;
-use crate::keys::record::{Attributes, HistoryRecord, LiveHeader, LiveRecord, decode_live};
+use crate::keys::record::{Attributes, HistoryRecord, KeyTtl, LiveHeader, LiveRecord, decode_live};
 use crate::keys::response::{response_size, starting_at, visit_current};
 use crate::keys::rows::VersionRow;
 use crate::keys::source::Source;
@@ -206,6 +206,18 @@ impl Execution<'_, '_> {
         header: &LiveHeader,
         record: &Bytes,
     ) -> Result<(), StoreError> {
+        let ttl = self.end_timer(key, header)?;
+        self.delete_without_timer(key, header, record, ttl)
+    }
+
+    /// Does the same for a key whose timer is removed already. That had the time to live `ttl`.
+    pub(super) fn delete_without_timer(
+        &mut self,
+        key: &Bytes,
+        header: &LiveHeader,
+        record: &Bytes,
+        ttl: Option<KeyTtl>,
+    ) -> Result<(), StoreError> {
         self.note_indexed(key, None)?;
         let revision = self.next_revision();
         assert!(
@@ -214,8 +226,7 @@ impl Execution<'_, '_> {
             header.revision
         );
         self.changeset.attach(key, header.attributes.lease, 0);
-        let end = VersionRow(revision.main, self.end_timer(key, header)?);
-        self.changeset.add_version(key, header.revision, end);
+        self.changeset.add_version(key, header.revision, VersionRow(revision.main, ttl));
         self.changeset.keep_value(key, header, record);
         let block = self.changeset.block_for_record(key.len());
         let history = HistoryRecord::delete_in(block, key, header.revision);

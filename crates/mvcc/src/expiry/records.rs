@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
+use quorate_storage::View;
 
 use crate::keys::record::KeyTtl;
 use crate::{META, StoreError};
@@ -10,9 +11,14 @@ use crate::{META, StoreError};
 pub(crate) const EXPIRY_PREFIX: &[u8] = b"@ttl/";
 
 pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
-const TIMERS: &[u8] = b"@ttl/key/";
+const TIMERS_BY_KEY: &[u8] = b"@ttl/key/";
+const TIMERS_BY_REVISION: &[u8] = b"@ttl/rev/";
 const SLOTS: &[u8] = b"@ttl/due/";
 const SLOT_SIZE: usize = SLOTS.len() + 16;
+/// It ends the key of a slot that has a copy of its timer.
+const WITH_TIMER: u8 = 1;
+/// The bytes of both rows of a timer, besides the key and the timer in each.
+const ROWS_OVERHEAD_MAX: usize = TIMERS_BY_REVISION.len() + 8 + SLOT_SIZE + 2;
 const BLOCK_SIZE: usize = 4 << 10;
 
 /// The clock by which keys expire. It counts only time that a leader has measured. Not for
@@ -37,6 +43,44 @@ pub struct ExpiryClock {
     /// No deadline is earlier than this; `None` if there is none.
     #[prost(uint64, optional, tag = "6")]
     pub due_ms: Option<u64>,
+    /// The first revision whose timers are stored by revision; `None` below cluster version 8.
+    #[prost(int64, optional, tag = "7")]
+    pub appended_from: Option<i64>,
+}
+
+impl ExpiryClock {
+    pub(super) fn read(view: &dyn View) -> Result<Self, StoreError> {
+        decode(CLOCK_KEY, &view.get(META, CLOCK_KEY)?.unwrap_or_default())
+    }
+
+    /// Returns where the timers of the keys with a mod revision are stored.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M518))]
+    pub(super) fn layout_at(&self, revision: i64) -> TimerLayout {
+        match self.appended_from {
+            Some(first) if revision >= first => TimerLayout::ByRevision(revision),
+            _ => TimerLayout::ByKey,
+        }
+    }
+}
+
+/// How the row of a timer is found.
+#[derive(Clone, Copy)]
+pub(super) enum TimerLayout {
+    /// As releases up to 0.1.3 store it. Its slot has only the key.
+    ByKey,
+    /// Its slot has a copy of it, so a tick reads no other row.
+    ByRevision(i64),
+}
+
+impl TimerLayout {
+    pub(super) fn timer_key(self, key: &[u8]) -> Vec<u8> {
+        match self {
+            Self::ByKey => [TIMERS_BY_KEY, key].concat(),
+            Self::ByRevision(revision) => {
+                [TIMERS_BY_REVISION, &revision.to_be_bytes(), key].concat()
+            }
+        }
+    }
 }
 
 /// The timer of a key.
@@ -74,26 +118,64 @@ impl KeyTimer {
         (self.deadline_ms, self.serial)
     }
 
-    /// Returns the rows by which the timer is found: by its key, and by its deadline.
-    pub(super) fn rows(&self, key: &[u8], block: &mut BytesMut) -> [(Bytes, Bytes); 2] {
-        let size = TIMERS.len() + key.len() + self.encoded_len() + SLOT_SIZE;
+    /// Returns the row of the timer, and that of its slot. They take their memory from `block`.
+    pub(super) fn rows(
+        &self,
+        key: &[u8],
+        layout: TimerLayout,
+        block: &mut BytesMut,
+    ) -> [(Bytes, Bytes); 2] {
+        let size = 2 * (key.len() + self.encoded_len()) + ROWS_OVERHEAD_MAX;
         if !block.try_reclaim(size) {
             *block = BytesMut::with_capacity(size.max(BLOCK_SIZE));
         }
-        block.extend_from_slice(&slot_key(self.slot()));
-        block.extend_from_slice(TIMERS);
-        block.extend_from_slice(key);
+        let slot = slot_key(self.slot());
         self.encode_raw(block);
-        let mut rest = block.split().freeze();
-        let slot = rest.split_to(SLOT_SIZE);
-        let row = rest.split_to(TIMERS.len() + key.len());
-        let key = row.slice(TIMERS.len()..);
-        [(row, rest), (slot, key)]
+        let timer = block.split().freeze();
+        match layout {
+            TimerLayout::ByKey => [
+                (joined(block, &[TIMERS_BY_KEY, key]), timer),
+                (joined(block, &[&slot]), joined(block, &[key])),
+            ],
+            TimerLayout::ByRevision(revision) => {
+                let row = joined(block, &[TIMERS_BY_REVISION, &revision.to_be_bytes(), key]);
+                let timer_size = u8::try_from(timer.len()).expect("eight numbers take 80 bytes");
+                let copy = joined(block, &[&[timer_size], &timer, key]);
+                [(row, timer), (joined(block, &[&slot, &[WITH_TIMER]]), copy)]
+            }
+        }
     }
 }
 
-pub(super) fn timer_key(key: &[u8]) -> Bytes {
-    [TIMERS, key].concat().into()
+/// A row by which a timer is found when it is due.
+pub(super) struct SlotRow {
+    /// The deadline and the serial number of the timer.
+    pub(super) slot: (u64, u64),
+    pub(super) key: Bytes,
+    /// `None` for [`TimerLayout::ByKey`].
+    pub(super) timer: Option<KeyTimer>,
+}
+
+impl SlotRow {
+    pub(super) fn decode(row: &[u8], record: Bytes) -> Result<Self, StoreError> {
+        let parts = row.strip_prefix(SLOTS).and_then(|rest| rest.split_first_chunk());
+        let (both, kind) = parts.ok_or_else(|| malformed(row))?;
+        let both = u128::from_be_bytes(*both);
+        let slot = ((both >> 64) as u64, both as u64);
+        match (kind, &record[..]) {
+            ([], _) => Ok(Self { slot, key: record, timer: None }),
+            ([WITH_TIMER], [timer_size, rest @ ..]) => {
+                let parts = rest.split_at_checked(usize::from(*timer_size));
+                let (timer, key) = parts.ok_or_else(|| malformed(row))?;
+                let timer: KeyTimer = decode(row, timer)?;
+                if timer.slot() != slot {
+                    return Err(malformed(row));
+                }
+                Ok(Self { slot, key: record.slice_ref(key), timer: Some(timer) })
+            }
+            _ => Err(malformed(row)),
+        }
+    }
 }
 
 pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> [u8; SLOT_SIZE] {
@@ -103,10 +185,11 @@ pub(super) fn slot_key((deadline_ms, serial): (u64, u64)) -> [u8; SLOT_SIZE] {
     key
 }
 
-pub(super) fn decode_slot(row: &[u8]) -> Result<(u64, u64), StoreError> {
-    let both = row.strip_prefix(SLOTS).and_then(|rest| rest.try_into().ok());
-    let both = u128::from_be_bytes(both.ok_or_else(|| malformed(row))?);
-    Ok(((both >> 64) as u64, both as u64))
+fn joined(block: &mut BytesMut, parts: &[&[u8]]) -> Bytes {
+    for part in parts {
+        block.extend_from_slice(part);
+    }
+    block.split().freeze()
 }
 
 pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<T, StoreError> {
@@ -117,8 +200,10 @@ pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<
 pub(crate) fn check_record(row: &[u8], record: &[u8]) -> Result<(), StoreError> {
     match row {
         CLOCK_KEY => decode::<ExpiryClock>(row, record).map(drop),
-        _ if row.starts_with(TIMERS) => decode::<KeyTimer>(row, record).map(drop),
-        _ => decode_slot(row).map(drop),
+        _ if row.starts_with(TIMERS_BY_KEY) || row.starts_with(TIMERS_BY_REVISION) => {
+            decode::<KeyTimer>(row, record).map(drop)
+        }
+        _ => SlotRow::decode(row, Bytes::copy_from_slice(record)).map(drop),
     }
 }
 

@@ -18,6 +18,7 @@ mod properties;
 mod responses;
 mod snapshots;
 mod steps;
+mod timers;
 mod transfer;
 mod v2;
 mod values;

@@ -337,6 +337,7 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M515, M, "", "client/src/client/typed/index/complete.rs", Platform),
     recipe(Mutant::M516, M, "", "client/src/client/typed/inserting/sending.rs", Platform),
     recipe(Mutant::M517, M, "", "client/src/client/typed/index/writing.rs", Platform),
+    recipe(Mutant::M518, M, "", "mvcc/src/expiry/records.rs", Together),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

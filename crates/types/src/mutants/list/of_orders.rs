@@ -1,4 +1,4 @@
-//! The seeded bugs of inserts and of unique terms.
+//! The seeded bugs of inserts, of unique terms, and of the timers of results.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_orders {
@@ -11,6 +11,8 @@ macro_rules! with_bugs_of_orders {
             M516,
             /// A writer takes a unique term whose entry has come and gone since its read.
             M517,
+            /// A timer of an earlier cluster version is looked for by its revision.
+            M518,
         }
     };
 }
