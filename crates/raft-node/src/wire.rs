@@ -233,6 +233,15 @@ impl ViewPart {
 pub(crate) struct CommandBatch {
     #[prost(message, repeated, tag = "1")]
     pub(crate) commands: Vec<WireCommand>,
+    /// The term of the member that forwards them; 0 in the log, and from releases up to 0.1.3.
+    #[prost(uint64, tag = "2")]
+    pub(crate) term: u64,
+}
+
+impl CommandBatch {
+    pub(crate) fn new(commands: Vec<WireCommand>) -> Self {
+        Self { commands, term: 0 }
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -497,7 +506,7 @@ mod tests {
     fn commands_survive_encoding() {
         let id = CommandId { origin: MemberId::new(7), incarnation: 2, sequence: 300 };
         let command = LoggedCommand { id, floor: 299, payload: Bytes::from_static(b"put") };
-        let batch = CommandBatch { commands: vec![WireCommand::new(command.clone())] };
+        let batch = CommandBatch::new(vec![WireCommand::new(command.clone())]);
         assert_eq!(decode_commands(&batch.encode_to_vec().into()), Ok(vec![command]));
     }
 
@@ -532,7 +541,7 @@ mod tests {
     fn command_encoding_is_fixed() {
         let id = CommandId { origin: MemberId::new(1), incarnation: 2, sequence: 3 };
         let command = LoggedCommand { id, floor: 3, payload: Bytes::from_static(b"x") };
-        let batch = CommandBatch { commands: vec![WireCommand::new(command)] };
+        let batch = CommandBatch::new(vec![WireCommand::new(command)]);
         assert_eq!(
             batch.encode_to_vec(),
             [10, 18, 9, 1, 0, 0, 0, 0, 0, 0, 0, 16, 2, 24, 3, 32, 3, 42, 1, b'x']

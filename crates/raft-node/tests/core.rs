@@ -12,6 +12,8 @@ mod cluster;
 mod follower_reads;
 #[path = "core/forks.rs"]
 mod forks;
+#[path = "core/forwarding.rs"]
+mod forwarding;
 #[path = "core/hostile.rs"]
 mod hostile;
 #[path = "core/membership.rs"]

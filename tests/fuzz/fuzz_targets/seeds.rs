@@ -179,7 +179,7 @@ fn commands() -> Vec<Vec<u8>> {
     let data = |(sequence, command): (u64, &Command)| {
         let payload = command.to_payload();
         let command = PeerCommand { origin: 1, incarnation: 1, sequence, floor: 1, payload };
-        CommandBatch { commands: vec![command] }.encode_to_vec()
+        CommandBatch { commands: vec![command], term: 0 }.encode_to_vec()
     };
     let data: Vec<Vec<u8>> = (7..).zip(&commands).map(data).collect();
     let mut inputs: Vec<Vec<u8>> = data.iter().map(|data| join([&data[..]])).collect();

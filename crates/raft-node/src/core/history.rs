@@ -105,7 +105,7 @@ impl<T, R> Core<T, R> {
         let [high, low] = &mut self.history.ids;
         let id = u128::from(high.draw()) << 64 | u128::from(low.draw());
         let commands = vec![WireCommand::new(Era::command(self.member, id))];
-        let data = CommandBatch { commands }.encode_to_vec().into();
+        let data = CommandBatch::new(commands).encode_to_vec().into();
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.from = self.member.get();

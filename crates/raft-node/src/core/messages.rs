@@ -86,9 +86,8 @@ impl<T, R> Core<T, R> {
                     self.refuse("commands of another member than the sender");
                 } else if !batch.commands.iter().all(is_possible) {
                     self.refuse("command with an impossible id");
-                } else if self.leads() {
-                    let size_max = self.tuning.commands_pending_size_max.bytes();
-                    self.forwarded.add(from, batch, self.proposals.is_urgent, size_max);
+                } else {
+                    self.take_forwarded(from, batch);
                 }
             }
             PeerBody::ReadIndexRequest(request) => self.on_read_request(from, request),

@@ -343,7 +343,7 @@ pub(super) fn split(commands: Vec<WireCommand>, size_max: u64) -> Vec<CommandBat
     if !commands.is_empty()
         && commands.iter().map(|command| command.size() as u64).sum::<u64>() <= size_max
     {
-        return vec![CommandBatch { commands }];
+        return vec![CommandBatch::new(commands)];
     }
     let mut batches: Vec<CommandBatch> = Vec::new();
     let mut size = 0;
@@ -353,7 +353,7 @@ pub(super) fn split(commands: Vec<WireCommand>, size_max: u64) -> Vec<CommandBat
             Some(batch) if size <= size_max => batch.commands.push(command),
             _ => {
                 size = command.size() as u64;
-                batches.push(CommandBatch { commands: vec![command] });
+                batches.push(CommandBatch::new(vec![command]));
             }
         }
     }

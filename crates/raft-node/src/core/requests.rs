@@ -45,8 +45,26 @@ impl<T, R> Core<T, R> {
         {
             commands.push(command);
         }
+        self.forward(leader, commands);
+    }
+
+    /// Sends commands of this member's callers to the leader.
+    pub(super) fn forward(&mut self, leader: MemberId, commands: Vec<WireCommand>) {
+        let term = self.raw.raft.term;
         for batch in split(commands, self.tuning.message_size_max.bytes()) {
-            self.send(leader, PeerBody::Commands(batch));
+            self.send(leader, PeerBody::Commands(CommandBatch { term, ..batch }));
+        }
+    }
+
+    /// Takes the commands that a follower has forwarded, if they are meant for this leadership.
+    ///
+    /// A follower in an earlier term may have sent commands that were lost with that term, and
+    /// these would overtake them. It repeats all in their order when it learns of this term.
+    pub(super) fn take_forwarded(&mut self, from: MemberId, batch: CommandBatch) {
+        let is_of_this_term = batch.term == 0 || batch.term == self.raw.raft.term;
+        if self.leads() && is_of_this_term {
+            let size_max = self.tuning.commands_pending_size_max.bytes();
+            self.forwarded.add(from, batch, self.proposals.is_urgent, size_max);
         }
     }
 

@@ -217,6 +217,8 @@ pub(crate) struct ViewPart {
 pub(crate) struct CommandBatch {
     #[prost(message, repeated, tag = "1")]
     pub(crate) commands: Vec<Command>,
+    #[prost(uint64, tag = "2")]
+    pub(crate) term: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -50,7 +50,7 @@ impl<T, R> Core<T, R> {
             return None;
         };
         let commands = vec![self.proposals.name_internal(payload)];
-        let batch = CommandBatch { commands };
+        let batch = CommandBatch::new(commands);
         Some(Entry { data: batch.encode_to_vec().into(), ..Entry::default() })
     }
 

@@ -150,9 +150,7 @@ impl<T, R> Core<T, R> {
         let leader = self.leader().filter(|_| !self.leads());
         let (Some(codec), Some(leader)) = (&self.early.codec, leader) else { return };
         let commands = self.proposals.take_urgent_if(codec.is_eligible, now);
-        for batch in split(commands, self.tuning.message_size_max.bytes()) {
-            self.send(leader, PeerBody::Commands(batch));
-        }
+        self.forward(leader, commands);
     }
 
     /// Returns whether a follower accepts entries although `waiting` bytes exceed its limit of

@@ -137,7 +137,7 @@ mod tests {
             floor: 1,
             payload: Bytes::from_static(&[0; 100]),
         };
-        CommandBatch { commands: sequences.iter().map(command).collect() }
+        CommandBatch::new(sequences.iter().map(command).collect())
     }
 
     fn add(forwarded: &mut ForwardedSet, origin: u64, sequences: &[u64], size_max: u64) {

@@ -23,7 +23,6 @@ use crate::service::executor::{self, now};
 use crate::service::journal::ensure;
 use crate::service::links::LINKS;
 use crate::service::machines;
-use crate::service::platform::leader;
 use crate::sim::{millis, secs};
 
 #[derive(Default)]
@@ -44,10 +43,8 @@ pub(super) struct Ledger {
     pub(super) times: BTreeMap<u64, Duration>,
     /// The writes that their callers have seen arrive in the archive.
     pub(super) awaited: BTreeSet<u64>,
-    /// The cluster and the term of the latest acknowledgement, and the pod that led then.
-    pub(super) leadership: (u64, u64, Option<usize>),
-    /// When a pod was last seen to lead again in a later term, with no other leader in between.
-    reelected: Duration,
+    /// The cluster of the latest acknowledgement.
+    latest_cluster: u64,
     pub(super) was_set_back: bool,
     /// Whether old copies may serve, because no replica with newer data runs.
     pub(super) is_forked: bool,
@@ -61,18 +58,6 @@ pub(super) struct Ledger {
     pub(super) kept: Vec<MemoryData>,
     /// The last member whose promotion was proposed.
     pub(super) promoted: Option<u64>,
-}
-
-impl Ledger {
-    fn note_term(&mut self, cluster: u64, term: u64) {
-        let (known_cluster, known_term, before) = self.leadership;
-        if cluster != known_cluster || term > known_term {
-            self.leadership = (cluster, term, leader());
-            if before.is_some() && before == self.leadership.2 {
-                self.reelected = now();
-            }
-        }
-    }
 }
 
 thread_local! {
@@ -168,9 +153,7 @@ async fn write_some(db: &Client, size: usize, is_serving: bool) -> Option<(Respo
     let (first, second) = tokio::join!(write(db, size, is_serving), second);
     if let Some((first, second)) = first.zip(second) {
         let is_lossy = LINKS.with_borrow(|links| links.last_loss >= begun);
-        // A follower that has not noticed the election reaches its leader with any repetition.
-        let is_reelected = ledger(|it| it.reelected > begun);
-        let was_held_up = is_reelected || now() > ended + millis(100);
+        let was_held_up = now() > ended + millis(100);
         let was_repeated = is_lossy || (!is_calm_since(begun) && was_held_up);
         ensure(
             first.0.revision < second.0.revision || Exemption::Repeated.applies(was_repeated),
@@ -192,7 +175,7 @@ pub(super) async fn write(
         it.write_count
     });
     let begun = now();
-    let (revision, known_cluster) = ledger(|it| (it.revision, it.leadership.0));
+    let (revision, known_cluster) = ledger(|it| (it.revision, it.latest_cluster));
     let result = db.put(format!("write/{number}"), &[0; VALUE_SIZE][..size]).await;
     let own = executor::current();
     let resumed = executor::with_process(own, |it| it.paused_until).max(begun);
@@ -235,7 +218,7 @@ pub(super) async fn write(
                     (revision, put.header),
                 );
             }
-            it.note_term(cluster, put.header.raft_term);
+            it.latest_cluster = cluster;
             it.revision = it.revision.max(put.header.revision);
             it.revisions.insert(number, put.header.revision);
             it.times.insert(number, now());
