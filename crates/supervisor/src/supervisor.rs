@@ -162,6 +162,8 @@ pub struct Supervisor {
     heard_archive: HeardArchive,
     /// Whether the replica has taken part in the creation of an empty cluster.
     has_created: bool,
+    /// When it made its data a new cluster by the operator's order.
+    continued: Option<Instant>,
 
     /// When the replica started.
     launched: Instant,
@@ -235,6 +237,7 @@ impl Supervisor {
             archive: ArchiveState::new(now),
             heard_archive: HeardArchive::default(),
             has_created: false,
+            continued: None,
             launched: now,
             awake_since: now,
             last_step: now,

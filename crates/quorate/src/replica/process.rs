@@ -373,9 +373,11 @@ impl Runner {
             if let Some(listing) = listing {
                 supervisor.set_listing(listing);
             }
+            let may_close =
+                !clock.has_work() && !supervisor.is_announcing_continuation(clock.now());
             match stop {
                 Some(StopMode::Kill) => break (true, None),
-                Some(StopMode::Close) if !clock.has_work() => break (false, None),
+                Some(StopMode::Close) if may_close => break (false, None),
                 Some(StopMode::HandOver) if !shared.lets_work_finish(shared.note_signal()) => {
                     supervisor.begin_stop(shared.note_signal(), clock.now())
                 }

@@ -12,6 +12,7 @@ use crate::archive::start::Continuation;
 use crate::host::NewMember;
 use crate::note::ReplicaNote;
 use crate::report::{DataState, RestoreStage};
+use crate::timing::REPORTS_WITHIN;
 
 /// The data from which a replica continues.
 enum ContinuedData {
@@ -38,6 +39,12 @@ impl Supervisor {
             }
             Err(cause) => error!(cause, "refusing to continue from this replica"),
         }
+    }
+
+    /// Returns whether the others may not have heard yet that this replica has continued. It does
+    /// not close meanwhile: if they have a quorum, they would serve data that were given up.
+    pub fn is_announcing_continuation(&self, now: Instant) -> bool {
+        self.continued.is_some_and(|continued| now < continued + REPORTS_WITHIN)
     }
 
     /// Refuses an order that would lose more writes than necessary, or create two clusters.
@@ -130,6 +137,7 @@ impl Supervisor {
         } else if self.record(note, step) {
             self.open_stored(step);
         }
+        self.continued = Some(step.now);
         self.update_own_report(None, step.now);
     }
 

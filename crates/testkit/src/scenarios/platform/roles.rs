@@ -224,9 +224,16 @@ pub(super) fn expect_advice(pod: Option<usize>) -> usize {
 /// Makes the data of a pod a new cluster, which may lack only the writes that are given up.
 pub(super) async fn continue_from(pod: usize, is_given_up: impl Fn(&u64) -> bool) {
     ledger::excuse(pod, Exemption::GivenUp, is_given_up);
-    ledger(|it| it.former.extend(it.cluster.take().map(|(cluster, _)| cluster.get())));
+    let former = ledger(|it| it.cluster.take().map(|(cluster, _)| cluster));
+    ledger(|it| it.former.extend(former.map(|cluster| cluster.get())));
     pods::order_to_continue(pod);
-    sleep(secs(5)).await;
+    let end = now() + secs(5);
+    if reaches(secs(5), || !pods::runs(pod)).await {
+        let mut members = pods::members().into_iter();
+        let left = members.find(|member| Some(member.cluster) == former).map(|member| member.pod);
+        ensure(left.is_none(), "the others hear of a continuation before its replica ends", left);
+    }
+    sleep(end.saturating_sub(now())).await;
     store_voters(VOTERS.get()).await;
 }
 
