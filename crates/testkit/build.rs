@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 
 fn main() -> io::Result<()> {
-    let files = ["layer.h", "process.c", "sockets.c", "threads.c"];
+    let files = ["layer.h", "endings.c", "process.c", "sockets.c", "threads.c"];
     let files = files.map(|name| format!("src/service/system/{name}"));
     files.iter().try_for_each(|file| writeln!(io::stdout(), "cargo::rerun-if-changed={file}"))?;
     writeln!(io::stdout(), "cargo::rustc-check-cfg=cfg(tokio_unstable)")?;
@@ -14,6 +14,8 @@ fn main() -> io::Result<()> {
     {
         // No Rust code names its functions, so a linker could leave them out.
         let mut build = cc::Build::new();
+        // An exit unwinds through them.
+        build.flag("-fexceptions");
         build.files(&files[1..]).link_lib_modifier("+whole-archive").compile("quorate_system");
     }
     Ok(())

@@ -29,7 +29,7 @@ fn the_shop_sells_and_ships_each_item_once() {
         .clients(4, buy)
         .check(Check::linearizable(StockModel))
         .check(Check::graceful_shutdown())
-        .check_end(async |env| {
+        .check_survivors(async |env| {
             let read = async || send(env, "GET", "stock/tea", json!(())).await.json::<Value>();
             while read().await?["shipped"] != read().await?["sold"] {}
             let carried: u64 = env.shared(|parcels: &mut Parcels| parcels.values().sum());

@@ -60,10 +60,29 @@
 //! | `DiskFailures`, only if you set it | A write or an fsync fails, and the member opens again |
 //! | `ClockOffsets` | The time of day of a process jumps by up to a minute, and back |
 //! | `Compactions` | All history is compacted, as if a watcher had been away for long |
+//! | `Outages` | One stays silent for minutes; see [below](#outages) |
 //!
 //! Unless you set them, `LostResponses`, `Duplicates` and `ServerFailures` are off without
 //! `BrokenStreams`, and `SlowThreads` without `Pauses`. `Deployments` are off without `LostDisks`,
-//! and with any level for `Rollouts`.
+//! and with any level for `Rollouts`. `Outages` are off without `BrokenStreams`, `Crashes`,
+//! `Partitions` or `PartialPartitions`.
+//!
+//! Most seeds mix several classes. One in five has a single class, because one fault can hide the
+//! effect of another.
+//!
+//! # Outages
+//!
+//! After the other faults, one seed in five takes a machine away for at least two minutes. With a
+//! level for `Outages`, every seed does. The machine is dead, or runs on while it is cut off from
+//! all others, or only from the replicas. No connection to it is reset, so only a timeout or a
+//! keepalive reveals that.
+//!
+//! It is a replica if at least three vote, or a worker whose program another one runs, too. Half of
+//! the outages aim at the holder of the oldest lease, or at the member that serves it.
+//!
+//! The clients go on meanwhile. The machine stays away through the checks of
+//! [`check_survivors`](ServiceSim::check_survivors), and is back for those of
+//! [`check_end`](ServiceSim::check_end).
 
 mod aim;
 pub(crate) mod bucket;
@@ -77,6 +96,7 @@ pub(crate) mod env;
 #[cfg(feature = "etcd")]
 mod etcd;
 pub(crate) mod executor;
+mod exits;
 mod finding;
 mod folders;
 mod history;
@@ -90,6 +110,7 @@ pub(crate) mod machines;
 mod mishaps;
 mod names;
 pub(crate) mod nemesis;
+mod outage;
 mod phases;
 pub(crate) mod plan;
 pub(crate) mod planning;
@@ -97,6 +118,7 @@ pub(crate) mod platform;
 mod progress;
 mod remote_client;
 mod remote_server;
+mod repetition;
 pub(crate) mod run;
 mod runtime;
 mod search;
@@ -106,6 +128,7 @@ mod shrink;
 pub mod signal;
 mod store_calls;
 mod store_events;
+mod store_texts;
 mod summary;
 mod system;
 pub(crate) mod threads;

@@ -65,6 +65,20 @@ pub struct Timeline {
     /// The events that are related to the violation, as positions in the calls and then the logs.
     #[serde(default)]
     pub(crate) related: Vec<usize>,
+    /// The keys and ids that the violation names. A line that is too long keeps them.
+    #[serde(default)]
+    pub(crate) focus: Vec<String>,
+    /// The calls that services have made to the store. They are not among `calls`.
+    #[serde(default)]
+    pub(crate) store_calls: CallCounts,
+}
+
+/// Numbers of calls by their outcome.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CallCounts {
+    pub(crate) done: usize,
+    pub(crate) failed: usize,
+    pub(crate) unknown: usize,
 }
 
 /// A `tracing` event or a note of a machine.
@@ -219,7 +233,12 @@ pub struct Broken {
 
 impl LogLine {
     pub(crate) fn is_of_member(&self) -> bool {
-        self.text.contains(" quorate") || self.text.contains(" raft")
+        !self.is_of_store() && (self.text.contains(" quorate") || self.text.contains(" raft"))
+    }
+
+    /// Returns whether it is a call of the store, or a change of a key.
+    pub(crate) fn is_of_store(&self) -> bool {
+        ["store: ", "store at ", "revision "].iter().any(|start| self.text.starts_with(start))
     }
 }
 
@@ -244,7 +263,14 @@ impl Timeline {
     ///
     /// The text has at most 30 lines of at most 140 columns, each ended by a line feed.
     pub fn to_text(&self) -> String {
-        text::render(self)
+        text::render(self, text::SUMMARY)
+    }
+
+    /// Does the same with room for the histories of keys.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn to_report(&self) -> String {
+        let lines = text::SUMMARY.lines.max(self.related.len() + text::REPORT.lines);
+        text::render(self, text::TextSize { lines, ..text::REPORT })
     }
 
     /// Returns all events as plain text, one in each line.

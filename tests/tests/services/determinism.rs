@@ -101,7 +101,26 @@ fn two_runs_that_differ_are_reported_with_the_first_different_event() {
         tracing::info!(start = starts.fetch_add(1, Ordering::Relaxed));
         Ok(())
     });
-    assert_found(sim, "not-repeatable", "start=1\nThe other:");
+    let finding = assert_found(sim, "not-repeatable", "start=1\nThe other:");
+    assert!(finding.violation.detail.contains("The likely cause: a counter"), "{finding}");
+}
+
+#[test]
+fn a_runtime_of_the_service_is_named_as_the_likely_cause() {
+    let choose = async || {
+        sleep(millis(1)).await;
+        let mut choices = String::new();
+        for _ in 0..64 {
+            choices.push(tokio::select! { () = async {} => 'a', () = async {} => 'b' });
+        }
+        choices
+    };
+    let sim = calm().clients(1, async move |env| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        env.reached(tokio::task::spawn_blocking(move || runtime.block_on(choose())).await?);
+        Ok(())
+    });
+    assert_found(sim, "not-repeatable", "client-0 has built a runtime of tokio");
 }
 
 #[test]

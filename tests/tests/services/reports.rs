@@ -1,13 +1,17 @@
 //! What a report shows.
 
+use std::cmp::Reverse;
+
 use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::routing::post;
-use quorate::Replica;
+use futures_util::StreamExt as _;
+use quorate::recipes::Jobs;
+use quorate::{Client, Error, IdempotencyKey, Replica, Watch, add, put, version};
 use quorate_testkit::{Faults, Sim, millis, secs};
 
-use crate::assert_found;
+use crate::{assert_found, calm};
 
 #[test]
 fn a_report_follows_a_name_to_its_key_and_to_the_request_that_has_overwritten_it() {
@@ -36,4 +40,91 @@ fn a_report_follows_a_name_to_its_key_and_to_the_request_that_has_overwritten_it
         assert!(report.contains(text), "{text}: {report}");
     }
     assert!(report.matches("POST").count() <= 4, "{report}");
+}
+
+/// Returns the report of a failure with this message, after one client has run.
+fn report_after(
+    message: &'static str,
+    client: impl AsyncFn(Client) -> Result<(), Error> + Send + Sync + 'static,
+) -> String {
+    let sim = calm().setup(async move |env| Ok(client(env.connect().await?).await?));
+    let sim = sim.check_end(async move |_| panic!("{message}"));
+    assert_found(sim, "service-panic", message).to_string()
+}
+
+#[track_caller]
+fn assert_shows(report: &str, texts: &[&str]) {
+    for text in texts {
+        assert!(report.contains(text), "{text}: {report}");
+    }
+}
+
+#[test]
+fn a_key_that_the_message_names_outranks_a_rare_word() {
+    for message in ["seats/e4/3 is still open today", "the seat e4/3 is still open today"] {
+        let report = report_after(message, async |db| {
+            for (event, seat) in (0..8).flat_map(|event| (0..4).map(move |seat| (event, seat))) {
+                for state in ["free", "held"] {
+                    db.put(format!("seats/e{event}/{seat}"), state).await?;
+                }
+            }
+            db.put("reports/today", "no seat is left open").await.map(drop)
+        });
+        assert_shows(&report, &["seats/e4/3 = free", "seats/e4/3 = held", "put seats/e4/3=held"]);
+        assert!(!report.contains("calls 0"), "{report}");
+    }
+}
+
+#[test]
+fn a_key_comes_with_its_refused_and_repeated_writes_and_with_its_watches() {
+    let report = report_after("stock/apples is wrong", async |db| {
+        db.put("stock/apples", "5").await?;
+        let mut watcher = db.watch(Watch::prefix("stock/")).await?.stream();
+        for _ in 0..2 {
+            let txn = db.txn().then(put("note", "x".repeat(400))).then(add("stock/apples", -1));
+            txn.then(put("other", "y".repeat(400))).run_once("order-1").await?;
+        }
+        watcher.next().await.transpose()?;
+        db.txn()
+            .when(version("stock/apples").equals(0))
+            .then(put("stock/apples", "9"))
+            .commit()
+            .await?;
+        for number in 0..50 {
+            db.put(format!("noise/{number}"), "wrong apples").await?;
+        }
+        Ok(())
+    });
+    let texts = [
+        "add -1 to stock/apples",
+        "-> REPEATED",
+        "put stock/apples=9 if version(stock/apples) == 0 -> REFUSED",
+        "watch stock/* from revision 3",
+        "stock/apples = 4",
+    ];
+    assert_shows(&report, &texts);
+}
+
+#[test]
+fn entries_of_indexes_jobs_and_results_are_shown_as_what_they_are() {
+    let report = report_after("order-7 is lost", async |db| {
+        let orders = db.typed::<(String, i64)>("orders/").indexed("by/")?;
+        let orders = orders.sorted_index("price", |order| (order.0.clone(), Reverse(order.1)));
+        let jobs = Jobs::<String>::json(&db, "shipping");
+        let order = db.transact_once(IdempotencyKey::new("order-7"), &7, async |tx| {
+            tx.put(&orders, "order-7", &("red".to_owned(), -300)).await?;
+            tx.enqueue(&jobs, &"order-7".to_owned())?;
+            Ok::<_, Error>("accepted".to_owned())
+        });
+        order.await?;
+        jobs.claim().await?.acknowledge().await
+    });
+    let texts = [
+        r#"by/price/("red", -300)/order-7"#,
+        r#"order-7 keeps the result "accepted""#,
+        r#"of shipping is added: "order-7""#,
+        "of shipping is claimed for attempt 1",
+    ];
+    assert_shows(&report, &texts);
+    assert!(!report.contains(['\u{fffd}', '\\']), "{report}");
 }

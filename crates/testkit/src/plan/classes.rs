@@ -94,6 +94,8 @@ pub enum FaultClass {
     LostResponses,
     /// Only for services: updates onto empty volumes, and updates that are rolled back half-way.
     Deployments,
+    /// Only for services: one machine stays dead or cut off for minutes, and resets no connection.
+    Outages,
 }
 
 /// Intensity of a class of faults in one run.
@@ -128,7 +130,7 @@ pub struct Faults {
 
 impl FaultClass {
     /// All classes with their names, in the order of their declaration.
-    const NAMES: [(Self, &'static str); 42] = [
+    const NAMES: [(Self, &'static str); 43] = [
         (Self::Delay, "delay"),
         (Self::Loss, "loss"),
         (Self::Duplicates, "duplicates"),
@@ -171,6 +173,7 @@ impl FaultClass {
         (Self::ServerFailures, "server-failures"),
         (Self::LostResponses, "lost-responses"),
         (Self::Deployments, "deployments"),
+        (Self::Outages, "outages"),
     ];
 
     /// Returns all classes.

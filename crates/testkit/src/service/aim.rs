@@ -24,6 +24,16 @@ struct AimState {
     traps: Vec<CallTrap>,
     replicas_spared_until: Duration,
     rights: BTreeMap<ProcessId, HeldRights>,
+    /// In the order of their grants.
+    leases: Vec<GrantedLease>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct GrantedLease {
+    pub(super) id: i64,
+    /// The machine that has asked for it, and the one whose client has sent that request.
+    pub(super) holder: usize,
+    pub(super) member: usize,
 }
 
 struct CallTrap {
@@ -111,6 +121,21 @@ pub(super) fn spare_replicas(time: Duration) {
 
 pub(super) fn spares_replicas() -> bool {
     STATE.with_borrow(|state| now() < state.replicas_spared_until)
+}
+
+pub(super) fn note_grant(lease: GrantedLease) {
+    STATE.with_borrow_mut(|state| state.leases.push(lease));
+}
+
+/// Returns the oldest lease that still has keys.
+pub(super) fn oldest_lease() -> Option<GrantedLease> {
+    let reader = machines::replica(platform::leader()?)?.reader()?;
+    let has_keys = |lease: &GrantedLease| {
+        let request = LeaseTimeToLiveRequest { id: lease.id, keys: true };
+        let found = reader.time_to_live(&request, quorate_types::Instant::ZERO);
+        found.is_ok_and(|found| !found.keys.is_empty())
+    };
+    STATE.with_borrow(|state| state.leases.iter().copied().find(has_keys))
 }
 
 pub(super) fn note_claim(process: ProcessId, timeout: Duration, endings: Weak<AtomicU32>) {

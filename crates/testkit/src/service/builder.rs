@@ -9,9 +9,11 @@ use tracing::Level;
 
 use super::env::{Env, ServiceResult};
 use super::executor::LocalFuture;
+use super::exits::AllowedEnds;
 use super::history::Check;
 use super::machines::{MachineKind, Program};
 use super::names::ETCD;
+use super::phases::PROGRESS_TIME;
 use super::plan::ServicePlan;
 use super::platform::ReadinessProbe;
 use crate::plan::Faults;
@@ -34,11 +36,15 @@ pub(crate) struct Scenario {
     replica: Program,
     /// Whether the replicas stand for etcd.
     pub(super) has_etcd: bool,
-    workers: Vec<Program>,
+    pub(super) workers: Vec<Program>,
     pub(super) servers: Vec<(String, Program)>,
     pub(super) clients: Vec<Program>,
     pub(super) setup: Vec<Program>,
+    pub(super) survivor_checks: Vec<Program>,
     pub(super) end: Vec<Program>,
+    /// The time for each of those final checks.
+    pub(super) check_timeout: Duration,
+    pub(super) allowed: AllowedEnds,
     pub(super) checks: Vec<Check>,
     pub(super) probe: Option<ReadinessProbe>,
     /// Since 1970.
@@ -92,7 +98,10 @@ impl Sim {
             servers: Vec::new(),
             clients: Vec::new(),
             setup: Vec::new(),
+            survivor_checks: Vec::new(),
             end: Vec::new(),
+            check_timeout: PROGRESS_TIME,
+            allowed: AllowedEnds::default(),
             checks: Vec::new(),
             probe: None,
             start_time: START_TIME,
@@ -148,12 +157,45 @@ impl ServiceSim {
         self
     }
 
-    /// Adds a client that runs alone after the others and the faults, for at most five minutes.
+    /// Adds a client that runs alone after the others and the faults, when all machines are back.
+    /// Unless the service needs all of them, [`Self::check_survivors`] finds more.
     pub fn check_end(
         mut self,
         main: impl AsyncFn(Env) -> ServiceResult + Send + Sync + 'static,
     ) -> Self {
         self.scenario.end.push(program(main));
+        self
+    }
+
+    /// Adds a final check that the service must pass without one of its machines. It runs in every
+    /// seed, before those of [`Self::check_end`]. If the seed has an [outage](super#outages), that
+    /// lasts until it has ended, and [`Env::missing`] names the machine.
+    pub fn check_survivors(
+        mut self,
+        main: impl AsyncFn(Env) -> ServiceResult + Send + Sync + 'static,
+    ) -> Self {
+        self.scenario.survivor_checks.push(program(main));
+        self
+    }
+
+    /// Sets the virtual time after which a final check fails; by default five minutes.
+    pub fn check_timeout(mut self, timeout: Duration) -> Self {
+        self.scenario.check_timeout = timeout;
+        self
+    }
+
+    /// Lets replicas and workers call [`std::process::exit`] with this status. That ends only the
+    /// calling process, which then starts again. [`std::process::abort`] has the status 134. Any
+    /// other exit fails the test, and so does one that keeps coming back after the faults.
+    pub fn allow_exit(mut self, status: i32) -> Self {
+        self.scenario.allowed.statuses.push(status);
+        self
+    }
+
+    /// Lets replicas and workers panic with a message that contains this text. As in production,
+    /// that ends only the task or the thread. If it is the main task, the process starts again.
+    pub fn allow_panic(mut self, text: impl Into<String>) -> Self {
+        self.scenario.allowed.panics.push(text.into());
         self
     }
 
@@ -227,7 +269,8 @@ impl Scenario {
             (0..).zip(programs).map(move |(number, main)| (format!("{name}-{number}"), kind, main))
         };
         let replicas = vec![self.replica.clone(); *self.replica_counts.end()];
-        let checker = self.setup.first().or(self.end.first()).cloned();
+        let checker =
+            self.setup.iter().chain(&self.survivor_checks).chain(&self.end).next().cloned();
         numbered(if self.has_etcd { ETCD } else { "replica" }, MachineKind::Replica, replicas)
             .chain(numbered("worker", MachineKind::Worker, self.workers.clone()))
             .chain(

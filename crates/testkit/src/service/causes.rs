@@ -1,10 +1,13 @@
-//! Ranks the events of a run by what they have to do with its violation: the names in the message,
-//! the history of the keys that have those names, and the requests that wrote them.
+//! Selects the events of a run that explain its violation. The keys that the message names come
+//! first. Other events are ranked by the words that they share with the message.
+
+mod named_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::journal::Journal;
-use super::store_events::StoreEvent;
+use super::store_events::{StoreEvent, StoreEventKind};
+use super::store_texts;
 use crate::timeline::{CallSpan, Timeline};
 
 /// Returns the timeline with the events of the store, and with those that are related to `message`.
@@ -12,6 +15,39 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
     let Journal { mut timeline, store, interrupted, .. } = journal;
     let mut store = store.all;
     let writers = attribute_changes(&mut store);
+    let message = message.rsplit_once("\nat ").map_or(message, |(text, _)| text);
+    let named = named_keys::find(&store, message, &timeline.names);
+    let first_of_store = timeline.calls.len() + timeline.logs.len();
+
+    let mut of_keys = vec![0.0; first_of_store + store.len()];
+    for position in named_keys::events(&named, &store, &writers, message) {
+        of_keys[first_of_store + position] = 1.0;
+    }
+    let (others, of_store) = of_keys.split_at_mut(first_of_store);
+    follow_requests(others, &timeline.calls, of_store, &store);
+    let mut related = Vec::from_iter((0..of_keys.len()).filter(|event| of_keys[*event] > 0.0));
+
+    let mut by_words = rank_by_words(&timeline, &store, &writers, message, &interrupted);
+    by_words.retain(|event| !related.contains(event));
+    by_words.truncate(if named.is_empty() { RELATED_MAX } else { RELATED_MAX / 2 });
+    related.extend(by_words);
+
+    timeline.related = related;
+    timeline.focus = named.iter().map(|key| store_texts::key(key)).collect();
+    let ids = names_in(message).into_iter().filter(|name| is_id(name));
+    timeline.focus.extend(ids.filter(|id| !timeline.names.contains(id)));
+    timeline.logs.extend(store.into_iter().map(|event| event.line));
+    timeline
+}
+
+/// Returns the events that share most with a message, as positions in the calls, logs and `store`.
+fn rank_by_words(
+    timeline: &Timeline,
+    store: &[StoreEvent],
+    writers: &BTreeMap<i64, usize>,
+    message: &str,
+    interrupted: &[String],
+) -> Vec<usize> {
     let calls = timeline
         .calls
         .iter()
@@ -20,17 +56,16 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
     let lines = lines.map(|it| (it.at, names_in(if it.is_of_member() { "" } else { &it.text })));
     let (times, names): (Vec<_>, Vec<_>) = calls.chain(lines).unzip();
     let mut scores = vec![0.0; names.len()];
-    let message = message.rsplit_once("\nat ").map_or(message, |(text, _)| text);
-    add_matches(&mut scores, &names, &timeline, &message.replace(' ', "/"), 1.0);
+    add_matches(&mut scores, &names, timeline, &message.replace(' ', "/"), 1.0);
     let has_id = names_in(message).iter().any(|it| is_id(it) && !timeline.names.contains(it));
     // A message without an id leaves open which of many keys it means.
     for call in interrupted.iter().filter(|_| !has_id) {
-        add_matches(&mut scores, &names, &timeline, call, 0.5 / interrupted.len() as f64);
+        add_matches(&mut scores, &names, timeline, call, 0.5 / interrupted.len() as f64);
     }
-    follow_ids(&mut scores, &names, &store);
+    follow_ids(&mut scores, &names, store);
     let (others, of_store) = scores.split_at_mut(names.len() - store.len());
-    follow_keys(of_store, &store, &writers);
-    follow_requests(others, &timeline.calls, of_store, &store);
+    follow_keys(of_store, store, writers);
+    follow_requests(others, &timeline.calls, of_store, store);
     let best = scores.iter().copied().fold(0.0, f64::max);
     let mut related = Vec::from_iter((0..scores.len()).filter(|it| scores[*it] > best * SHARE_MIN));
     related.sort_by(|a, b| scores[*b].total_cmp(&scores[*a]).then(times[*b].cmp(&times[*a])));
@@ -42,29 +77,37 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
         *count += 1;
         *count <= EQUAL_MAX
     });
-    related.truncate(RELATED_MAX);
-    timeline.related = related;
-    timeline.logs.extend(store.into_iter().map(|event| event.line));
-    timeline
+    related
 }
 
-/// Moves each change to the call that has made it. Returns these calls by their revisions.
+/// Moves each change to the call that has made it. Returns those calls by their revisions.
 fn attribute_changes(store: &mut [StoreEvent]) -> BTreeMap<i64, usize> {
     let mut candidates = BTreeMap::<i64, Vec<usize>>::new();
-    for (position, event) in store.iter().enumerate().filter(|(_, it)| it.key.is_none()) {
-        event.revision.into_iter().for_each(|it| candidates.entry(it).or_default().push(position));
+    for (position, event) in store.iter().enumerate() {
+        if let StoreEventKind::Write { revisions, .. } = &event.kind {
+            for revision in revisions {
+                candidates.entry(*revision).or_default().push(position);
+            }
+        }
     }
     // A write that changes nothing returns the revision of another one.
     let mut writers = BTreeMap::new();
-    for (key, revision) in store.iter().filter_map(|it| it.key.as_ref().zip(it.revision)) {
-        let mut calls = candidates.get(&revision).into_iter().flatten();
-        writers
-            .extend(calls.find(|it| store[**it].line.text.contains(key)).map(|it| (revision, *it)));
+    for event in &*store {
+        if let StoreEventKind::Change { key, revision } = &event.kind
+            && let Some(calls) = candidates.get(revision)
+            && let Some(writer) = calls.iter().find(|call| named_keys::writes(&store[**call], key))
+        {
+            writers.insert(*revision, *writer);
+        }
     }
     for position in 0..store.len() {
-        let revision = store[position].revision.filter(|_| store[position].key.is_some());
-        if let Some(writer) = revision.and_then(|it| writers.get(&it)) {
+        if let StoreEventKind::Change { revision, .. } = store[position].kind
+            && let Some(writer) = writers.get(&revision)
+        {
             store[position].line.member = store[*writer].line.member;
+            // Changes are collected only now and then.
+            store[position].line.at =
+                store[position].line.at.min(store[*writer].end.unwrap_or(u64::MAX));
         }
     }
     writers
@@ -90,11 +133,13 @@ fn add_matches(
 /// Raises the events with a rare id from a key that matches, such as that of a job.
 fn follow_ids(scores: &mut [f64], names: &[BTreeSet<String>], store: &[StoreEvent]) {
     let changes = store.iter().zip(&scores[scores.len() - store.len()..]);
-    let mut keys =
-        Vec::from_iter(changes.filter_map(|(it, score)| Some((it.key.as_ref()?, *score))));
+    let mut keys = Vec::from_iter(changes.filter_map(|(event, score)| match &event.kind {
+        StoreEventKind::Change { key, .. } => Some((key, *score)),
+        _ => None,
+    }));
     keys.sort_by(|a, b| b.1.total_cmp(&a.1));
     for (key, score) in keys.into_iter().take(RELATED_MAX) {
-        for id in names_in(key).iter().filter(|it| is_id(it)) {
+        for id in names_in(&store_texts::key(key)).iter().filter(|it| is_id(it)) {
             let matches = Vec::from_iter((0..names.len()).filter(|it| names[*it].contains(id)));
             if matches.len() <= 2 * RELATED_MAX {
                 matches.into_iter().for_each(|it| scores[it] = scores[it].max(score * STEP));
@@ -109,12 +154,12 @@ fn is_id(name: &str) -> bool {
 
 /// Raises the other changes of the keys that match, and the calls that have made them.
 fn follow_keys(scores: &mut [f64], store: &[StoreEvent], writers: &BTreeMap<i64, usize>) {
-    let mut histories = BTreeMap::<&str, Vec<usize>>::new();
+    let mut histories = BTreeMap::<&[u8], Vec<usize>>::new();
     for (position, event) in store.iter().enumerate() {
-        match (&event.key, event.revision) {
-            (Some(key), _) => histories.entry(key).or_default().push(position),
+        match &event.kind {
+            StoreEventKind::Change { key, .. } => histories.entry(key).or_default().push(position),
             // A check may have read a key a hundred times.
-            (None, None) => scores[position] *= STEP * STEP,
+            StoreEventKind::Read(_) => scores[position] *= STEP * STEP,
             _ => {}
         }
     }
@@ -124,23 +169,30 @@ fn follow_keys(scores: &mut [f64], store: &[StoreEvent], writers: &BTreeMap<i64,
             scores[to] = scores[to].max(scores[from] * STEP);
         }
         for change in history {
-            if let Some(writer) = store[*change].revision.and_then(|it| writers.get(&it)) {
+            if let StoreEventKind::Change { revision, .. } = store[*change].kind
+                && let Some(writer) = writers.get(&revision)
+            {
                 scores[*writer] = scores[*writer].max(scores[*change]);
             }
         }
     }
 }
 
-/// Raises the last request that a machine has taken before each write, if that was still open.
+/// Raises the request that has caused each write: of those that were open at its machine, the one
+/// that shares most names with it.
 fn follow_requests(scores: &mut [f64], calls: &[CallSpan], of_store: &[f64], store: &[StoreEvent]) {
+    let is_write = |event: &StoreEvent| matches!(event.kind, StoreEventKind::Write { .. });
     let writes =
-        store.iter().zip(of_store).filter(|(it, _)| it.key.is_none() && it.revision.is_some());
+        store.iter().zip(of_store).filter(|(event, score)| is_write(event) && **score > 0.0);
     for (StoreEvent { line, .. }, score) in writes {
         let earlier = (0..calls.partition_point(|call| call.from <= line.at)).rev().take(OPEN_MAX);
         let is_open =
             |call: &CallSpan| call.member == line.member && call.to.is_none_or(|to| to >= line.at);
         let open = earlier.filter(|it| is_open(&calls[*it]));
-        if let Some(call) = open.min_by(|a, b| scores[*b].total_cmp(&scores[*a])) {
+        let names = names_in(&line.text);
+        let shared = |call: &usize| names_in(&calls[*call].request).intersection(&names).count();
+        // Of equal ones, the first is the latest.
+        if let Some(call) = open.min_by_key(|call| std::cmp::Reverse(shared(call))) {
             scores[call] = scores[call].max(score * STEP);
         }
     }

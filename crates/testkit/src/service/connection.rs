@@ -1,13 +1,14 @@
 //! Connections: ordered streams of bytes over the links, with a window, resets and half-closing.
 
-use std::net::SocketAddr;
 mod carrier;
 
 use std::cell::RefCell;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
@@ -19,6 +20,7 @@ use super::journal;
 use super::local::run_local;
 use super::machines::EndCause;
 use crate::oracle::consensus::hash_bytes;
+use crate::sim::secs;
 
 /// One end of a simulated TCP connection. It implements the I/O traits of tokio.
 pub struct Connection {
@@ -99,6 +101,24 @@ pub(super) fn close_all(process: ProcessId, cause: EndCause) {
         }
         wire.ends[side].is_silent = cause == EndCause::PowerLoss;
         wire.close(shared, side);
+    }
+}
+
+/// Resets the ends that notice a silence between two machines: those with a keepalive, and after
+/// the last retransmission also those with bytes to send.
+pub(super) fn give_up_across(is_silent: fn(usize, usize) -> bool, is_last_retransmission: bool) {
+    let wires: Vec<_> = WIRES.with_borrow(|wires| wires.iter().filter_map(Weak::upgrade).collect());
+    for shared in wires {
+        let mut wire = shared.lock();
+        if !is_silent(wire.ends[0].process.machine, wire.ends[1].process.machine) {
+            continue;
+        }
+        for end in &mut wire.ends {
+            let has_keepalive = end.keepalive != Some(false);
+            if has_keepalive || (is_last_retransmission && !end.outbound.is_empty()) {
+                end.reset();
+            }
+        }
     }
 }
 
@@ -249,6 +269,9 @@ impl std::fmt::Debug for Connection {
 }
 
 const CALLER: usize = 0;
+
+/// A keepalive notices after this time that its peer is gone.
+pub(super) const KEEPALIVE_TIME: Duration = secs(10);
 
 const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
 

@@ -22,7 +22,7 @@ use super::local::run_local;
 use super::machines::{self, Machine};
 use super::summary::Occurrence;
 use super::system::{on_run_thread, variables};
-use super::{folders, journal, names, nemesis};
+use super::{folders, journal, names, nemesis, outage};
 
 /// The result of a simulated process. `?` does not convert a `Box<dyn Error + Send + Sync>` into
 /// it, so put `.map_err(|error| error as Box<dyn Error>)` before.
@@ -150,10 +150,15 @@ impl Env {
         async move { _ = signal.wait_for(Option::is_some).await }
     }
 
-    /// Returns whether all faults have ended and all replicas are ready again. Clients must end
-    /// within five minutes from then.
+    /// Returns whether all faults have ended and all replicas are ready again, except for a machine
+    /// that is [missing](Self::missing). Clients must end within five minutes from then.
     pub fn faults_over(self) -> bool {
         nemesis::are_faults_over()
+    }
+
+    /// Returns the name of the machine that an [outage](super#outages) keeps away at present.
+    pub fn missing(self) -> Option<String> {
+        outage::missing().map(machines::name)
     }
 
     /// Returns a number that depends only on the seed, as those of `rand` do here.

@@ -1,6 +1,6 @@
 //! A cluster with the API of etcd, for programs that do not link Quorate.
 
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use quorate::Replica;
@@ -9,7 +9,8 @@ use tokio::task::JoinSet;
 
 use super::builder::ServiceSim;
 use super::env::{Env, ServiceResult};
-use super::names::ETCD_PORT;
+use super::names::{self, ETCD_PORT};
+use super::store_calls::CALLER;
 use crate::sim::Sim;
 
 impl Sim {
@@ -28,6 +29,16 @@ impl Sim {
         let mut sim = self.replicas(members, async move |env| run_member(env, members).await);
         sim.scenario.has_etcd = true;
         sim
+    }
+}
+
+/// Runs the calls of one connection, and says from which machine they come.
+#[derive(Clone, Copy)]
+struct CallerExecutor(Option<usize>);
+
+impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for CallerExecutor {
+    fn execute(&self, call: F) {
+        tokio::spawn(CALLER.scope(self.0, call));
     }
 }
 
@@ -51,8 +62,8 @@ async fn serve(env: Env, replica: &Replica) {
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
-            (connection, _) = listener.accept() => {
-                let server = auto::Builder::new(TokioExecutor::new());
+            (connection, peer) = listener.accept() => {
+                let server = auto::Builder::new(CallerExecutor(names::machine_at(peer.ip())));
                 let served = server.serve_connection(TokioIo::new(connection), service.clone());
                 connections.spawn(served.into_owned());
             }

@@ -45,7 +45,7 @@ impl Finding {
         ];
         lines.extend(refusal::hint(&violation).map(str::to_owned));
         if runs > 0 {
-            let [from, to] = [full, &plan].map(|plan| plan.faults.len());
+            let [from, to] = [full, &plan].map(|plan| plan.fault_count());
             lines.push(format!("Shrunk in {runs} runs from {from} faults to {to}."));
         }
         let mut folder = sim.export.as_ref().map(|it| it.join(format!("{}-seed-{seed}", sim.name)));
@@ -63,7 +63,7 @@ impl Finding {
             }
         }
         if timeline.members > 0 {
-            lines.push(format!("\n{}", timeline.to_text().trim_end()));
+            lines.push(format!("\n{}", timeline.to_report().trim_end()));
         }
         Self { violation, seed: Some(seed), timeline, folder, text: lines.join("\n") }
     }

@@ -36,6 +36,11 @@ pub(crate) struct Journal {
     pub(super) interrupted: Vec<String>,
     /// Whether a thread outside the run has woken one of its threads.
     pub(super) is_disturbed: bool,
+    /// Whether the run has left its thread and its memory behind, so that it must not be repeated
+    /// often.
+    pub(super) is_abandoned: bool,
+    /// The process that has built a runtime of tokio, with the line that uses it.
+    pub(super) own_runtime: Option<String>,
     pub(crate) violation: Option<Violation>,
     /// The HTTP calls that a process has left without a response at an orderly stop.
     pub(super) dropped_calls: Vec<usize>,
@@ -80,17 +85,8 @@ pub(super) fn has_failed() -> bool {
 /// Fails the run, because the present process does what a simulation cannot repeat.
 pub(super) fn escape(action: &str) {
     if let Some(name) = machines::current_name() {
-        fail(Violation::new(ESCAPE, format!("{name} {action}.")));
-    }
-}
-
-/// Fails the run, unless the panic is of a process that has ended.
-pub(super) fn on_panic(text: String) {
-    if text.contains("SetGlobalDefaultError") {
-        escape("installs a subscriber of `tracing`, but runs many times. Use `try_init`");
-    }
-    if let Some(name) = machines::current_name() {
-        fail(Violation::new(PANIC, format!("{name} {text}")));
+        let stop = if action.contains('\n') || action.ends_with('.') { "" } else { "." };
+        fail(Violation::new(ESCAPE, format!("{name} {action}{stop}")));
     }
 }
 
@@ -215,6 +211,3 @@ impl io::Write for EventWriter {
 
 pub(super) const PANIC: &str = "service-panic";
 pub(super) const ESCAPE: &str = "not-simulated";
-
-pub(super) const NEVER_WAITS: &str =
-    "has a task that never waits, but time passes only while all do. Use `tokio::time::sleep`";

@@ -65,6 +65,10 @@ pub(super) fn cut(from: usize, to: usize, lasting: Duration) {
     });
 }
 
+pub(super) fn restore(from: usize, to: usize) {
+    LINKS.with_borrow_mut(|links| links.link(from, to).cut_until = Duration::ZERO);
+}
+
 pub(super) fn is_cut(from: usize, to: usize) -> bool {
     LINKS.with_borrow(|links| links.links.get(&(from, to)).is_some_and(|it| now() < it.cut_until))
 }

@@ -16,7 +16,7 @@ use super::executor::{self, ProcessId, SIMULATION};
 use super::local::run_local;
 use super::mishaps::{self, MishapKind};
 use super::names::{self, DialTarget};
-use super::{journal, links, machines, shared_ports};
+use super::{journal, links, machines, outage, shared_ports};
 
 /// A simulated TCP listener. Pass it to `axum::serve`, to `Replica::serve`, or, with the feature
 /// `tonic`, to `serve_with_incoming`. Dropping it frees the port.
@@ -118,17 +118,22 @@ pub(super) async fn dial(from: ProcessId, to: Option<usize>, port: u16) -> io::R
     connect(from, DialTarget { machine: to, port, is_loopback: false }).await
 }
 
-/// Connects as a real socket does, which gets no refusal from a machine without power.
+/// Connects as a real socket does, which gets no refusal from a machine that is away.
 pub(super) async fn connect_socket(from: ProcessId, target: DialTarget) -> io::Result<Connection> {
-    let has_power = move || target.machine.is_none_or(|it| machines::with(it, |it| it.has_power));
-    if !has_power() {
+    let is_separated = move || target.machine.is_some_and(|to| outage::separates(from.machine, to));
+    let has_power = move || target.machine.is_none_or(|to| machines::with(to, |own| own.has_power));
+    let responds = move || has_power() && !is_separated();
+    if !responds() {
         let (sender, ended) = oneshot::channel();
         executor::spawn(SIMULATION, async move {
-            let wait = executor::until(|| has_power() || sender.is_closed());
+            let wait = executor::until(|| responds() || sender.is_closed());
             executor::timeout(CONNECT_TIME_MAX, wait).await;
             let _awaited = sender.send(());
         });
         let _cancelled = ended.await;
+    }
+    if is_separated() {
+        return Err(io::ErrorKind::TimedOut.into());
     }
     connect(from, target).await
 }

@@ -49,6 +49,8 @@ pub(crate) struct Machine {
     /// Whether its process stays down until [`start`] is called.
     pub(crate) is_held: bool,
     pub(super) has_power: bool,
+    /// Whether an outage keeps the platform from reaching it.
+    pub(super) is_unreachable: bool,
     /// The host of its replica's address, if that is not its name.
     pub(crate) pool_address: Option<String>,
     /// The name of its replica, if that is not its own.
@@ -140,6 +142,7 @@ pub(crate) fn add(name: String, kind: MachineKind, program: Program) {
         process: None,
         is_held: false,
         has_power: true,
+        is_unreachable: false,
         pool_address: None,
         pod_name: None,
         volume: Volume::default(),
@@ -246,7 +249,8 @@ impl Machine {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        self.process.as_ref().is_some_and(|it| it.is_ready && it.signal.borrow().is_none())
+        let serves = |process: &Process| process.is_ready && process.signal.borrow().is_none();
+        !self.is_unreachable && self.process.as_ref().is_some_and(serves)
     }
 }
 
@@ -301,25 +305,27 @@ async fn run(id: ProcessId, main: MainFuture) {
 
 /// Ends a process whose main task has returned.
 fn exit(id: ProcessId, result: ServiceResult) {
-    let Some((began, signalled)) = with_process(id, |it| (it.began, *it.signal.borrow())) else {
-        return;
-    };
-    let is_restarted = with(id.machine, |machine| {
-        let is_restarted = matches!(machine.kind, MachineKind::Replica | MachineKind::Worker);
-        machine.is_wanted &= is_restarted;
-        machine.failed_start = result.is_err().then_some(id.start);
-        machine.failure_count += u32::from(result.is_err());
-        is_restarted
-    });
-    let text = result.as_ref().map_or_else(|error| format!("fails: {error}"), |()| "ends".into());
-    if result.is_err() && !(is_restarted && nemesis::has_affected(began)) {
+    let Some(began) = with_process(id, |process| process.began) else { return };
+    let error = result.err().map(|error| error.to_string());
+    let text = error.as_ref().map_or("ends".to_owned(), |error| format!("fails: {error}"));
+    if error.is_some() && !(is_victim(id.machine) && nemesis::has_affected(began)) {
         let hint = shared_ports::explain(id).unwrap_or_default();
-        journal::fail(Violation::new(
-            "service-error",
-            format!("{} {text}{hint}", name(id.machine)),
-        ));
+        let detail = format!("{} {text}{hint}", name(id.machine));
+        journal::fail(Violation::new("service-error", detail));
     }
-    journal::JOURNAL.with_borrow_mut(|it| it.errors.extend(result.err().map(|it| it.to_string())));
+    finish(id, text, error);
+}
+
+/// Ends a process by its own will. The platform starts a replica or a worker again.
+pub(super) fn finish(id: ProcessId, text: String, error: Option<String>) {
+    let Some(signalled) = with_process(id, |process| *process.signal.borrow()) else { return };
+    let is_restarted = is_victim(id.machine);
+    with(id.machine, |machine| {
+        machine.is_wanted &= is_restarted;
+        machine.failed_start = error.is_some().then_some(id.start);
+        machine.failure_count += u32::from(error.is_some());
+    });
+    journal::JOURNAL.with_borrow_mut(|journal| journal.errors.extend(error));
     if signalled.is_some() && is_of_service(id.machine) {
         Occurrence::OrderlyStop.note();
         journal::attempt(ENDS_IN_TIME, true);

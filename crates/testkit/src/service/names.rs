@@ -35,6 +35,10 @@ pub(super) fn ip_of(machine: usize) -> IpAddr {
     Ipv4Addr::from_bits((10 << 24) + machine as u32 + 1).into()
 }
 
+pub(super) fn machine_at(ip: IpAddr) -> Option<usize> {
+    machines::select(|_| true).into_iter().find(|machine| ip_of(*machine) == ip)
+}
+
 /// Returns the kind of the machines that run the service.
 pub(super) fn serving_kind() -> MachineKind {
     if has_etcd() { MachineKind::Worker } else { MachineKind::Replica }
@@ -78,9 +82,8 @@ pub(super) fn route(from: ProcessId, to: SocketAddr) -> Result<DialTarget, Strin
         ip if ip == ETCD_IP || is_proxied => balance(MachineKind::Replica),
         _ if is_local => Some(from.machine),
         ip => {
-            let own = || machines::select(|_| true).into_iter().find(|it| ip_of(*it) == ip);
             let name = ip.to_string();
-            Some(machines::find(&name).or_else(own).ok_or_else(|| unknown(&name))?)
+            Some(machines::find(&name).or_else(|| machine_at(ip)).ok_or_else(|| unknown(&name))?)
         }
     };
     Ok(DialTarget { machine, port, is_loopback: is_local && !is_proxied })

@@ -22,7 +22,10 @@ struct FaultState {
     has_begun: bool,
     unfinished: usize,
     stalls: usize,
-    over_at: Option<Duration>,
+    /// Whether the clients may end.
+    is_over: bool,
+    /// Since when all machines are back and ready.
+    healed_at: Option<Duration>,
     /// The faults that wait for a busy process, each with the steps that it lets pass.
     traps: Vec<(u8, oneshot::Sender<usize>)>,
 }
@@ -45,17 +48,22 @@ pub(crate) fn has_finished() -> bool {
 }
 
 pub(super) fn declare_over() {
-    STATE.with_borrow_mut(|state| state.over_at = Some(now()));
+    STATE.with_borrow_mut(|state| state.is_over = true);
     JOURNAL.with_borrow_mut(|journal| journal.timeline.healed = Some(nanos(now())));
 }
 
+/// Notes that no fault excuses the error of a process that starts from now on.
+pub(super) fn declare_healed() {
+    STATE.with_borrow_mut(|state| _ = state.healed_at.get_or_insert(now()));
+}
+
 pub(super) fn are_faults_over() -> bool {
-    STATE.with_borrow(|state| state.over_at.is_some())
+    STATE.with_borrow(|state| state.is_over)
 }
 
 /// Returns whether a fault may be the cause if a process fails that began at this time.
 pub(super) fn has_affected(began: Duration) -> bool {
-    STATE.with_borrow(|state| state.has_begun && state.over_at.is_none_or(|over| began <= over))
+    STATE.with_borrow(|state| state.has_begun && state.healed_at.is_none_or(|at| began <= at))
 }
 
 /// Returns whether a fault has waited for this step of a machine.
@@ -72,12 +80,21 @@ pub(super) fn springs_trap(machine: usize) -> bool {
 
 /// Shows a fault in the timeline while `work` runs.
 pub(crate) async fn during(text: String, work: impl Future<Output = ()>) {
+    let position = open_span(text);
+    work.await;
+    close_span(position);
+}
+
+/// Shows a fault in the timeline from now on, and returns its position there.
+pub(super) fn open_span(text: String) -> usize {
     STATE.with_borrow_mut(|state| state.has_begun = true);
-    let position = JOURNAL.with_borrow_mut(|journal| {
+    JOURNAL.with_borrow_mut(|journal| {
         journal.timeline.faults.push(FaultSpan { from: nanos(now()), to: None, text });
         journal.timeline.faults.len() - 1
-    });
-    work.await;
+    })
+}
+
+pub(super) fn close_span(position: usize) {
     JOURNAL.with_borrow_mut(|journal| journal.timeline.faults[position].to = Some(nanos(now())));
 }
 

@@ -1,4 +1,4 @@
-//! The phases of a run: the start, the setup, clients under faults, and the final check.
+//! The phases of a run: the start, the setup, clients under faults, an outage, the final checks.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::builder::Scenario;
 use super::executor::{self, SIMULATION, sleep, timeout, until};
 use super::machines::{self, MachineKind, Program};
 use super::plan::ServicePlan;
-use super::{journal, names, nemesis, platform};
+use super::{journal, names, nemesis, outage, platform};
 use crate::sim::{millis, secs};
 use crate::violation::Violation;
 
@@ -27,7 +27,7 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
         executor::spawn(SIMULATION, platform::probe(machine, probe));
     }
     await_ready("their start", PROGRESS_TIME).await?;
-    run_checker(&scenario.setup, "the setup").await?;
+    run_checker(&scenario.setup, "the setup", PROGRESS_TIME).await?;
     start(MachineKind::Worker, usize::MAX);
     if scenario.has_etcd {
         await_ready("their start", PROGRESS_TIME).await?;
@@ -46,15 +46,44 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
     // The changes of the platform wait for each other, and for one machine after the other.
     let changes = plan.faults.iter().map(|fault| platform::restarts_max(fault.action)).sum();
     await_ready("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;
+    if let Some(outage) = plan.outage {
+        outage.play().await;
+    }
+    check(scenario).await
+}
+
+/// Lets the clients end, and runs the final checks. Only a test that has checks for the survivors
+/// of an outage expects its service to work without a machine.
+async fn check(scenario: &Scenario) -> Checked {
+    if scenario.survivor_checks.is_empty() {
+        end_outage().await?;
+    } else if let Some(machine) = outage::missing() {
+        let after = format!("the first minutes without {}", machines::name(machine));
+        await_ready(&after, PROGRESS_TIME).await?;
+    }
+    if outage::missing().is_none() {
+        nemesis::declare_healed();
+    }
     nemesis::declare_over();
-    await_end(MachineKind::Client, "the faults; loop `while !env.faults_over()`").await?;
-    run_checker(&scenario.end, "the final check").await
+    let after = "the faults; loop `while !env.faults_over()`";
+    await_end(MachineKind::Client, after, PROGRESS_TIME).await?;
+    run_checker(&scenario.survivor_checks, FINAL_CHECK, scenario.check_timeout).await?;
+    end_outage().await?;
+    nemesis::declare_healed();
+    run_checker(&scenario.end, FINAL_CHECK, scenario.check_timeout).await
+}
+
+async fn end_outage() -> Checked {
+    if outage::end() { await_ready("the outage", PROGRESS_TIME).await } else { Ok(()) }
 }
 
 async fn await_ready(after: &str, time: Duration) -> Checked {
     let begun = executor::now();
     machines::MACHINES.with_borrow_mut(|all| all.iter_mut().for_each(|it| it.failure_count = 0));
-    let keeps_failing = || !machines::select(|it| it.failure_count >= FAILURES_MAX).is_empty();
+    let keeps_failing = || {
+        let failing = machines::select(|machine| machine.failure_count >= FAILURES_MAX);
+        failing.into_iter().any(|machine| Some(machine) != outage::missing())
+    };
     let are_ready = || nemesis::has_finished() && platform::unready().is_empty();
     timeout(time, until(|| are_ready() || keeps_failing())).await;
     Violation::unless(are_ready(), "service-ready", || {
@@ -64,26 +93,28 @@ async fn await_ready(after: &str, time: Duration) -> Checked {
     })
 }
 
-async fn run_checker(programs: &[Program], what: &str) -> Checked {
+async fn run_checker(programs: &[Program], what: &str, time: Duration) -> Checked {
     for program in programs {
         let checker = machines::of_kind(MachineKind::Checker)[0];
         machines::with(checker, |machine| machine.program = program.clone());
         machines::start(checker);
-        await_end(MachineKind::Checker, &format!("the start of {what}")).await?;
+        await_end(MachineKind::Checker, &format!("the start of {what}"), time).await?;
     }
     Ok(())
 }
 
-async fn await_end(kind: MachineKind, after: &str) -> Checked {
-    timeout(PROGRESS_TIME, until(|| machines::wanted(kind).is_empty())).await;
+async fn await_end(kind: MachineKind, after: &str, time: Duration) -> Checked {
+    timeout(time, until(|| machines::wanted(kind).is_empty())).await;
     let late: Vec<_> = machines::wanted(kind).into_iter().map(machines::name).collect();
     Violation::unless(late.is_empty(), "service-progress", || {
-        format!("{} did not end within {PROGRESS_TIME:?} after {after}.", late.join(", "))
+        format!("{} did not end within {time:?} after {after}.", late.join(", "))
     })
 }
 
+const FINAL_CHECK: &str = "the final check; `check_timeout` sets that time";
+
 /// The time for each phase without faults.
-const PROGRESS_TIME: Duration = secs(300);
+pub(super) const PROGRESS_TIME: Duration = secs(300);
 
 /// A grace period, and the time to get ready.
 const RESTART_TIME: Duration = secs(60);

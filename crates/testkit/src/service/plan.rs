@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::builder::Scenario;
 use super::mishaps::MishapKind;
+use super::outage::PlannedOutage;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,6 +22,8 @@ pub(crate) struct ServicePlan {
     /// For how long the clients run at least.
     pub(crate) duration_ms: u32,
     pub(crate) faults: Vec<PlannedFault>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outage: Option<PlannedOutage>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -154,6 +157,10 @@ pub(crate) enum Victim {
 }
 
 impl ServicePlan {
+    pub(super) fn fault_count(&self) -> usize {
+        self.faults.len() + usize::from(self.outage.is_some())
+    }
+
     pub(super) fn to_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("numbers and names always make JSON") + "\n"
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::builder::Scenario;
 use super::mishaps::MishapKind;
+use super::outage::PlannedOutage;
 use super::plan::{FaultAction, PlannedFault, ServicePlan, Victim};
 use crate::plan::{FaultClass, Faults, Level};
 use crate::rng::{Purpose, Stream};
@@ -29,7 +30,9 @@ impl ServicePlan {
             delay_us: [200, 1_000, 5_000, 20_000][shape.index(4)],
             duration_ms: duration.as_millis().try_into().unwrap_or(u32::MAX),
             faults: Vec::new(),
+            outage: draw_outage(seed, faults),
         };
+        let single = single_class(seed, scenario);
         // Under all faults at once, a service would do little else than wait.
         let class_ppm = [120_000, 250_000, 450_000][shape.index(3)];
         for class in FaultClass::all() {
@@ -49,7 +52,11 @@ impl ServicePlan {
                 | FaultClass::SlowThreads => 400_000,
                 _ => class_ppm,
             };
-            let drawn = if random.chance(ppm) { level } else { Level::Off };
+            let drawn = match (random.chance(ppm), single) {
+                (true, None) => level,
+                (_, Some(single)) if single == class && ppm > 0 => Level::High,
+                _ => Level::Off,
+            };
             let count = match faults.fixed_level(class).unwrap_or(drawn) {
                 Level::Off => 0,
                 Level::Low => 1,
@@ -69,16 +76,45 @@ impl ServicePlan {
     }
 }
 
+/// Returns the only class that a seed draws, if it is one of those. A fault may hide the effect of
+/// another one, as a crash ends a connection that hangs. The classes take turns.
+fn single_class(seed: u64, scenario: &Scenario) -> Option<FaultClass> {
+    if seed % SPECIAL_EVERY != SINGLE_CLASS_SEED {
+        return None;
+    }
+    let mut random = Stream::new(seed, Purpose::Faults, 0, 0);
+    let mut classes = Vec::from_iter(FaultClass::all());
+    classes.retain(|class| match class {
+        FaultClass::DiskFailures => false,
+        FaultClass::ServerFailures => !scenario.servers.is_empty(),
+        _ => draw_for_service(*class, scenario, &mut random).is_some(),
+    });
+    Some(classes[(seed / SPECIAL_EVERY % classes.len() as u64) as usize])
+}
+
+fn draw_outage(seed: u64, faults: &Faults) -> Option<PlannedOutage> {
+    let number = match faults.fixed_level(FaultClass::Outages) {
+        Some(Level::Off) => return None,
+        Some(_) => seed,
+        None if is_ruled_out(FaultClass::Outages, faults) => return None,
+        None if seed % SPECIAL_EVERY == OUTAGE_SEED => seed / SPECIAL_EVERY,
+        None => return None,
+    };
+    let mut random = Stream::new(seed, Purpose::Faults, FaultClass::Outages as u64, 0);
+    Some(PlannedOutage::draw(number, &mut random))
+}
+
 /// Returns whether a test has ruled out a class by its choice for a similar one.
 fn is_ruled_out(class: FaultClass, faults: &Faults) -> bool {
     use FaultClass::{
-        BrokenStreams, Deployments, Duplicates, LostDisks, LostResponses, Pauses, Rollouts,
-        ServerFailures, SlowThreads,
+        BrokenStreams, Crashes, Deployments, Duplicates, LostDisks, LostResponses, Outages,
+        PartialPartitions, Partitions, Pauses, Rollouts, ServerFailures, SlowThreads,
     };
     let is_off = |class| faults.fixed_level(class) == Some(Level::Off);
     match class {
         Duplicates | LostResponses | ServerFailures => is_off(BrokenStreams),
         SlowThreads => is_off(Pauses),
+        Outages => [BrokenStreams, Crashes, PartialPartitions, Partitions].into_iter().any(is_off),
         Deployments => is_off(LostDisks) || faults.fixed_level(Rollouts).is_some(),
         _ => false,
     }
@@ -179,6 +215,11 @@ pub(crate) fn draw_lasting(action: FaultAction, random: &mut Stream) -> u32 {
 fn draw_count(random: &mut Stream, counts: &RangeInclusive<usize>) -> usize {
     random.between(*counts.start() as u64, *counts.end() as u64) as usize
 }
+
+/// Of so many seeds, one has an outage, and one a single class of faults. These are their remainders.
+const SPECIAL_EVERY: u64 = 5;
+const OUTAGE_SEED: u64 = 3;
+const SINGLE_CLASS_SEED: u64 = 4;
 
 /// A level says how many faults of a class happen in this time.
 const PERIOD_MS: u32 = 20_000;

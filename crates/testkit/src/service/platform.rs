@@ -11,7 +11,7 @@ use super::machines::{self, EndCause, Machine, MachineKind, name};
 use super::nemesis::{self, during};
 use super::plan::FaultAction;
 use super::summary::Occurrence;
-use super::{journal, listener, shared_ports, store_events};
+use super::{journal, listener, outage, shared_ports, store_events};
 use crate::exemptions::Exemption;
 use crate::sim::{millis, secs};
 use crate::timeline::{MarkKind, StateKind};
@@ -117,7 +117,8 @@ pub(super) fn unready() -> Vec<usize> {
         waits
             || !machines::with(*machine, |machine| machine.is_ready() && !machine.is_on_probation())
     };
-    nemesis::victims().into_iter().filter(is_unready).collect()
+    let present = nemesis::victims().into_iter().filter(|own| Some(*own) != outage::missing());
+    present.filter(is_unready).collect()
 }
 
 /// Returns why a machine is not ready.
@@ -228,7 +229,7 @@ fn empty_volume(machine: usize) {
     machines::with(machine, |machine| machine.volume = Default::default());
 }
 
-async fn may_lose_volume() -> bool {
+pub(super) async fn may_lose_volume() -> bool {
     machines::wanted(MachineKind::Replica).len() >= 3 && await_redundancy().await
 }
 

@@ -10,11 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime, RuntimeMetrics};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeMetrics};
 
 use super::env::ServiceResult;
 use super::executor::{self, LocalFuture, ProcessId};
-use super::journal;
+use super::{exits, journal, machines, run};
+use crate::panics;
 use crate::violation::Violation;
 
 pub(super) type MainFuture = LocalFuture<'static, ServiceResult>;
@@ -33,6 +34,7 @@ struct MainWaker {
 
 thread_local! {
     static RUNTIMES: RefCell<BTreeMap<ProcessId, (RuntimeMetrics, Waker)>> = RefCell::default();
+    static HANDLES: RefCell<BTreeMap<ProcessId, Handle>> = RefCell::default();
     /// Ends the `block_on` of the present step.
     static INTERRUPT: Cell<Option<Waker>> = const { Cell::new(None) };
     /// For how long the runtime has last wanted to sleep.
@@ -66,6 +68,15 @@ pub(super) fn is_being_built() -> bool {
     IS_BUILDING.get()
 }
 
+/// Returns whether a runtime is not the one that the simulation has built for the present process.
+pub(super) fn is_foreign(runtime: &Handle) -> bool {
+    #[cfg(tokio_unstable)]
+    let differs = |own: &Handle| own.id() != runtime.id();
+    #[cfg(not(tokio_unstable))]
+    let differs = |own: &Handle| own.runtime_flavor() != runtime.runtime_flavor();
+    HANDLES.with_borrow(|all| all.get(&executor::current()).is_some_and(differs))
+}
+
 fn waker_of(process: ProcessId) -> Option<Waker> {
     RUNTIMES.with_borrow(|all| all.get(&process).map(|(_, task)| task.clone()))
 }
@@ -84,12 +95,16 @@ impl ProcessRuntime {
             .rng_seed(tokio::runtime::RngSeed::from_bytes(
                 &quorate_runtime::threads::draw_number().to_be_bytes(),
             ))
-            .unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime)
+            .unhandled_panic(match exits::allows_any_panic() {
+                true => tokio::runtime::UnhandledPanic::Ignore,
+                false => tokio::runtime::UnhandledPanic::ShutdownRuntime,
+            })
             .on_after_task_poll(|_| count_poll());
         IS_BUILDING.set(true);
         let runtime = builder.build().expect("a runtime needs only one real descriptor");
         IS_BUILDING.set(false);
         RUNTIMES.with_borrow_mut(|all| all.insert(process, (runtime.metrics(), task.clone())));
+        HANDLES.with_borrow_mut(|all| all.insert(process, runtime.handle().clone()));
         let waker = Arc::new(MainWaker { is_woken: AtomicBool::new(true), task });
         Self { main: Some(main), waker, runtime: Some(runtime), process }
     }
@@ -103,6 +118,12 @@ impl ProcessRuntime {
             let idle = IDLE_TIME.take();
             count_poll();
             match result {
+                _ if !machines::is_running(self.process) => break,
+                Err(panic) if exits::allows_panic(panics::text_of(&*panic)) => {
+                    let text = format!("panics: {}", panics::text_of(&*panic));
+                    machines::finish(self.process, text.clone(), Some(text));
+                    break;
+                }
                 // The panic hook has reported more, unless the service has replaced it.
                 Err(_) => journal::fail(Violation::new(journal::PANIC, "a task has panicked")),
                 Ok(Poll::Ready(result)) => return Poll::Ready(result),
@@ -138,6 +159,7 @@ impl ProcessRuntime {
 impl Drop for ProcessRuntime {
     fn drop(&mut self) {
         RUNTIMES.with_borrow_mut(|all| all.remove(&self.process));
+        HANDLES.with_borrow_mut(|all| all.remove(&self.process));
         let Some(runtime) = self.runtime.take() else { return };
         let entered = runtime.enter();
         quorate_raft_node::driver::contain(|| self.main = None);
@@ -159,8 +181,8 @@ fn interrupt() {
 }
 
 fn count_poll() {
-    if POLL_COUNT.replace(POLL_COUNT.get() + 1) >= POLLS_MAX {
-        journal::escape(journal::NEVER_WAITS);
+    let is_endless = POLL_COUNT.replace(POLL_COUNT.get().saturating_add(1)) >= POLLS_MAX;
+    if is_endless && (!machines::is_running(executor::current()) || run::report_spinning()) {
         interrupt();
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-use super::builder::{Scenario, ServiceSim};
+use super::builder::ServiceSim;
 use super::finding::Finding;
 use super::history::MISUSE;
 use super::journal::{ESCAPE, Journal};
@@ -12,6 +12,7 @@ use super::names::ETCD;
 use super::plan::ServicePlan;
 use super::planning::draw_for_service;
 use super::progress::ProgressLines;
+use super::repetition::{self, DIFFERS, run_repeatedly};
 use super::run::run;
 use super::summary::{ServiceSummary, Totals};
 use super::{shrink, system};
@@ -91,7 +92,8 @@ impl ServiceSim {
         let mut random = Stream::new(0, Purpose::Faults, 0, 0);
         for class in FaultClass::all() {
             let is_set = self.common.faults.fixed_level(class).is_some_and(|it| it != Level::Off);
-            let exists = draw_for_service(class, &self.scenario, &mut random).is_some();
+            let exists = class == FaultClass::Outages
+                || draw_for_service(class, &self.scenario, &mut random).is_some();
             assert!(exists || !is_set, "only simulations of actors have `FaultClass::{class:?}`");
         }
         // The first runtime of a process sets up values that all share.
@@ -105,16 +107,14 @@ impl ServiceSim {
 
     fn report(&self, plan: ServicePlan, mut journal: Journal, may_shrink: bool) -> Finding {
         let is_of_service = |journal: &Journal| {
-            journal
-                .violation
-                .as_ref()
-                .is_some_and(|it| ![ESCAPE, MISUSE, DIFFERS].contains(&it.checker))
+            let checker = journal.violation.as_ref().map(|violation| violation.checker);
+            !journal.is_abandoned && !matches!(checker, None | Some(ESCAPE | MISUSE | DIFFERS))
         };
         if is_of_service(&journal) && journal.trace.is_none() {
             let again = run_repeatedly(&self.scenario, &plan);
             match (&mut journal.violation, &again.violation) {
                 (Some(first), None) => {
-                    let text = format!("A seed has failed only once. {CAUSES}\n{}", first.detail);
+                    let text = repetition::explain_single_failure(&again, &first.detail);
                     *first = Violation::new(DIFFERS, text);
                 }
                 _ => journal = again,
@@ -127,45 +127,6 @@ impl ServiceSim {
         Finding::of_run(&self.common, &plan, smallest)
     }
 }
-
-/// Runs a plan until two runs agree, at most three times. The first run of a process may differ,
-/// because it initializes static values.
-fn run_repeatedly(scenario: &Scenario, plan: &ServicePlan) -> Journal {
-    let mut last = run(scenario, plan, true);
-    let mut first_violation = None;
-    for is_final in [false, true] {
-        if last.violation.as_ref().is_some_and(|violation| violation.checker == ESCAPE) {
-            break;
-        }
-        let before = std::mem::replace(&mut last, run(scenario, plan, true));
-        let Some(text) = difference(&before, &last) else { break };
-        // A failure must not get lost in a repetition.
-        first_violation = first_violation.or(before.violation);
-        if is_final || (first_violation.is_some() && last.violation.is_none()) {
-            let text = first_violation.iter().fold(text, |text, it| text + "\n" + &it.detail);
-            last.violation = Some(Violation::new(DIFFERS, text));
-            break;
-        }
-    }
-    last
-}
-
-fn difference(one: &Journal, other: &Journal) -> Option<String> {
-    let [one, other] = [one, other].map(|journal| {
-        let end = journal.violation.as_ref().map_or("the end", |violation| &violation.detail);
-        journal.trace.iter().flatten().map(String::as_str).chain([end])
-    });
-    let (one, other) = one.zip(other).find(|(one, other)| one != other)?;
-    Some(format!("Two runs of one seed differ. {CAUSES}\nOne has:   {one}\nThe other: {other}"))
-}
-
-const DIFFERS: &str = "not-repeatable";
-
-const CAUSES: &str = "Look for a static or captured value that runs share, a file, or a hash of \
-    an address or of a thread's id. Keep the notes of a test in `env.shared`. `Uuid::now_v7` has \
-    such a static value, and `Uuid::new_v7(Timestamp::now(NoContext))` has none. \
-    A static client of HTTP shares its connections, and threads that contend for a lock of \
-    `parking_lot` share its timers.";
 
 /// One of so many seeds runs twice, beginning with the first.
 const REPEATED_EVERY: u64 = 16;

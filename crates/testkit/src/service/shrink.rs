@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::builder::ServiceSim;
+use super::exits::EXIT;
 use super::journal::{Journal, PANIC};
 use super::plan::{PlannedFault, ServicePlan};
 use super::progress::{self, ProgressLines};
@@ -32,12 +33,13 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
     ));
     let progress = ProgressLines::new();
     let mut search = PlanSearch { sim, best, progress, deadline: Instant::now() + TIME_MAX };
+    search.accepts(|plan| vec![ServicePlan { outage: None, ..plan.clone() }], 1);
     // Without a fault the rest of a run differs, so a small plan often needs other noise.
     for (noises, enough) in [(1, 0), (4, 1), (16, 3)] {
         while search.best.plan.faults.len() > enough && search.accepts(fewer_faults, noises) {}
     }
     // A final check could fail for another cause if the clients do less.
-    let may_do_less = sim.scenario.end.is_empty()
+    let may_do_less = (sim.scenario.end.is_empty() && sim.scenario.survivor_checks.is_empty())
         || search.best.journal.timeline.healed.is_none()
         || search.best.journal.violation.as_ref().is_some_and(|it| !it.calls.is_empty());
     while may_do_less && search.accepts(shorter, 2) {}
@@ -76,7 +78,7 @@ impl PlanSearch<'_> {
                 (Instant::now() < self.deadline).then(|| run(&self.sim.scenario, &plan, false))?;
             let runs = self.best.runs + number + 1;
             let name = &plan.name;
-            let left = self.best.plan.faults.len();
+            let left = self.best.plan.fault_count();
             self.progress.show(format_args!("{name}: {left} faults are left after {runs} runs"));
             (kind_of_failure(&journal) == wanted).then_some(Smallest { plan, journal, runs })
         });
@@ -85,12 +87,12 @@ impl PlanSearch<'_> {
     }
 }
 
-/// Returns the checker, and the location of a panic.
+/// Returns the checker, and the location of a panic or an exit.
 fn kind_of_failure(journal: &Journal) -> Option<(&'static str, Option<&str>)> {
     let violation = journal.violation.as_ref()?;
     Some((
         violation.checker,
-        violation.detail.lines().last().filter(|_| violation.checker == PANIC),
+        violation.detail.lines().last().filter(|_| [PANIC, EXIT].contains(&violation.checker)),
     ))
 }
 

@@ -8,10 +8,13 @@ use quorate::monitoring::{Consensus, Status};
 use quorate::simulation::machine::{ClientObserver, RecipeIncident};
 use quorate::{Error, Pending};
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, WatchQuery};
 
+use super::aim::GrantedLease;
 use super::executor::{self, ProcessId, current, now};
+use super::journal::JOURNAL;
 use super::mishaps::{self, MishapKind};
+use super::store_events::CallOrigin;
 use super::summary::Occurrence;
 use super::system::guests;
 use super::{aim, machines, store_events, threads};
@@ -19,6 +22,11 @@ use crate::sim::{millis, secs};
 use crate::timeline::calls::{describe_command, describe_range, describe_txn};
 
 pub(super) struct CallObserver;
+
+tokio::task_local! {
+    /// In a task of a gateway, the machine whose call it serves.
+    pub(super) static CALLER: Option<usize>;
+}
 
 #[derive(Clone)]
 struct ObservedBackend {
@@ -50,9 +58,30 @@ impl ClientObserver for CallObserver {
 }
 
 impl ObservedBackend {
+    fn origin(&self) -> CallOrigin {
+        let caller = CALLER.try_with(|caller| *caller).ok().flatten();
+        CallOrigin { process: self.process, caller: caller.unwrap_or(self.process.machine) }
+    }
+
+    /// Notes the start and the end of a watch.
+    fn observe_watch(&self, query: WatchQuery, timeout: Duration) -> Pending<Response> {
+        let origin = self.origin();
+        store_events::continue_watch(origin, &query);
+        let sent = self.backend.query(Query::Watch(query.clone()), timeout);
+        Pending::steps(self.runtime.clone(), async move {
+            let result = sent.await;
+            if machines::is_running(origin.process) {
+                store_events::advance_watch(origin, &query, &result);
+            }
+            result
+        })
+    }
+
+    /// Lets faults hit a call. `event` is its position among the events of the store.
     fn observe(
         &self,
         text: String,
+        event: Option<usize>,
         is_write: bool,
         send: impl FnOnce() -> Pending<Response>,
     ) -> Pending<Response> {
@@ -72,14 +101,18 @@ impl ObservedBackend {
         let is_sent = !is_lost || executor::with_process(process, |it| it.random.chance(700_000));
         let sent = if is_sent { send() } else { Pending::ready(Err(error.clone())) };
         let is_of_service = is_service_running();
-        let event = store_events::begin_call(machine, &text);
+        let caller = self.origin().caller;
         let begun = now();
         Pending::steps(runtime.clone(), async move {
             let result = sent.await;
             if !machines::is_running(process) {
                 return result;
             }
-            store_events::end_call(event, &result, is_write, is_lost && is_sent);
+            store_events::end_call(event, &result, is_lost && is_sent);
+            count_call(if is_lost { Err(&error) } else { result.as_ref() });
+            if let Ok(Response::Command(CommandResponse::LeaseGrant(lease))) = &result {
+                aim::note_grant(GrantedLease { id: lease.id, holder: caller, member: machine });
+            }
             note_result(process, &result, is_lost && is_write);
             // Any wait lets the fault come first.
             let is_caught = result.is_ok() && aim::springs_trap(process, &text, 0, is_of_service);
@@ -101,6 +134,17 @@ fn abridge(text: String) -> String {
     format!("txn if… {}", if own.is_empty() { effects.to_owned() } else { own.join(", ") })
 }
 
+fn count_call(result: Result<&Response, &Error>) {
+    JOURNAL.with_borrow_mut(|journal| {
+        let counts = &mut journal.timeline.store_calls;
+        match result {
+            Ok(_) => counts.done += 1,
+            Err(error) if error.is_outcome_unknown() => counts.unknown += 1,
+            Err(_) => counts.failed += 1,
+        }
+    });
+}
+
 fn note_result(process: ProcessId, result: &Result<Response, Error>, is_unknown: bool) {
     let renew =
         |id, ttl: i64| aim::note_renewal(process, Some(id), secs(ttl.max(0).unsigned_abs()));
@@ -114,7 +158,7 @@ fn note_result(process: ProcessId, result: &Result<Response, Error>, is_unknown:
 }
 
 /// Returns whether a task or thread of the service runs, and none of Quorate.
-fn is_service_running() -> bool {
+pub(super) fn is_service_running() -> bool {
     !threads::is_coroutine() || guests::is_calling()
 }
 
@@ -132,18 +176,24 @@ impl Backend for ObservedBackend {
         } else if let Command::LeaseRevoke(revoked) = &command {
             aim::note_renewal(self.process, Some(revoked.id), Duration::ZERO);
         }
-        self.observe(describe_command(command.clone()), true, || {
+        let is_running = machines::is_running(self.process);
+        let event =
+            is_running.then(|| store_events::begin_write(self.origin(), &command)).flatten();
+        self.observe(describe_command(command.clone()), event, true, || {
             self.backend.submit(command, timeout)
         })
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
+        let is_running = machines::is_running(self.process);
         let text = match &query {
+            Query::Watch(watch) if is_running => return self.observe_watch(watch.clone(), timeout),
             Query::Range(read) => describe_range(&read.range),
             Query::ReadTxn(txn) => describe_txn(txn),
             _ => return self.backend.query(query, timeout),
         };
-        self.observe(text, false, || self.backend.query(query, timeout))
+        let event = is_running.then(|| store_events::begin_read(self.origin(), &query)).flatten();
+        self.observe(text, event, false, || self.backend.query(query, timeout))
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {

@@ -29,6 +29,8 @@ pub struct ServiceSummary {
     pub errors: BTreeMap<String, u64>,
     /// What no seed has tested, such as "no claim expired".
     pub never: Vec<&'static str>,
+    /// Whether the test has final checks, and all of them wait for the end of an outage.
+    skips_survivors: bool,
 }
 
 /// A situation in which services have bugs. From `UnknownOutcome` on, they need a `Client`.
@@ -88,7 +90,10 @@ impl Totals {
         let is_visible = |it: Occurrence| !sim.scenario.has_etcd || it < Occurrence::UnknownOutcome;
         let never =
             Occurrence::ABSENCES.iter().filter(|it| is_visible(it.0)).map(|it| it.1).collect();
-        let summary = ServiceSummary { name: sim.common.name.clone(), never, ..Default::default() };
+        let name = sim.common.name.clone();
+        let skips_survivors =
+            sim.scenario.survivor_checks.is_empty() && !sim.scenario.end.is_empty();
+        let summary = ServiceSummary { name, never, skips_survivors, ..Default::default() };
         Self { summary, unreached: sim.conditions.clone(), ..Self::default() }
     }
 
@@ -135,8 +140,12 @@ impl fmt::Display for ServiceSummary {
         let minutes = self.time.as_secs_f64() / 60.0;
         write!(f, "{name}: {seeds} seeds passed, {minutes:.1} minutes, {faults} faults, ")?;
         write!(f, "{successful_calls} of {calls} calls succeeded")?;
-        if !self.never.is_empty() {
-            write!(f, "\nNot tested: {}.", self.never.join("; "))?;
+        let mut never = self.never.clone();
+        if self.skips_survivors {
+            never.push("no check ran without a machine (see `check_survivors`)");
+        }
+        if !never.is_empty() {
+            write!(f, "\nNot tested: {}.", never.join("; "))?;
         }
         let mut errors: Vec<_> = self.errors.iter().collect();
         errors.sort_by_key(|(_, count)| std::cmp::Reverse(**count));

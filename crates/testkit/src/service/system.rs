@@ -4,9 +4,11 @@
 mod addresses;
 mod calls;
 pub(super) mod descriptors;
+mod endings;
 pub(super) mod guests;
 mod polling;
 pub(super) mod refusal;
+pub(super) mod sampling;
 mod sockets;
 pub(super) mod variables;
 
@@ -33,6 +35,8 @@ enum Order {
     Forward,
     /// Ends a guest wherever it is.
     Abandon,
+    /// Interrupts another run, and notes its stack.
+    Sample,
 }
 
 thread_local! {

@@ -2,11 +2,18 @@
 
 use super::{CallSpan, MarkKind, Outcome, StateKind, Timeline, seconds, words};
 
-/// Largest number of lines of a text.
-const LINES_MAX: usize = 30;
+/// The most lines of a text, and the most columns of a line.
+#[derive(Clone, Copy)]
+pub(super) struct TextSize {
+    pub(super) lines: usize,
+    pub(super) columns: usize,
+}
 
-/// Largest number of columns of a line.
-const COLUMNS_MAX: usize = 140;
+pub(super) const SUMMARY: TextSize = TextSize { lines: 30, columns: 140 };
+
+/// The related events come on top of these lines.
+#[cfg(feature = "tokio")]
+pub(super) const REPORT: TextSize = TextSize { lines: 18, columns: 240 };
 
 /// Largest number of lines for the details of the violation.
 const FOUND_LINES_MAX: usize = 4;
@@ -29,8 +36,10 @@ struct RankedLine {
 }
 
 /// Returns the text: a head, the most important entries ordered by time, and the violation.
-pub(super) fn render(timeline: &Timeline) -> String {
-    let mut entries = entries(timeline, words::cut);
+pub(super) fn render(timeline: &Timeline, size: TextSize) -> String {
+    // The lines of a service are shortened as a whole.
+    let is_of_service = !timeline.names.is_empty();
+    let mut entries = entries(timeline, if is_of_service { keep_whole } else { words::cut });
     let all = entries.len();
     let violation = violation(timeline);
     weigh_by_distance(timeline, &mut entries);
@@ -39,16 +48,27 @@ pub(super) fn render(timeline: &Timeline) -> String {
     if !timeline.related.is_empty() {
         entries.truncate(entries.partition_point(|entry| entry.weight > 100) + UNRELATED_MAX);
     }
-    entries.truncate(LINES_MAX - HEAD_LINES - violation.len());
+    entries.truncate(size.lines - HEAD_LINES - violation.len());
     entries.sort_by_key(|entry| entry.at);
     let mut lines = head(timeline, entries.len(), all).to_vec();
-    lines.extend(entries.iter().map(RankedLine::render));
+    for mut entry in entries {
+        if is_of_service {
+            let text = std::mem::take(&mut entry.text);
+            let room = size.columns.saturating_sub(entry.render().chars().count());
+            entry.text = words::cut_around(&text, &timeline.focus, room);
+        }
+        lines.push(entry.render());
+    }
     lines.extend(violation);
-    lines.iter().map(|line| words::cut_line(line, COLUMNS_MAX) + "\n").collect()
+    lines.iter().map(|line| words::cut_line(line, size.columns) + "\n").collect()
+}
+
+fn keep_whole(text: &str, _: usize) -> String {
+    text.to_owned()
 }
 
 pub(super) fn render_all(timeline: &Timeline) -> String {
-    let mut entries = entries(timeline, |text, _| text.to_owned());
+    let mut entries = entries(timeline, keep_whole);
     entries.sort_by_key(|entry| entry.at);
     entries.iter().map(RankedLine::render).chain(violation(timeline)).map(|it| it + "\n").collect()
 }
@@ -71,19 +91,20 @@ fn head(timeline: &Timeline, shown: usize, all: usize) -> [String; HEAD_LINES] {
     let checker = timeline.violation.as_ref().map_or("none", |broken| &broken.checker);
     let count = |outcome| timeline.calls.iter().filter(|call| call.outcome == outcome).count();
     let unit = if timeline.names.is_empty() { "members" } else { "machines" };
-    let unknown = count(Outcome::Unknown) + count(Outcome::Open);
+    let of_store = timeline.store_calls;
+    let done = count(Outcome::Done) + of_store.done;
+    let failed = count(Outcome::Failed) + of_store.failed;
+    let unknown = count(Outcome::Unknown) + count(Outcome::Open) + of_store.unknown;
     [
         format!(
             "seed {seed}, {unit} {members}, virtual time {} s, violation: {checker}",
             seconds(*end)
         ),
         format!(
-            "faults {}, calls {} ({} done, {} failed, {unknown} unknown), \
+            "faults {}, calls {} ({done} done, {failed} failed, {unknown} unknown), \
              events shown {shown} of {all}",
             timeline.faults.len(),
-            timeline.calls.len(),
-            count(Outcome::Done),
-            count(Outcome::Failed),
+            done + failed + unknown,
         ),
     ]
 }
@@ -135,7 +156,7 @@ fn entries(timeline: &Timeline, cut: Shortener) -> Vec<RankedLine> {
     if let Some(at) = timeline.healed {
         let text = match timeline.names.is_empty() {
             true => "faults have ended: a quorum is healed, then all members".to_owned(),
-            false => "faults have ended, and all replicas are ready".to_owned(),
+            false => "the faults have ended, and the clients may end".to_owned(),
         };
         entries.push(RankedLine { at, weight: 400, who: "cluster".to_owned(), text });
     }
@@ -147,14 +168,10 @@ fn calls_and_logs(timeline: &Timeline, cut: Shortener) -> Vec<RankedLine> {
     let mut entries = Vec::from_iter(timeline.calls.iter().map(|it| call_entry(it, timeline, cut)));
     for line in &timeline.logs {
         // The events of the service say more about its bug than those of its member.
-        let is_of_store = line.text.starts_with("store: ") || line.text.starts_with("revision ");
         let is_warning = line.text.starts_with("WARN") || line.text.starts_with("ERROR");
-        let weight =
-            (if line.is_of_member() || is_of_store { 5 } else { 35 }) << u8::from(is_warning);
-        let text = match line.text.split_once(" -> ").filter(|_| is_of_store) {
-            Some((call, result)) => format!("{} -> {result}", cut(call, 85)),
-            None => line.text.clone(),
-        };
+        let weight = (if line.is_of_member() || line.is_of_store() { 5 } else { 35 })
+            << u8::from(is_warning);
+        let text = line.text.clone();
         entries.push(RankedLine { at: line.at, weight, who: timeline.name_of(line.member), text });
     }
     for (position, entry) in entries.iter_mut().enumerate() {
@@ -184,10 +201,7 @@ fn call_entry(call: &CallSpan, timeline: &Timeline, cut: Shortener) -> RankedLin
         }
         None => "no response until the end".to_owned(),
     };
-    let text = format!(
-        "{} -> {ended}",
-        cut(&call.request, if timeline.names.is_empty() { 50 } else { 75 })
-    );
+    let text = format!("{} -> {ended}", cut(&call.request, 50));
     RankedLine { at: call.from, weight, who: timeline.name_of(call.member), text }
 }
 
@@ -207,7 +221,7 @@ fn violation(timeline: &Timeline) -> Vec<String> {
     // The headline of a test's own check already contains this text.
     let detail = broken.detail.strip_prefix(&broken.headline).unwrap_or(&broken.detail);
     let found = format!("{}: {detail}", broken.checker);
-    let found = words::wrap(&found, COLUMNS_MAX - INDENT, FOUND_LINES_MAX);
+    let found = words::wrap(&found, SUMMARY.columns - INDENT, FOUND_LINES_MAX);
     let mut lines = vec![format!("{:>11}  VIOLATION  {}", seconds(broken.at), broken.headline)];
     lines.extend(found.iter().map(|line| format!("{:INDENT$}{line}", "")));
     lines
@@ -257,8 +271,8 @@ mod tests {
     fn a_long_run_is_cut_to_its_most_important_events() {
         let text = timeline(1_000).to_text();
         let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines.len(), LINES_MAX);
-        assert!(lines.iter().all(|line| line.chars().count() <= COLUMNS_MAX));
+        assert_eq!(lines.len(), SUMMARY.lines);
+        assert!(lines.iter().all(|line| line.chars().count() <= SUMMARY.columns));
         let head = "seed 7, members 3, virtual time 9.000000 s, violation: one-leader";
         assert_eq!(lines[0], head);
         assert!(lines[1].ends_with("events shown 23 of 1002"), "{}", lines[1]);

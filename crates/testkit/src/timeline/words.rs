@@ -152,7 +152,7 @@ pub(super) fn wrap(text: &str, columns: usize, lines_max: usize) -> Vec<String> 
 
 /// Returns a text cut to a number of characters, with an ellipsis if it was longer; white space
 /// becomes one space.
-pub(super) fn cut(text: &str, columns: usize) -> String {
+pub(crate) fn cut(text: &str, columns: usize) -> String {
     cut_line(&text.split_whitespace().collect::<Vec<_>>().join(" "), columns)
 }
 
@@ -165,6 +165,46 @@ pub(super) fn cut_line(line: &str, columns: usize) -> String {
     kept.push('…');
     kept
 }
+
+/// Returns a line cut to a number of characters. It keeps what is nearest to its start, to its
+/// result, and to the first mention of each word of `focus`. An ellipsis stands for each part that is left out.
+pub(super) fn cut_around(line: &str, focus: &[String], columns: usize) -> String {
+    let letters: Vec<char> = line.chars().collect();
+    if letters.len() <= columns {
+        return line.to_owned();
+    }
+    let lower = line.to_ascii_lowercase();
+    let mut anchors = Vec::from([std::ops::Range { start: 0, end: START_LENGTH }]);
+    for word in focus.iter().map(|word| word.to_ascii_lowercase()).chain([" -> ".to_owned()]) {
+        if let Some(start) = lower.find(&word) {
+            let start = lower[..start].chars().count();
+            anchors.push(start..start + word.chars().count());
+        }
+    }
+    // What follows a word says more about it than what comes before.
+    let distance = |position: usize| {
+        let to = |anchor: &std::ops::Range<usize>| {
+            (4 * anchor.start.saturating_sub(position)).max(position.saturating_sub(anchor.end))
+        };
+        anchors.iter().map(to).min()
+    };
+    let mut kept = Vec::from_iter(0..letters.len());
+    kept.sort_by_cached_key(|position| distance(*position));
+    kept.truncate(columns.saturating_sub(anchors.len()));
+    kept.sort_unstable();
+    let mut text = String::new();
+    let mut next = 0;
+    for position in kept {
+        text.extend((position > next).then_some('…'));
+        text.push(letters[position]);
+        next = position + 1;
+    }
+    text.extend((next < letters.len()).then_some('…'));
+    text
+}
+
+/// The start of a line says what kind of event it is.
+const START_LENGTH: usize = 12;
 
 /// Returns bytes as readable text: a long run of one character is shortened.
 pub(super) fn bytes(bytes: &[u8]) -> String {
@@ -218,6 +258,11 @@ mod tests {
     fn long_texts_are_cut_by_characters() {
         assert_eq!(cut("äöü\näöü", 5), "äöü …");
         assert_eq!(cut("short", 5), "short");
+        let filler = "ä".repeat(100);
+        let line = format!("put a={filler}, put seat-7=held, put b={filler} -> revision 9");
+        let short = cut_around(&line, &["seat-7".to_owned()], 60);
+        assert!(short.chars().count() <= 60, "{short}");
+        assert!(["put a=", "seat-7=held", "-> revision 9"].iter().all(|part| short.contains(part)));
         assert_eq!(bytes(b"12......."), "12");
         assert_eq!(bytes(&[b'a', 0, 255]), "a\\0\u{fffd}");
     }

@@ -89,7 +89,9 @@ impl Scene {
         for _ in 0..MESSAGES_AT_ONCE {
             let to = self.nodes[below(2)].member_id();
             let mut message = match below(10) {
-                0 => PeerBody::Commands(CommandBatch { commands: vec![Command::default()], term: 0 }),
+                0 => {
+                    PeerBody::Commands(CommandBatch { commands: vec![Command::default()], term: 0 })
+                }
                 1 => PeerBody::ReadIndexRequest(ReadIndexRequest::default()),
                 2 => PeerBody::ReadIndexResponse(ReadIndexResponse::default()),
                 _ => PeerBody::from_member(&heard[below(heard.len())]),

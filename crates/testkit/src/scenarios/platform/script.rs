@@ -76,6 +76,7 @@ impl Script for Deployments {
         }
         faults.sort_by_key(|fault| fault.at_ms);
         ServicePlan {
+            outage: None,
             name: scenario.name.clone(),
             seed,
             noise: seed,

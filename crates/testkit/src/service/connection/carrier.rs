@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{CALLER, Wire, WireEnd};
+use super::{CALLER, KEEPALIVE_TIME, Wire, WireEnd};
 use crate::service::executor::{self, sleep};
 use crate::service::mishaps::{self, MishapKind, strikes};
 use crate::service::summary::Occurrence;
@@ -88,7 +88,7 @@ async fn travel(wire: &Mutex<Wire>, side: usize, size: usize) -> PacketFate {
         if is_unnoticed(&wire.lock().ends[1 - side]) {
             return PacketFate::Swallowed;
         }
-        sleep(SILENCE_MAX).await;
+        sleep(KEEPALIVE_TIME).await;
         return PacketFate::Broken;
     }
     let wire = wire.lock();
@@ -143,9 +143,6 @@ async fn hinder_response(wire: &Mutex<Wire>, [caller, server]: [usize; 2]) -> Pa
     }
     PacketFate::Delivered
 }
-
-/// A connection notices after this time that its peer has lost power, as with a short keepalive.
-const SILENCE_MAX: Duration = secs(10);
 
 /// That of TCP on Ethernet.
 const SEGMENT_SIZE: usize = 1_448;

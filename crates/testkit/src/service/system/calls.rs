@@ -1,13 +1,12 @@
 //! The calls that the layer passes on, by their names.
 
-use std::io::{self, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::descriptors::{self, Description};
 use super::refusal::{self, refuse, source_line};
-use super::{addresses, guests, on_run_thread, polling, sockets, variables};
-use crate::service::{executor, machines, run};
+use super::{addresses, endings, guests, is_guest, on_run_thread, polling, sockets, variables};
+use crate::service::{executor, machines, repetition, run};
 
 /// As `struct call` in `layer.h`.
 #[repr(C)]
@@ -71,14 +70,20 @@ impl SystemCall {
 }
 
 /// Returns the result of a call, or its negated error. It runs on the calling thread.
-pub(super) extern "C" fn serve(call: &mut SystemCall) -> i64 {
+pub(super) extern "C-unwind" fn serve(call: &mut SystemCall) -> i64 {
     let name = call.name;
     let name = until_zero(&name);
+    if matches!(name, b"exit" | b"abort") {
+        endings::end_process(name == b"abort", call);
+        return 0;
+    }
     let work = || {
+        if is_guest() && matches!(name, b"futex_wait" | b"epoll_wait") {
+            repetition::look_for_own_runtime();
+        }
         match name {
             b"enter" => guests::enter(),
             b"stuck" => run::note_stuck(source_line),
-            b"exit" => drop(writeln!(io::stderr(), "{EXITS}{}", source_line())),
             _ => match on_run_thread(|| dispatch(name, call)) {
                 Ok(result) => return result,
                 Err(CallError::Failed(number)) => return -(number as i64),
@@ -119,7 +124,6 @@ fn dispatch(name: &[u8], call: &mut SystemCall) -> CallResult {
         b"pthread_join" => guests::join(first)?,
         b"futex_wait" => return guests::wait_for_futex(first, nanos(second)),
         b"futex_wake" => return guests::wake_futex(first, second as usize),
-        b"abort" => guests::abort(),
         b"sleep" => guests::sleep(nanos(first))?,
         b"getenv" => return variables::address_of(call.bytes()),
         b"setenv" => variables::assign(call.bytes())?,
@@ -143,7 +147,6 @@ pub(super) fn until_zero(bytes: &[u8]) -> &[u8] {
 /// One call reads or writes at most so many bytes.
 pub(super) const DATA_SIZE: usize = 16 << 10;
 
-const EXITS: &str = "A simulated process calls `process::exit`. Return from its main function.";
 const STARTS_PROGRAM: &str = "starts a program. Replace it with a `server` of the simulation";
 const SPINS: &str =
     "reads the clock in a loop, but time passes only while tasks wait. Use `tokio::time::sleep`";

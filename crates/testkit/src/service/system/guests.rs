@@ -16,7 +16,7 @@ use super::calls::{CallResult, Errno};
 use super::{IS_GUEST, Order, direct, on_run_thread};
 use crate::service::executor::{self, ProcessId, clock, current};
 use crate::service::store_calls::CallObserver;
-use crate::service::{journal, machines, run, threads};
+use crate::service::{exits, journal, machines, run, threads};
 use crate::sim::{millis, secs};
 
 struct GuestThread {
@@ -84,7 +84,7 @@ pub(super) fn enter() {
     IS_GUEST.set(true);
     set_observer(&CallObserver);
     run::adopt_thread(|text| {
-        journal::on_panic(text);
+        exits::on_panic(text);
         on_run_thread(|| with_own(|guest| guest.has_panicked = true));
     });
     let subscriber = on_run_thread(|| dispatcher::get_default(Dispatch::clone));
@@ -106,12 +106,6 @@ pub(super) fn hint() -> Option<&'static str> {
 /// Returns whether the present task is the coroutine of a guest.
 pub(in crate::service) fn is_calling() -> bool {
     on_run_thread(|| with_own(|_| ()).is_some())
-}
-
-/// Stops the present guest instead of the program, as after a panic within another one.
-pub(super) fn abort() {
-    journal::on_panic("aborts".to_owned());
-    threads::block_on(pending::<()>());
 }
 
 pub(super) fn sleep(time: Option<Duration>) -> CallResult<()> {

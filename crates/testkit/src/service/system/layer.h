@@ -6,6 +6,7 @@
 #undef _FILE_OFFSET_BITS
 #include <dlfcn.h>
 #include <errno.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -17,6 +18,8 @@
 
 #define SECOND 1000000000ll
 #define SIZE_CLASSES 64
+// As in `sampling.rs`.
+#define SAMPLED_FRAMES_MAX 128
 
 // As `SystemCall` in `calls.rs`.
 struct call {
@@ -32,6 +35,8 @@ struct run {
     uint64_t monotonic, time_of_day, random_key;
     int64_t (*serve)(struct call *);
     uint32_t clock_reads, yields, has_escaped, has_guests, is_disturbed;
+    // The id of the guest that has the turn, or 0.
+    long running_guest;
     // Counted by size, so that a library that seeds itself once in a process shifts no other draws.
     uint32_t draws[SIZE_CLASSES];
 };
@@ -65,11 +70,14 @@ int64_t quorate_ask(struct request request);
 })
 
 // As `Order` in `system.rs`.
-enum order { STEP, END, RESUME, FORWARD, ABANDON };
+enum order { STEP, END, RESUME, FORWARD, ABANDON, SAMPLE };
 
 // Those of `threads.c`.
 void quorate_direct(enum order order, uintptr_t first, uintptr_t second);
 long quorate_futex(long arguments[6]);
+
+// Writes the stack of the run on this thread to `frames`, or leaves them as they are.
+void quorate_sample(pthread_t thread, uintptr_t *frames);
 
 // Returns -1 for a time that no run reaches.
 static inline int64_t nanos_of(const struct timespec *time) {

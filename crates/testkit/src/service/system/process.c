@@ -55,6 +55,8 @@ static ssize_t control(void *buffer) {
         own.clock_reads = own.yields = own.has_escaped = 0;
         memset(own.draws, 0, sizeof own.draws);
         quorate_run = &own;
+    } else if (words[0] == SAMPLE) {
+        quorate_sample((pthread_t)words[1], (uintptr_t *)(uintptr_t)words[2]);
     } else {
         quorate_direct(words[0], words[1], words[2]);
     }
@@ -151,11 +153,4 @@ int sigaction(int number, const struct sigaction *action, struct sigaction *form
     if (quorate_run && action && number == SIGTERM) return ASK("sigaction");
     int is_stop = number == SIGINT || number == SIGQUIT || number == SIGHUP;
     return NEXT(sigaction)(number, quorate_run && is_stop ? NULL : action, former);
-}
-
-// It cannot return, and must not pass for the success of the tests.
-void exit(int status) {
-    if (!quorate_run) NEXT(exit)(status);
-    ASK("exit");
-    _Exit(101);
 }

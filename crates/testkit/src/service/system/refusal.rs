@@ -36,11 +36,11 @@ pub(in crate::service) fn refuse(action: &str) {
 }
 
 /// Returns a further line for a message, or nothing if only libraries are on the stack.
-pub(super) fn source_line() -> String {
+pub(in crate::service) fn source_line() -> String {
     first_own_frame(&Backtrace::force_capture().to_string()).unwrap_or_default()
 }
 
-fn first_own_frame(backtrace: &str) -> Option<String> {
+pub(super) fn first_own_frame(backtrace: &str) -> Option<String> {
     let mut lines = backtrace.lines().map(str::trim).peekable();
     loop {
         let function = lines.next()?.split_once(": ").unwrap_or_default().1;

@@ -18,6 +18,7 @@ struct guest {
     void (*errand)(void *);
     void *argument;
     int is_abandoned;
+    long id;
 };
 
 // A thread of any run that waits for a futex.
@@ -39,6 +40,7 @@ static void await_turn(void) {
     while (sem_wait(&self->go)) {}
     // Others may point into its stack, so that is neither unwound nor freed.
     if (self->is_abandoned) NEXT(syscall)(SYS_exit, 0);
+    __atomic_store_n(&self->run->running_guest, self->id, __ATOMIC_RELAXED);
 }
 
 // As the destructor of a key it runs after those of Rust's thread-local values.
@@ -54,6 +56,7 @@ __attribute__((constructor)) static void create_end_key(void) {
 
 static void *run_guest(void *guest) {
     self = guest;
+    self->id = NEXT(syscall)(SYS_gettid);
     void *argument = self->argument;
     await_turn();
     quorate_run = self->run;
@@ -98,6 +101,7 @@ void quorate_direct(enum order order, uintptr_t first, uintptr_t second) {
         for (;;) {
             sem_post(&guest->go);
             while (sem_wait(&guest->back)) {}
+            __atomic_store_n(&guest->run->running_guest, 0, __ATOMIC_RELAXED);
             if (!guest->errand) return free(guest);
             guest->errand(guest->argument);
         }
@@ -194,9 +198,4 @@ int flock(int fd, int operation) {
 int sched_yield(void) {
     if (!quorate_run || !self) return NEXT(sched_yield)();
     return ++quorate_run->yields < YIELDS_MAX ? 0 : ASK("sleep", SECOND / 1000);
-}
-
-void abort(void) {
-    if (quorate_run && self) ASK("abort");
-    for (;;) NEXT(abort)();
 }
