@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{FaultClass, millis, secs};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{assert_found, calm, only};
 
@@ -28,8 +28,8 @@ async fn end_three_times(env: Env, end: impl AsyncFnOnce()) -> ServiceResult {
 #[test]
 fn an_allowed_exit_ends_only_its_process_which_starts_again() {
     let check = |status: i32, end: fn()| {
-        for place in 0..3 {
-            let end = async move || match place {
+        for caller in 0..3 {
+            let end = async move || match caller {
                 0 => end(),
                 1 => drop(tokio::spawn(async move { end() })),
                 _ => drop(std::thread::spawn(end)),
@@ -43,6 +43,18 @@ fn an_allowed_exit_ends_only_its_process_which_starts_again() {
     check(0, || process::exit(0));
     check(3, || process::exit(3));
     check(134, || process::abort());
+}
+
+#[test]
+fn runs_in_parallel_exit_at_the_same_time() {
+    let sim = calm().workers(2, async |env| {
+        let begun = env.shared(|first: &mut Option<Instant>| *first.get_or_insert(Instant::now()));
+        if begun.elapsed() < secs(10) {
+            process::exit(-1);
+        }
+        std::future::pending().await
+    });
+    sim.allow_exit(255).run_for(secs(10)).seeds(0..8).threads(4).run();
 }
 
 #[test]
@@ -60,7 +72,8 @@ fn the_destructors_of_an_exit_have_no_effect() {
     });
     let sim = sim.check_end(async |env| {
         assert!(env.connect().await?.get("farewell").await?.is_none());
-        Ok(assert!(!env.shared(|has_run: &mut bool| *has_run)))
+        assert!(!env.shared(|has_run: &mut bool| *has_run));
+        Ok(())
     });
     sim.allow_exit(1).run();
 }
@@ -106,7 +119,8 @@ fn an_exit_during_a_panic_ends_only_the_run() {
 fn an_allowed_panic_ends_its_task_or_with_the_main_task_its_process() {
     let sim = || {
         calm().workers(1, async |env| {
-            assert!(tokio::spawn(async { panic!("the lease is lost") }).await.is_err());
+            let error = tokio::spawn(async { panic!("the lease is lost") }).await.unwrap_err();
+            env.reached(format!("{error}, {error:?}"));
             assert!(tokio::task::spawn_blocking(|| panic!("the lease is lost")).await.is_err());
             end_three_times(env, async || panic!("the lease is lost for good")).await
         })
@@ -139,15 +153,17 @@ async fn read_ticks(env: Env) {
 static MAY_SPIN: AtomicBool = AtomicBool::new(true);
 
 fn spin() {
-    while MAY_SPIN.load(Ordering::Relaxed) {}
+    while MAY_SPIN.load(Ordering::Relaxed) {
+        std::hint::spin_loop();
+    }
 }
 
 #[test]
-fn an_endless_loop_is_reported_with_its_time_its_fault_and_its_place() {
-    let check = |text: &str, place: &str, sim: quorate_testkit::service::ServiceSim| {
+fn an_endless_loop_is_reported_with_its_time_its_fault_and_its_line() {
+    let check = |text: &str, sim: quorate_testkit::service::ServiceSim| {
         let sim = sim.faults(only(FaultClass::BrokenStreams)).run_for(secs(10));
         let finding = assert_found(sim.seeds(0..10).threads(1), "not-simulated", text);
-        assert!(finding.violation.detail.lines().last().unwrap().contains(place), "{finding}");
+        assert!(finding.violation.detail.lines().last().unwrap().contains("endings"), "{finding}");
         assert!(finding.timeline.end > 0 && !finding.timeline.faults.is_empty(), "{finding}");
     };
     let sim = || calm().server("mock", serve_ticks);
@@ -158,11 +174,11 @@ fn an_endless_loop_is_reported_with_its_time_its_fault_and_its_place() {
         };
         Ok(tokio::spawn(spin()).await?)
     });
-    check("worker-0 has", "endings", awaiting);
+    check("worker-0 has", awaiting);
     let blocking = sim().workers(1, async |env| {
         read_ticks(env).await;
         Ok(tokio::task::spawn_blocking(spin).await?)
     });
-    check("worker-0 has not returned from a poll", "endings", blocking);
+    check("worker-0 has not returned from a poll", blocking);
     MAY_SPIN.store(false, Ordering::Relaxed);
 }

@@ -25,7 +25,10 @@ fn a_machine_is_away_for_the_survivors_and_back_for_the_last_check() {
         env.connect().await?.put("k", "v").await?;
         Ok(())
     });
-    let sim = sim.check_end(async |env| Ok(assert_eq!(env.missing(), None)));
+    let sim = sim.check_end(async |env| {
+        assert_eq!(env.missing(), None);
+        Ok(())
+    });
     let sim = sim.faults(only(FaultClass::Outages)).run_for(secs(1)).seeds(0..6);
     let summary = sim.must_reach("without replica").must_reach("without worker").run();
     assert!(summary.time > 6 * secs(120) && summary.faults == 6, "{summary}");
@@ -49,7 +52,8 @@ fn by_default_one_seed_in_five_has_an_outage_which_ends_before_the_clients_of_ot
                 notes.lock().unwrap().extend(env.missing().map(|_| run));
                 sleep(secs(1)).await;
             }
-            Ok(assert_eq!(env.missing(), None))
+            assert_eq!(env.missing(), None);
+            Ok(())
         });
         let summary = sim.check_end(async |_| Ok(())).faults(faults).seeds(0..10).run();
         assert_eq!(seen.lock().unwrap().len(), expected);
@@ -107,7 +111,12 @@ fn only_a_keepalive_notices_the_silence() {
 
 #[test]
 fn a_final_check_may_take_as_long_as_the_test_says() {
-    let sim = || calm().check_end(async |_| Ok(sleep(secs(600)).await));
+    let sim = || {
+        calm().check_end(async |_| {
+            sleep(secs(600)).await;
+            Ok(())
+        })
+    };
     assert_found(sim(), "service-progress", "`check_timeout` sets that time");
     sim().check_timeout(secs(601)).run();
 }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use futures_util::StreamExt as _;
 use quorate::recipes::Jobs;
-use quorate::{Client, Error, IdempotencyKey, Replica, Watch, add, put, version};
+use quorate::{Client, Error, IdempotencyKey, Range, Replica, Watch, add, put, version};
 use quorate_testkit::{Faults, Sim, millis, secs};
 
 use crate::{assert_found, calm};
@@ -79,6 +79,7 @@ fn a_key_that_the_message_names_outranks_a_rare_word() {
 fn a_key_comes_with_its_refused_and_repeated_writes_and_with_its_watches() {
     let report = report_after("stock/apples is wrong", async |db| {
         db.put("stock/apples", "5").await?;
+        db.range(Range::prefix("stock/")).await?;
         let mut watcher = db.watch(Watch::prefix("stock/")).await?.stream();
         for _ in 0..2 {
             let txn = db.txn().then(put("note", "x".repeat(400))).then(add("stock/apples", -1));
@@ -99,6 +100,7 @@ fn a_key_comes_with_its_refused_and_repeated_writes_and_with_its_watches() {
         "add -1 to stock/apples",
         "-> REPEATED",
         "put stock/apples=9 if version(stock/apples) == 0 -> REFUSED",
+        "read stock/* -> stock/apples=5",
         "watch stock/* from revision 3",
         "stock/apples = 4",
     ];

@@ -14,7 +14,7 @@ use tokio::task;
 use super::executor::{self, ProcessId, SIMULATION, now};
 use super::local::run_local;
 use super::summary::Occurrence;
-use super::{journal, machines, names, platform};
+use super::{machines, names, platform};
 use crate::sim::secs;
 
 #[derive(Default)]
@@ -106,7 +106,6 @@ pub(super) fn springs_trap(
         let held = held.filter(|_| !is_spared);
         let fitting = state.traps.iter().position(|trap| !trap.needs_holder || held.is_some());
         let Some(trap) = fitting.map(|it| state.traps.remove(it)) else { return false };
-        journal::note_interruption(process.machine, call);
         let holds_for = held.filter(|_| trap.needs_holder).unwrap_or_default();
         trap.fault.send(CaughtCaller { machine: process.machine, holds_for }).is_ok()
     })

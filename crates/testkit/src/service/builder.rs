@@ -186,9 +186,10 @@ impl ServiceSim {
 
     /// Lets replicas and workers call [`std::process::exit`] with this status. That ends only the
     /// calling process, which then starts again. [`std::process::abort`] has the status 134. Any
-    /// other exit fails the test, and so does one that keeps coming back after the faults.
+    /// other exit fails the test, and so does a failure that keeps coming back after the faults.
     pub fn allow_exit(mut self, status: i32) -> Self {
-        self.scenario.allowed.statuses.push(status);
+        // The system keeps only the lowest byte.
+        self.scenario.allowed.statuses.push(status as u8);
         self
     }
 

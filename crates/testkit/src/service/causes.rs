@@ -28,7 +28,12 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
     let mut related = Vec::from_iter((0..of_keys.len()).filter(|event| of_keys[*event] > 0.0));
 
     let mut by_words = rank_by_words(&timeline, &store, &writers, message, &interrupted);
-    by_words.retain(|event| !related.contains(event));
+    // Beside the history of a key, further calls mostly carry its name along in their values.
+    let is_call = |event: usize| {
+        let own = event.checked_sub(first_of_store).map(|position| &store[position].kind);
+        matches!(own, Some(StoreEventKind::Write { .. } | StoreEventKind::Read(_)))
+    };
+    by_words.retain(|event| !related.contains(event) && (named.is_empty() || !is_call(*event)));
     by_words.truncate(if named.is_empty() { RELATED_MAX } else { RELATED_MAX / 2 });
     related.extend(by_words);
 
@@ -108,6 +113,13 @@ fn attribute_changes(store: &mut [StoreEvent]) -> BTreeMap<i64, usize> {
             // Changes are collected only now and then.
             store[position].line.at =
                 store[position].line.at.min(store[*writer].end.unwrap_or(u64::MAX));
+        }
+    }
+    let mut next_time = u64::MAX;
+    for event in store.iter_mut().rev() {
+        if matches!(event.kind, StoreEventKind::Change { .. }) {
+            next_time = next_time.min(event.line.at);
+            event.line.at = next_time;
         }
     }
     writers

@@ -11,7 +11,7 @@ use crate::violation::Violation;
 /// The ways in which replicas and workers may end.
 #[derive(Clone, Default)]
 pub(super) struct AllowedEnds {
-    pub(super) statuses: Vec<i32>,
+    pub(super) statuses: Vec<u8>,
     /// Parts of the messages of panics.
     pub(super) panics: Vec<String>,
 }
@@ -21,12 +21,12 @@ run_local! {
 }
 
 /// Returns whether the present process may exit with this status.
-pub(super) fn is_allowed(status: i32) -> bool {
+pub(super) fn is_allowed(status: u8) -> bool {
     is_present_victim() && ALLOWED.with_borrow(|allowed| allowed.statuses.contains(&status))
 }
 
 /// Ends the present process, unless it has ended. `line` says where it exits.
-pub(super) fn on_exit(status: i32, line: &str) {
+pub(super) fn on_exit(status: u8, line: &str) {
     let process = executor::current();
     if !machines::is_running(process) {
         return;
@@ -79,4 +79,4 @@ fn is_present_victim() -> bool {
 pub(super) const EXIT: &str = "service-exit";
 
 /// What a shell and Kubernetes show for a process that `SIGABRT` has ended.
-pub(super) const ABORT_STATUS: i32 = 134;
+pub(super) const ABORT_STATUS: u8 = 134;

@@ -72,7 +72,7 @@ impl PlannedOutage {
             kind: [CutFromReplicas, Dead, Unreachable][(number % 3) as usize],
             victim: [OutageVictim::Caller, OutageVictim::Member][(number % 2) as usize],
             nth: random.below(60) as u8,
-            is_aimed: number / 6 % 2 == 0,
+            is_aimed: (number / 6).is_multiple_of(2),
         }
     }
 

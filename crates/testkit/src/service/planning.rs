@@ -216,7 +216,7 @@ fn draw_count(random: &mut Stream, counts: &RangeInclusive<usize>) -> usize {
     random.between(*counts.start() as u64, *counts.end() as u64) as usize
 }
 
-/// Of so many seeds, one has an outage, and one a single class of faults. These are their remainders.
+/// Of so many seeds, one has an outage, and one a single class of faults.
 const SPECIAL_EVERY: u64 = 5;
 const OUTAGE_SEED: u64 = 3;
 const SINGLE_CLASS_SEED: u64 = 4;

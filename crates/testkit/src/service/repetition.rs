@@ -59,7 +59,8 @@ fn difference(first: &Journal, second: &Journal) -> Option<String> {
         let end = journal.violation.as_ref().map_or("the end", |violation| &violation.detail);
         journal.trace.iter().flatten().map(String::as_str).chain([end])
     });
-    let (one, other) = one.zip(other).find(|(one, other)| one != other)?;
+    let differ = |one, other| one != other && without_task_ids(one) != without_task_ids(other);
+    let (one, other) = one.zip(other).find(|(one, other)| differ(*one, *other))?;
     let likely = |cause: &str| format!("The likely cause: {cause}");
     let cause = certain_cause(one, other)
         .map(likely)
@@ -67,6 +68,16 @@ fn difference(first: &Journal, second: &Journal) -> Option<String> {
         .or_else(|| possible_cause(one, other).map(likely))
         .unwrap_or(USUAL_CAUSES.to_owned());
     Some(format!("Two runs of one seed differ. {cause}\nOne has:   {one}\nThe other: {other}"))
+}
+
+/// The error of a task has its id, which tokio counts for the whole program.
+fn without_task_ids(text: &str) -> String {
+    let mut plain = String::new();
+    for letter in text.chars() {
+        let is_of_id = plain.ends_with("task ") || plain.ends_with("(Id(");
+        plain.extend((!is_of_id || !letter.is_ascii_digit()).then_some(letter));
+    }
+    plain
 }
 
 fn own_runtime(journal: &Journal) -> Option<String> {

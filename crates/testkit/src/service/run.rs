@@ -167,7 +167,6 @@ pub(super) fn report_spinning() -> bool {
 
 /// Hands the journal over, because the thread of the run must stop where it is.
 pub(super) fn give_up() {
-    journal::fail(Violation::new(journal::ESCAPE, "a destructor ends the program after a crash"));
     let journal = Journal { is_abandoned: true, ..journal::finish() };
     folders::remove_all();
     drop(progress().news.send(RunNews::Ended(journal.into())));
@@ -234,7 +233,7 @@ fn run_here(
     let journal = journal::finish();
     progress.is_ending.store(true, Ordering::Relaxed);
     tear_down(progress);
-    Journal { is_disturbed: system::end_run(), ..journal }
+    Journal { is_disturbed: system::end_run() || journal.is_disturbed, ..journal }
 }
 
 fn drive(progress: &RunProgress, is_over: impl Fn() -> bool) {

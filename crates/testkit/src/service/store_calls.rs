@@ -12,7 +12,7 @@ use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, WatchQuery};
 
 use super::aim::GrantedLease;
 use super::executor::{self, ProcessId, current, now};
-use super::journal::JOURNAL;
+use super::journal::{self, JOURNAL};
 use super::mishaps::{self, MishapKind};
 use super::store_events::CallOrigin;
 use super::summary::Occurrence;
@@ -108,6 +108,7 @@ impl ObservedBackend {
             if !machines::is_running(process) {
                 return result;
             }
+            let shown = store_events::request_of(event);
             store_events::end_call(event, &result, is_lost && is_sent);
             count_call(if is_lost { Err(&error) } else { result.as_ref() });
             if let Ok(Response::Command(CommandResponse::LeaseGrant(lease))) = &result {
@@ -116,6 +117,9 @@ impl ObservedBackend {
             note_result(process, &result, is_lost && is_write);
             // Any wait lets the fault come first.
             let is_caught = result.is_ok() && aim::springs_trap(process, &text, 0, is_of_service);
+            if is_caught {
+                journal::note_interruption(machine, &shown.unwrap_or(text));
+            }
             let left = delay.map(|delay| delay.saturating_sub(now() - begun));
             if let Some(time) = is_caught.then_some(millis(1)).max(left) {
                 let _stopped = runtime.clone().timer(runtime.now() + time).await;

@@ -44,8 +44,10 @@ pub(super) enum StoreEventKind {
         /// Those that it may have written. There are none if it was refused or repeated, or if its
         /// outcome is unknown.
         revisions: Vec<i64>,
+        /// Its comparisons as text, if its response can name the one that has failed.
+        conditions: Vec<String>,
     },
-    Read(KeySpan),
+    Read(Vec<KeySpan>),
     /// The start or the end of a watch.
     Watch(KeySpan),
 }
@@ -71,7 +73,11 @@ pub(super) fn begin_write(origin: CallOrigin, command: &Command) -> Option<usize
             events.results.insert(receipt.key.clone());
             spans.push(KeySpan::Key(receipt.key.clone()));
         }
-        let kind = StoreEventKind::Write { spans, revisions: Vec::new() };
+        let conditions = match command {
+            Command::Extended(own) => own.txn.compare.iter().map(store_texts::condition).collect(),
+            _ => Vec::new(),
+        };
+        let kind = StoreEventKind::Write { spans, revisions: Vec::new(), conditions };
         events.add_call(origin, store_texts::command(command), kind)
     })
 }
@@ -92,41 +98,45 @@ fn spans_of(command: &Command) -> Vec<KeySpan> {
 /// Returns the position of the event.
 pub(super) fn begin_read(origin: CallOrigin, query: &Query) -> Option<usize> {
     let found = with_events(|events| {
-        let (text, span) = match query {
+        let (text, spans) = match query {
             Query::Range(read) => {
                 let local = if read.range.serializable { " at one member" } else { "" };
                 let span = read.range.span();
-                (format!("read {}{local}", store_texts::span(&span)), span)
+                (format!("read {}{local}", store_texts::span(&span)), vec![span])
             }
-            Query::ReadTxn(txn) => (store_texts::txn(txn), KeySpan::Key(Bytes::new())),
+            Query::ReadTxn(txn) => (store_texts::txn(txn), spans_of(&Command::Txn(txn.clone()))),
             _ => return None,
         };
-        Some(events.add_call(origin, text, StoreEventKind::Read(span)))
+        Some(events.add_call(origin, text, StoreEventKind::Read(spans)))
     });
     found.flatten()
 }
 
+/// Returns the text of a call that has not ended.
+pub(super) fn request_of(position: Option<usize>) -> Option<String> {
+    with_events(|events| Some(events.all[position?].line.text.clone())).flatten()
+}
+
 pub(super) fn end_call(position: Option<usize>, result: &Result<Response, Error>, is_lost: bool) {
     let Some(position) = position else { return };
-    let text = match result {
-        Ok(Response::Command(response)) => store_texts::response(response),
-        Ok(Response::Range(found)) => {
-            let pairs = store_texts::pairs(&found.kvs, found.count);
-            format!("{pairs} (revision {})", found.header.revision)
-        }
-        Ok(_) => "done".to_owned(),
-        Err(error @ Error::Refused(_)) => format!("REFUSED: {error}"),
-        Err(error) => error.to_string(),
-    };
     with_events(|events| {
         let event = &mut events.all[position];
+        let text = match (result, &mut event.kind) {
+            (Ok(Response::Command(own)), StoreEventKind::Write { revisions, conditions, .. }) => {
+                *revisions = written_revisions(own);
+                store_texts::response(own, conditions)
+            }
+            (Ok(Response::Command(own)), _) => store_texts::response(own, &[]),
+            (Ok(Response::Range(found)), _) => {
+                let pairs = store_texts::pairs(&found.kvs, found.count);
+                format!("{pairs} (revision {})", found.header.revision)
+            }
+            (Ok(_), _) => "done".to_owned(),
+            (Err(Error::Refused(cause)), _) => store_texts::refusal(cause),
+            (Err(error), _) => error.to_string(),
+        };
         event.end = Some(nanos(now()));
         event.line.text += &format!(" -> {}{text}", if is_lost { "LOST: " } else { "" });
-        if let (StoreEventKind::Write { revisions, .. }, Ok(Response::Command(response))) =
-            (&mut event.kind, result)
-        {
-            *revisions = written_revisions(response);
-        }
     });
 }
 

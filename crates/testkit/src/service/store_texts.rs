@@ -3,12 +3,12 @@
 mod terms;
 
 use bytes::Bytes;
-use quorate_kv_api::extended::{ExtendedRequest, PutOptions};
+use quorate_kv_api::extended::{ExtendedRequest, HALT_REVISION, PutOptions};
 use quorate_kv_api::jobs::{self, JobRequest, JobStep, StateMark};
 use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Compare, CompareResult, KeySpan, KeyValue, OpRequest, OpResponse, PutRequest, RequestOp,
-    TargetUnion, TxnRequest, bookkeeping, indexes, kept, prefix_end,
+    Compare, CompareResult, KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest,
+    RequestOp, TargetUnion, TxnRequest, bookkeeping, indexes, kept, prefix_end,
 };
 
 use crate::timeline::calls::{describe_command, describe_response};
@@ -46,9 +46,7 @@ pub(super) fn change(kv: &KeyValue, is_result: bool) -> String {
 
 fn change_of_job(kv: &KeyValue, is_deleted: bool) -> Option<String> {
     let (kind, job) = job_of(&kv.key)?;
-    let (state, mark) = StateMark::split(bookkeeping::unmarked(&kv.value));
-    let (attempts, reason) = state.split_at(state.len().min(ATTEMPTS_SIZE));
-    let attempts = long_bytes(attempts).parse::<u32>().unwrap_or(0);
+    let (attempts, reason, mark) = state_of_job(&kv.value);
     let reason = if reason.is_empty() { String::new() } else { format!(": {}", text(reason)) };
     let has_expired = matches!(mark, StateMark::Expired | StateMark::ExpiredAgain);
     let event = match (kind, is_deleted) {
@@ -64,8 +62,15 @@ fn change_of_job(kv: &KeyValue, is_deleted: bool) -> Option<String> {
     Some(format!("{job} {event}"))
 }
 
+/// Returns the number of attempts, the last error, and the mark.
+fn state_of_job(value: &[u8]) -> (u32, &[u8], StateMark) {
+    let (state, mark) = StateMark::split(bookkeeping::unmarked(value));
+    let (attempts, reason) = state.split_at(state.len().min(ATTEMPTS_SIZE));
+    (long_bytes(attempts).parse().unwrap_or(0), reason, mark)
+}
+
 /// Returns the kind of a key of a job, and the name of that job.
-fn job_of(key: &[u8]) -> Option<(&'static str, String)> {
+pub(super) fn job_of(key: &[u8]) -> Option<(&'static str, String)> {
     let kinds = [jobs::PAYLOAD, jobs::READY, jobs::TAKEN, jobs::LATER, jobs::DEAD];
     let (kind, (folder, id)) =
         kinds.into_iter().find_map(|kind| Some((kind, jobs::split(key, kind)?)))?;
@@ -128,11 +133,16 @@ fn text(bytes: &[u8]) -> String {
 }
 
 pub(super) fn pairs(kvs: &[KeyValue], count: i64) -> String {
-    let pair = |kv: &KeyValue| format!("{}={}", key(&kv.key), value(&kv.key, &kv.value));
+    let pair = |kv: &KeyValue| match job_of(&kv.key) {
+        Some((jobs::PAYLOAD, job)) => format!("{job}: {}", text(&kv.value)),
+        Some((jobs::TAKEN, _)) => format!("attempt {} at", state_of_job(&kv.value).0),
+        Some((kind, job)) => format!("{job} is {}", kind.trim_end_matches('/')),
+        None => format!("{}={}", key(&kv.key), value(&kv.key, &kv.value)),
+    };
     match kvs.len() {
         0 if count > 0 => format!("{count} keys"),
         0 => "nothing".to_owned(),
-        ..=PAIRS_MAX => Vec::from_iter(kvs.iter().map(pair)).join(" "),
+        1..=PAIRS_MAX => Vec::from_iter(kvs.iter().map(pair)).join(" "),
         all => format!("{} and {} more", pairs(&kvs[..PAIRS_MAX], 0), all - PAIRS_MAX),
     }
 }
@@ -162,15 +172,18 @@ fn extended(request: &ExtendedRequest) -> String {
     }
 }
 
-/// Leaves the bookkeeping of indexes out. `options` has those of the puts that are still to come.
+/// Leaves the upkeep of indexes out. `options` has those of the puts that are still to come.
 fn branches(request: &TxnRequest, options: &mut std::slice::Iter<'_, PutOptions>) -> String {
     let mut branch = |ops: &[RequestOp]| {
         let texts = ops.iter().map(|own| op(own, options)).filter(|text| !text.is_empty());
         Vec::from_iter(texts).join(", ")
     };
     let [then, otherwise] = [&request.success, &request.failure].map(|ops| branch(ops));
-    let own = request.compare.iter().filter(|own| !indexes::is_bookkeeping(&own.key));
+    let own = request.compare.iter().filter(|own| !is_of_index(&own.key));
     let conditions = Vec::from_iter(own.map(condition)).join(" and ");
+    if request.failure.iter().any(is_halt) {
+        return format!("only if {conditions}");
+    }
     // The effects come first, because a long line loses its middle.
     let mut text = if then.is_empty() { "nothing".to_owned() } else { then };
     if !conditions.is_empty() {
@@ -182,16 +195,37 @@ fn branches(request: &TxnRequest, options: &mut std::slice::Iter<'_, PutOptions>
     text
 }
 
+/// Returns whether a key has the state of an index, or is an entry of a sorted one.
+fn is_of_index(key: &[u8]) -> bool {
+    indexes::is_bookkeeping(key) || terms::entry(key).is_some()
+}
+
+/// Returns whether an operation is the one by which an insert refuses its command.
+fn is_halt(op: &RequestOp) -> bool {
+    matches!(&op.request, Some(OpRequest::Range(read)) if read.revision == HALT_REVISION)
+}
+
+pub(super) fn refusal(cause: &KvError) -> String {
+    match cause {
+        KvError::FutureRevision { requested: HALT_REVISION, .. } => {
+            "REFUSED: the name or a unique term is taken, or an index has changed".to_owned()
+        }
+        _ => format!("REFUSED: {cause}"),
+    }
+}
+
 fn op(op: &RequestOp, options: &mut std::slice::Iter<'_, PutOptions>) -> String {
-    let unless_hidden = |key: &Bytes, text: String| match indexes::is_bookkeeping(key) {
+    let unless_hidden = |key: &Bytes, text: String| match is_of_index(key) {
         true => String::new(),
         false => text,
     };
     match &op.request {
         Some(OpRequest::Put(own)) => unless_hidden(&own.key, put(own, options.next())),
-        Some(OpRequest::DeleteRange(own)) => {
-            unless_hidden(&own.key, format!("delete {}", span(&own.span())))
-        }
+        Some(OpRequest::DeleteRange(own)) => match job_of(&own.key) {
+            Some((jobs::PAYLOAD, job)) => format!("finish {job}"),
+            Some(_) => String::new(),
+            None => unless_hidden(&own.key, format!("delete {}", span(&own.span()))),
+        },
         Some(OpRequest::Range(own)) => {
             unless_hidden(&own.key, format!("read {}", span(&own.span())))
         }
@@ -225,7 +259,10 @@ fn queue_of_new_job(key: &[u8]) -> Option<(&'static str, String)> {
     })
 }
 
-fn condition(compare: &Compare) -> String {
+pub(super) fn condition(compare: &Compare) -> String {
+    if let Some((jobs::TAKEN, _)) = job_of(&compare.key) {
+        return "the claim holds".to_owned();
+    }
     let name = span(&KeySpan::new(&compare.key, &compare.range_end));
     let sign = match compare.result() {
         CompareResult::Equal => "==",
@@ -260,28 +297,39 @@ fn job_step(request: &JobRequest) -> String {
     }
 }
 
-pub(super) fn response(response: &CommandResponse) -> String {
+/// `conditions` are those of the request.
+pub(super) fn response(response: &CommandResponse, conditions: &[String]) -> String {
+    let mut failed = None;
     let txn = match response {
         CommandResponse::Extended(own) if own.is_repeated => {
             return "REPEATED: the kept result, without an effect".to_owned();
         }
         CommandResponse::Extended(own) => match (&own.refusal, &own.yielded) {
-            (Some(cause), _) => return format!("REFUSED: {cause}"),
+            (Some(cause), _) => return refusal(cause),
             (_, Some(_)) => return "REFUSED: it must wait for its turn".to_owned(),
-            _ => &own.txn,
+            _ => {
+                failed = own.failed_comparison.and_then(|index| conditions.get(index as usize));
+                &own.txn
+            }
         },
         CommandResponse::Txn(txn) => txn,
         other => return describe_response(other),
     };
     let mut text = match txn.succeeded {
         true => format!("revision {}", txn.header.revision),
-        false => format!("REFUSED: a condition fails at revision {}", txn.header.revision),
+        false => {
+            let failed = failed.map_or("a condition", String::as_str);
+            format!("REFUSED: {failed} fails at revision {}", txn.header.revision)
+        }
     };
     for own in &txn.responses {
         if let Some(OpResponse::Range(found)) = &own.response
             && found.kvs.iter().any(|kv| !indexes::is_bookkeeping(&kv.key))
         {
-            text += &format!(", {}", pairs(&found.kvs, found.count));
+            // A claim also returns what its worker needs to name and to resume the job.
+            let is_claim = found.kvs.first().is_some_and(|kv| job_of(&kv.key).is_some());
+            let shown = if is_claim { &found.kvs[..found.kvs.len().min(2)] } else { &found.kvs };
+            text += &format!(", {}", pairs(shown, found.count));
         }
     }
     text

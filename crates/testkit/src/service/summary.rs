@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::builder::ServiceSim;
 use super::journal::{JOURNAL, Journal};
-use crate::timeline::Outcome;
+use crate::timeline::{CallCounts, Outcome};
 
 /// The result of a test of services that has passed.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,7 @@ pub struct ServiceSummary {
     pub never: Vec<&'static str>,
     /// Whether the test has final checks, and all of them wait for the end of an outage.
     skips_survivors: bool,
+    store_calls: u64,
 }
 
 /// A situation in which services have bugs. From `UnknownOutcome` on, they need a `Client`.
@@ -104,6 +105,8 @@ impl Totals {
         summary.time += Duration::from_nanos(timeline.end);
         summary.faults += timeline.faults.len() as u64;
         summary.calls += timeline.calls.len() as u64;
+        let CallCounts { done, failed, unknown } = timeline.store_calls;
+        summary.store_calls += (done + failed + unknown) as u64;
         summary.successful_calls +=
             timeline.calls.iter().filter(|it| it.outcome == Outcome::Done).count() as u64;
         for (_, text) in Occurrence::ABSENCES.iter().filter(|it| journal.occurred.contains(&it.0)) {
@@ -140,6 +143,9 @@ impl fmt::Display for ServiceSummary {
         let minutes = self.time.as_secs_f64() / 60.0;
         write!(f, "{name}: {seeds} seeds passed, {minutes:.1} minutes, {faults} faults, ")?;
         write!(f, "{successful_calls} of {calls} calls succeeded")?;
+        if self.store_calls > 0 {
+            write!(f, ", {} calls of the store", self.store_calls)?;
+        }
         let mut never = self.never.clone();
         if self.skips_survivors {
             never.push("no check ran without a machine (see `check_survivors`)");

@@ -13,7 +13,7 @@ pub(super) const SUMMARY: TextSize = TextSize { lines: 30, columns: 140 };
 
 /// The related events come on top of these lines.
 #[cfg(feature = "tokio")]
-pub(super) const REPORT: TextSize = TextSize { lines: 18, columns: 240 };
+pub(super) const REPORT: TextSize = TextSize { lines: 30, columns: 240 };
 
 /// Largest number of lines for the details of the violation.
 const FOUND_LINES_MAX: usize = 4;
@@ -43,15 +43,16 @@ pub(super) fn render(timeline: &Timeline, size: TextSize) -> String {
     let all = entries.len();
     let violation = violation(timeline);
     weigh_by_distance(timeline, &mut entries);
+    let mut entries = Vec::from_iter(entries.into_iter().enumerate());
     // Of entries with equal weights, the latest are kept.
-    entries.sort_by_key(|entry| std::cmp::Reverse((entry.weight, entry.at)));
+    entries.sort_by_key(|(_, entry)| std::cmp::Reverse((entry.weight, entry.at)));
     if !timeline.related.is_empty() {
-        entries.truncate(entries.partition_point(|entry| entry.weight > 100) + UNRELATED_MAX);
+        entries.truncate(entries.partition_point(|(_, entry)| entry.weight > 100) + UNRELATED_MAX);
     }
     entries.truncate(size.lines - HEAD_LINES - violation.len());
-    entries.sort_by_key(|entry| entry.at);
+    entries.sort_by_key(|(position, entry)| (entry.at, *position));
     let mut lines = head(timeline, entries.len(), all).to_vec();
-    for mut entry in entries {
+    for (_, mut entry) in entries {
         if is_of_service {
             let text = std::mem::take(&mut entry.text);
             let room = size.columns.saturating_sub(entry.render().chars().count());

@@ -167,7 +167,8 @@ pub(super) fn cut_line(line: &str, columns: usize) -> String {
 }
 
 /// Returns a line cut to a number of characters. It keeps what is nearest to its start, to its
-/// result, and to the first mention of each word of `focus`. An ellipsis stands for each part that is left out.
+/// result, and to the first mention of each word of `focus`. An ellipsis stands for each part that
+/// is left out.
 pub(super) fn cut_around(line: &str, focus: &[String], columns: usize) -> String {
     let letters: Vec<char> = line.chars().collect();
     if letters.len() <= columns {

@@ -20,8 +20,8 @@ enum Naming {
     Whole,
 }
 
-/// Returns the keys that a message names, the surest first. `machines` are no names of keys, because
-/// each message begins with one.
+/// Returns the keys that a message names, the surest first. It may begin with one of the
+/// `machines`, which names no key there.
 pub(super) fn find(store: &[StoreEvent], message: &str, machines: &[String]) -> Vec<Bytes> {
     let own = machines.iter().find_map(|name| message.strip_prefix(&format!("{name} ")));
     let message = own.unwrap_or(message);
@@ -113,33 +113,70 @@ pub(super) fn events(
             count,
             &|event| matches!(&event.kind, StoreEventKind::Change { key: own, .. } if own == key),
         );
-        for change in changes {
-            shown.insert(change);
-            if let StoreEventKind::Change { revision, .. } = store[change].kind {
-                shown.extend(writers.get(&revision));
-            }
-        }
-        shown.extend(select(count / 2, &|event| is_without_revision(event, key)));
-        shown.extend(select(
+        let mut calls = select(count / 2, &|event| is_without_revision(event, key));
+        calls.extend(select(
             count / 2,
             &|event| matches!(&event.kind, StoreEventKind::Watch(span) if span.contains(key)),
         ));
-        shown.extend(select(count / 2, &|event| {
-            matches!(&event.kind, StoreEventKind::Read(span) if span.is_key() && span.contains(key))
-        }));
+        for change in changes {
+            shown.insert(change);
+            if let StoreEventKind::Change { revision, .. } = store[change].kind {
+                calls.extend(writers.get(&revision));
+            }
+        }
+        for call in calls {
+            shown.insert(call);
+            shown.extend(read_before(call, key, store));
+        }
     }
+    let of_jobs = changes_of_jobs(&shown, store);
+    shown.extend(of_jobs);
     shown
+}
+
+/// Returns the read of a key on which a write or a watch may rest: the last one of its machine,
+/// unless that has written the key since.
+fn read_before(call: usize, key: &[u8], store: &[StoreEvent]) -> Option<usize> {
+    let reads = |event: &StoreEvent| match &event.kind {
+        StoreEventKind::Read(spans) => spans.iter().any(|span| span.contains(key)),
+        _ => false,
+    };
+    let own =
+        (0..call).rev().filter(|earlier| store[*earlier].line.member == store[call].line.member);
+    let mut since_write = own.take_while(|earlier| !writes(&store[*earlier], key));
+    since_write.find(|earlier| reads(&store[*earlier]))
+}
+
+/// Returns the last changes of the jobs that have changed together with some events.
+fn changes_of_jobs(events: &BTreeSet<usize>, store: &[StoreEvent]) -> Vec<usize> {
+    let revisions = events.iter().filter_map(|event| match store[*event].kind {
+        StoreEventKind::Change { revision, .. } => Some(revision),
+        _ => None,
+    });
+    let revisions = BTreeSet::from_iter(revisions);
+    let mut jobs = BTreeMap::<String, (bool, Vec<usize>)>::new();
+    for (position, event) in store.iter().enumerate() {
+        if let StoreEventKind::Change { key, revision } = &event.kind
+            && let Some((_, job)) = store_texts::job_of(key)
+        {
+            let (is_related, changes) = jobs.entry(job).or_default();
+            *is_related |= revisions.contains(revision);
+            changes.push(position);
+        }
+    }
+    let related = jobs.into_values().filter(|(is_related, _)| *is_related).take(JOBS_MAX);
+    related.flat_map(|(_, changes)| changes.into_iter().rev().take(CHANGES_MAX)).collect()
 }
 
 /// Returns whether an event is a write of just this key that was refused or repeated, or whose
 /// outcome is unknown.
 fn is_without_revision(event: &StoreEvent, key: &[u8]) -> bool {
-    matches!(&event.kind, StoreEventKind::Write { spans, revisions }
+    matches!(&event.kind, StoreEventKind::Write { spans, revisions, .. }
         if revisions.is_empty() && spans.iter().any(|span| span.is_key() && span.contains(key)))
 }
 
-/// Returns `count` of some events: those that have most of the `ids`, with their neighbours, and else
-/// the latest.
+/// Returns `count` of some events: those that have most of the `ids`, with their neighbours, and
+/// else the latest.
 fn choose(
     events: Vec<usize>,
     count: usize,
@@ -159,9 +196,10 @@ fn choose(
 
 /// A message that names more keys lists them, and each of them has the same story.
 const KEYS_MAX: usize = 6;
+const JOBS_MAX: usize = 2;
 
-/// The changes that all keys share, and those of each key. Its writes, reads and watches get half
-/// as many lines each.
+/// The changes that all keys share, and those of each key. Its other writes and its watches get
+/// half as many lines each.
 const CHANGES_MAX: usize = 10;
 const CHANGES_MIN: usize = 4;
 

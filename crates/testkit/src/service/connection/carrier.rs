@@ -98,11 +98,12 @@ async fn travel(wire: &Mutex<Wire>, side: usize, size: usize) -> PacketFate {
         return PacketFate::Broken;
     }
     if of_call.is_some() && side != CALLER && matches!(fate, PacketFate::Delivered) {
-        match wire.calls.request() {
-            Some(request) => aim::springs_trap(to, &request, 0, true),
-            // In other protocols, the size of a response is the only hint at its kind.
-            None => aim::springs_trap(to, "a call on a socket", (size as u64).pow(3).ilog2(), true),
-        };
+        // In other protocols, the size of a response is the only hint at its kind.
+        let other = || ("a call on a socket".to_owned(), (size as u64).pow(3).ilog2());
+        let (call, variant) = wire.calls.request().map_or_else(other, |request| (request, 0));
+        if aim::springs_trap(to, &call, variant, true) {
+            journal::note_interruption(to.machine, &call);
+        }
     }
     fate
 }

@@ -73,8 +73,8 @@ impl SystemCall {
 pub(super) extern "C-unwind" fn serve(call: &mut SystemCall) -> i64 {
     let name = call.name;
     let name = until_zero(&name);
-    if matches!(name, b"exit" | b"abort") {
-        endings::end_process(name == b"abort", call);
+    if matches!(name, b"exit" | b"abort" | b"pause") {
+        endings::end_process(name, call);
         return 0;
     }
     let work = || {

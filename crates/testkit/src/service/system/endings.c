@@ -22,8 +22,8 @@ struct stack_walk {
 
 static _Unwind_Reason_Code note_frame(struct _Unwind_Context *frame, void *argument) {
     struct stack_walk *walk = argument;
-    uintptr_t address = walk->wants_functions ? _Unwind_GetRegionStart(frame) : _Unwind_GetIP(frame);
-    walk->frames[walk->count++] = address;
+    walk->frames[walk->count++] =
+        walk->wants_functions ? _Unwind_GetRegionStart(frame) : _Unwind_GetIP(frame);
     return walk->count < walk->count_max ? _URC_NO_REASON : _URC_END_OF_STACK;
 }
 
@@ -36,9 +36,11 @@ __attribute__((noreturn)) static void end_process(const char *name, int status) 
     for (;;) NEXT(pause)();
 }
 
-// `std` lets only one thread of a program exit, and notes the address of its `errno` in a static
-// value. This clears that value in the object with the address `caller`.
-static int forget_exiting_thread(struct dl_phdr_info *object, size_t size, void *caller) {
+// `std` lets only one thread of a program exit, and notes the address of its `errno` here.
+static uintptr_t *exiting_thread;
+
+// Finds that value in the object with the address `caller`.
+static int find_exiting_thread(struct dl_phdr_info *object, size_t size, void *caller) {
     (void)size;
     int has_caller = 0;
     for (int index = 0; index < object->dlpi_phnum; index++) {
@@ -53,7 +55,7 @@ static int forget_exiting_thread(struct dl_phdr_info *object, size_t size, void 
         uintptr_t *word = (uintptr_t *)((start + sizeof *word - 1) & -sizeof *word);
         for (; (uintptr_t)(word + 1) <= start + segment->p_memsz; word++) {
             if (__atomic_load_n(word, __ATOMIC_RELAXED) != (uintptr_t)&errno) continue;
-            __atomic_store_n(word, 0, __ATOMIC_RELEASE);
+            __atomic_store_n(&exiting_thread, word, __ATOMIC_RELAXED);
         }
     }
     return has_caller;
@@ -61,16 +63,30 @@ static int forget_exiting_thread(struct dl_phdr_info *object, size_t size, void 
 
 void exit(int status) {
     if (!quorate_run) NEXT(exit)(status);
-    dl_iterate_phdr(forget_exiting_thread, __builtin_return_address(0));
+    if (!__atomic_load_n(&exiting_thread, __ATOMIC_RELAXED)) {
+        dl_iterate_phdr(find_exiting_thread, __builtin_return_address(0));
+    }
+    uintptr_t *note = __atomic_load_n(&exiting_thread, __ATOMIC_RELAXED), own = (uintptr_t)&errno;
+    if (note) __atomic_compare_exchange_n(note, &own, 0, 0, __ATOMIC_RELEASE, __ATOMIC_RELAXED);
     end_process("exit", status);
 }
 
-// Here `std` stops a thread that exits at the same moment as one of another run. Its status is
-// lost, so its run begins again.
+// The child of a fork and a handler of a signal may call `_exit`, and must not look it up then.
+static void (*next_exit_at_once)(int);
+
+__attribute__((constructor)) static void look_up_exit(void) {
+    next_exit_at_once = NEXT(_exit);
+}
+
+void _exit(int status) {
+    if (quorate_run) end_process("exit", status);
+    for (;;) (next_exit_at_once ? next_exit_at_once : NEXT(_exit))(status);
+}
+
+// Here `std` stops a thread that exits at the same moment as one of another run.
 int pause(void) {
-    if (!quorate_run) return NEXT(pause)();
-    __atomic_store_n(&quorate_run->is_disturbed, 1, __ATOMIC_RELAXED);
-    end_process("exit", 0);
+    if (quorate_run) end_process("pause", 0);
+    return NEXT(pause)();
 }
 
 void abort(void) {
@@ -104,7 +120,8 @@ void quorate_sample(pthread_t thread, uintptr_t *frames) {
     pthread_mutex_lock(&lock);
     memset(sampled_frames, 0, sizeof sampled_frames);
     sem_init(&has_sample, 0, 0);
-    sigaction(SAMPLE_SIGNAL, &(struct sigaction){.sa_handler = take_sample, .sa_flags = SA_RESTART}, NULL);
+    struct sigaction action = {.sa_handler = take_sample, .sa_flags = SA_RESTART};
+    sigaction(SAMPLE_SIGNAL, &action, NULL);
     struct timespec deadline;
     clock_gettime(CLOCK_REALTIME, &deadline);
     deadline.tv_sec += 1;
