@@ -181,7 +181,7 @@ fn the_correct_service_passes() {
 
 #[test]
 fn a_missing_fence_is_found() {
-    finds(Bug::MissingFence, 47, "service-panic", "two invoices");
+    finds(Bug::MissingFence, 50, "service-panic", "two invoices");
 }
 
 #[test]
@@ -191,17 +191,17 @@ fn a_retry_without_an_idempotency_key_is_found() {
 
 #[test]
 fn an_acknowledgement_before_the_effect_is_found() {
-    finds(Bug::AcknowledgementBeforeEffect, 3, "service-error", "never shipped");
+    finds(Bug::AcknowledgementBeforeEffect, 1, "service-error", "never shipped");
 }
 
 #[test]
 fn a_stale_local_read_is_found() {
-    finds(Bug::StaleRead, 2, "linearizable", "Not linearizable");
+    finds(Bug::StaleRead, 0, "linearizable", "Not linearizable");
 }
 
 #[test]
 fn state_that_is_only_in_memory_is_found() {
-    finds(Bug::StateInMemory, 8, "service-error", "never shipped");
+    finds(Bug::StateInMemory, 5, "service-error", "never shipped");
 }
 
 #[test]
@@ -211,12 +211,12 @@ fn early_readiness_is_found() {
 
 #[test]
 fn a_lock_across_a_long_call_is_found() {
-    finds(Bug::LockAcrossCall, 0, "service-panic", "the invoices go back");
+    finds(Bug::LockAcrossCall, 7, "service-panic", "the invoices go back");
 }
 
 #[test]
 fn a_watch_that_loses_events_in_a_compaction_is_found() {
-    finds(Bug::LostWatch, 29, "service-error", "the indexes have");
+    finds(Bug::LostWatch, 3, "service-error", "the indexes have");
 }
 
 #[test]
