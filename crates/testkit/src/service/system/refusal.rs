@@ -64,18 +64,38 @@ pub(super) fn first_own_frame(backtrace: &str) -> Option<String> {
 const FOLDERS: [&str; 6] =
     ["/rustc/", "/rustlib/", "/registry/src/", "/git/checkouts/", "/vendor/", "testkit/src/"];
 
-/// Those that are in most stacks, for builds without debug information.
-const LIBRARIES: [&str; 10] = [
+/// What tokio, Quorate and the simulation call, for builds without debug information. A sample of a
+/// running thread may find it in any of them.
+const LIBRARIES: &[&str] = &[
     "alloc",
+    "bytes",
     "core",
+    "crossbeam_channel",
+    "crossbeam_utils",
+    "futures_core",
+    "futures_util",
     "generator",
+    "hashbrown",
+    "libc",
+    "lock_api",
     "mio",
+    "once_cell",
     "parking_lot",
     "parking_lot_core",
+    "pin_project_lite",
+    "prost",
+    "raft",
+    "rustix",
+    "sharded_slab",
     "signal_hook_registry",
+    "smallvec",
     "socket2",
     "std",
+    "thread_local",
     "tokio",
+    "tracing",
+    "tracing_core",
+    "tracing_subscriber",
 ];
 
 #[cfg(test)]
@@ -87,5 +107,7 @@ mod tests {
             4: <shop::A as core::ops::Drop>::drop\n at ./src/main.rs:7:5\n5: shop::main";
         assert_eq!(super::first_own_frame(backtrace).unwrap(), "\nat ./src/main.rs:7:5");
         assert_eq!(super::first_own_frame("0: std::rt::start"), None);
+        let of_the_kit = "0: rustix::weak::Weak<F>::get\n1: quorate_testkit::service::system::call";
+        assert_eq!(super::first_own_frame(of_the_kit), None);
     }
 }
