@@ -67,8 +67,10 @@ const FOLDERS: [&str; 6] =
 /// What tokio, Quorate and the simulation call, for builds without debug information. A sample of a
 /// running thread may find it in any of them.
 const LIBRARIES: &[&str] = &[
+    "__rustc",
     "alloc",
     "bytes",
+    "compiler_builtins",
     "core",
     "crossbeam_channel",
     "crossbeam_utils",
@@ -77,7 +79,9 @@ const LIBRARIES: &[&str] = &[
     "generator",
     "hashbrown",
     "libc",
+    "libmimalloc_sys",
     "lock_api",
+    "mimalloc",
     "mio",
     "once_cell",
     "parking_lot",
@@ -91,6 +95,7 @@ const LIBRARIES: &[&str] = &[
     "smallvec",
     "socket2",
     "std",
+    "std_detect",
     "thread_local",
     "tokio",
     "tracing",
