@@ -168,6 +168,7 @@ fn elections(side: &mut Side) {
     side.until_prints("get name/ --prefix -w fields", |text| text.contains("\"Count\" : 2"));
     side.end(first);
     second.until("name/");
+    observer.until("second");
     side.end(second);
     side.end(observer);
     side.run("elect name");

@@ -238,6 +238,24 @@ impl ChildCommand {
         }
     }
 
+    /// Waits until the command has printed the whole of the response that it has begun.
+    ///
+    /// `etcdctl` writes a response line by line, and a signal would cut it short. It has finished
+    /// when all its threads sleep and its output stays the same.
+    fn until_printed(&self) {
+        let until = Instant::now() + TIMEOUT;
+        let mut printed = self.text();
+        let mut quiet_looks = 0;
+        while quiet_looks < QUIET_LOOKS {
+            assert!(Instant::now() < until, "{} goes on printing: {printed}", self.command);
+            thread::sleep(POLL);
+            let is_working = has_working_thread(self.child.id());
+            let text = self.text();
+            quiet_looks = if is_working || text != printed { 0 } else { quiet_looks + 1 };
+            printed = text;
+        }
+    }
+
     /// Returns the output, errors last.
     pub(crate) fn text(&self) -> String {
         let read = |path: &Path| fs::read(path).expect("it was made before it began");
@@ -262,6 +280,7 @@ impl ChildCommand {
     /// Ends a command that waits for a signal. SIGINT would be ignored if the tests run in the
     /// background of a shell.
     pub(crate) fn interrupted(self) -> CommandResult {
+        self.until_printed();
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &id]).status();
         assert!(sent.expect("there is a program `kill`").success());
@@ -275,6 +294,15 @@ impl Drop for ChildCommand {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns whether a thread of a process runs, waits for a processor, or waits for the disk.
+fn has_working_thread(process_id: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{process_id}/task")) else { return false };
+    threads.flatten().any(|thread| {
+        let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+        status.contains("State:\tR") || status.contains("State:\tD")
+    })
 }
 
 fn sorted_words(text: &str) -> String {
@@ -291,3 +319,5 @@ const MEASURED_COLUMNS: [(&str, &[usize]); 2] =
 /// Longer than any step takes, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(4);
+/// One look is not enough: work can move to a thread whose state has just been read.
+const QUIET_LOOKS: u32 = 3;
