@@ -162,8 +162,8 @@ pub struct Supervisor {
     heard_archive: HeardArchive,
     /// Whether the replica has taken part in the creation of an empty cluster.
     has_created: bool,
-    /// When it made its data a new cluster by the operator's order.
-    continued: Option<Instant>,
+    /// How far it is with reporting that it has made its data a new cluster.
+    announcement: continuing::Announcement,
 
     /// When the replica started.
     launched: Instant,
@@ -237,7 +237,7 @@ impl Supervisor {
             archive: ArchiveState::new(now),
             heard_archive: HeardArchive::default(),
             has_created: false,
-            continued: None,
+            announcement: continuing::Announcement::None,
             launched: now,
             awake_since: now,
             last_step: now,
@@ -252,6 +252,7 @@ impl Supervisor {
 
         // Take what has happened since the last step.
         self.note_time(now);
+        self.begin_announcement(now);
         let arrivals = step.host.take_arrivals();
         self.directory.take(arrivals, &self.own, &self.listing.addresses, now);
         self.take_archive_outcome(step);

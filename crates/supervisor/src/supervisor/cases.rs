@@ -43,6 +43,8 @@ pub(super) struct TestHost {
     /// What `b` says if it leads.
     pub(super) verdict: Verdict,
     has_leader: bool,
+    /// Whether the operator's order to continue lies in its folder.
+    pub(super) has_order: bool,
     /// The archive that the settings of `b` name.
     pub(super) leader_archive_id: u32,
     has_data: bool,
@@ -150,6 +152,15 @@ impl TestReplica {
                 return output;
             }
         }
+    }
+
+    /// Lets some seconds pass without a step.
+    pub(super) fn block_for(&mut self, seconds: u64) {
+        self.now = self.now + Duration::from_secs(seconds);
+    }
+
+    pub(super) fn is_announcing(&self) -> bool {
+        self.supervisor.is_announcing_continuation(self.now)
     }
 
     /// Gives it the stop signal. Returns after how many seconds it ends, and with which error.
@@ -263,11 +274,12 @@ impl ReplicaHost for TestHost {
     }
 
     fn take_order(&mut self) -> bool {
-        false
+        std::mem::take(&mut self.has_order)
     }
 
     fn force_new_cluster(&mut self, _: Continuation) -> Result<(), String> {
-        unreachable!("no case has an order")
+        self.actions.push("continue".to_owned());
+        Ok(())
     }
 
     fn begin_archive_task(&mut self, task: ArchiveTask, _: u64) {

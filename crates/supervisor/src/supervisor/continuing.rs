@@ -14,6 +14,15 @@ use crate::note::ReplicaNote;
 use crate::report::{DataState, RestoreStage};
 use crate::timing::REPORTS_WITHIN;
 
+/// The reports by which the others learn of a continuation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Announcement {
+    None,
+    /// They begin with the next step. The present one converts the data, which may take long.
+    Due,
+    Since(Instant),
+}
+
 /// The data from which a replica continues.
 enum ContinuedData {
     Own(Continuation),
@@ -44,7 +53,18 @@ impl Supervisor {
     /// Returns whether the others may not have heard yet that this replica has continued. It does
     /// not close meanwhile: if they have a quorum, they would serve data that were given up.
     pub fn is_announcing_continuation(&self, now: Instant) -> bool {
-        self.continued.is_some_and(|continued| now < continued + REPORTS_WITHIN)
+        match self.announcement {
+            Announcement::None => false,
+            Announcement::Due => true,
+            Announcement::Since(begun) => now < begun + REPORTS_WITHIN,
+        }
+    }
+
+    /// Begins the time for the reports of a continuation that the last step has made.
+    pub(super) fn begin_announcement(&mut self, now: Instant) {
+        if self.announcement == Announcement::Due {
+            self.announcement = Announcement::Since(now);
+        }
     }
 
     /// Refuses an order that would lose more writes than necessary, or create two clusters.
@@ -137,7 +157,7 @@ impl Supervisor {
         } else if self.record(note, step) {
             self.open_stored(step);
         }
-        self.continued = Some(step.now);
+        self.announcement = Announcement::Due;
         self.update_own_report(None, step.now);
     }
 
@@ -149,5 +169,27 @@ impl Supervisor {
         };
         let member = step.host.identify(&new).expect("it is the member of its own cluster");
         self.open_member(member, Some(&new), step);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_kv_api::generation::Phase;
+
+    use super::super::cases::TestReplica;
+
+    #[test]
+    fn a_slow_conversion_does_not_shorten_the_announcement() {
+        let mut replica = TestReplica::voter(Phase::Open).archive("none").with_volume();
+        replica.run_for(10);
+        replica.host.has_order = true;
+        replica.run_for(0);
+        assert_eq!(replica.actions(), "continue");
+        replica.block_for(20);
+        assert!(replica.is_announcing());
+        replica.run_for(2);
+        assert!(replica.is_announcing());
+        replica.run_for(1);
+        assert!(!replica.is_announcing());
     }
 }
