@@ -230,10 +230,15 @@ impl ExpiryTable {
 
 /// Returns whether a version that is current in a view has a timer.
 pub(crate) fn has_timer(view: &dyn View, kv: &KeyValue) -> Result<bool, StoreError> {
+    Ok(timer_of(view, kv)?.is_some())
+}
+
+/// Returns the timer of a version that is current in a view.
+pub(crate) fn timer_of(view: &dyn View, kv: &KeyValue) -> Result<Option<KeyTimer>, StoreError> {
     let clock = ExpiryClock::read(view)?;
     let row = clock.layout_at(kv.mod_revision).timer_key(&kv.key);
-    let Some(record) = view.get(META, &row)? else { return Ok(false) };
-    Ok(decode::<KeyTimer>(&row, &record)?.revision == kv.mod_revision)
+    let Some(record) = view.get(META, &row)? else { return Ok(None) };
+    Ok(Some(decode::<KeyTimer>(&row, &record)?).filter(|timer| timer.revision == kv.mod_revision))
 }
 
 #[derive(Default)]

@@ -19,9 +19,11 @@ mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorate_kv_api::{
-    AlarmMember, GUARDED_VERSION, RangeRequest, RangeResponse, TxnRequest, TxnResponse, Usage,
+    AlarmMember, GUARDED_VERSION, KeyValue, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    Usage,
 };
 use quorate_types::{LogPosition, MemberId};
 
@@ -79,6 +81,21 @@ impl Reader {
     #[doc(hidden)]
     pub fn expiry_clock(&self) -> crate::ExpiryClock {
         *self.shared.expiry_clock.lock()
+    }
+
+    /// Returns the whole time to live of the current version of a key, if that has a timer.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`], [`StoreError::Corrupt`].
+    #[doc(hidden)]
+    pub fn key_ttl(&self, kv: &KeyValue) -> Result<Option<Duration>, StoreError> {
+        if self.expiry_clock().count == 0 {
+            return Ok(None);
+        }
+        let (source, _) = self.consistent_view()?;
+        let timer = crate::expiry::timer_of(&*source.view, kv)?;
+        Ok(timer.map(|timer| Duration::from_millis(timer.ttl().ttl_ms)))
     }
 
     /// Returns the oldest readable revision; -1 if the store was never compacted.

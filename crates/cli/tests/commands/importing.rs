@@ -140,6 +140,26 @@ fn keys_are_put_into_a_running_cluster_under_a_prefix() {
 }
 
 #[test]
+fn keys_that_are_put_into_a_cluster_still_expire_and_timed_jobs_are_refused() {
+    let site = Site::new();
+    let hour = std::time::Duration::from_secs(3_600);
+    let source = TestServer::open(&site, "source");
+    source.node.put_with_ttl("holds/1", "held", hour).wait().unwrap();
+    quorate::recipes::Jobs::new(&source.node, "mails")
+        .enqueue_after(&"hi".into(), hour)
+        .wait()
+        .unwrap();
+    site.text(&format!("export {} timed", source.url()));
+
+    let target = TestServer::open(&site, "target");
+    let line = format!("import timed --into {} --under old/", target.url());
+    site.refuses(&line, 1, &["\"mails/\" has delayed or claimed jobs", "--prefix"]);
+    site.text(&format!("{line} --prefix holds/"));
+    let lease = target.node.get("old/holds/1").wait().unwrap().unwrap().lease;
+    assert_eq!(target.node.lease_time_to_live(lease, false).wait().unwrap().granted_ttl, 3_600);
+}
+
+#[test]
 fn bad_sources_are_refused_with_advice_and_leave_no_data() {
     let (site, _) = with_snapshot();
     let mut file = fs::read(site.path("snapshot")).unwrap();

@@ -7,13 +7,13 @@ use quorate_kv_api::undo::{
 };
 use quorate_kv_api::{
     Caller, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan,
-    KeyValue, KvError, PutRequest, Restored,
+    KeyValue, KvError, PutRequest, Restored, jobs,
 };
 
 use crate::apply::execute::Execution;
 use crate::history::check_readable;
 use crate::history::differences::{DiffRules, has_other_version, read_page};
-use crate::keys::record::decode_live;
+use crate::keys::record::{KeyTtl, decode_live};
 use crate::keys::source::Source as _;
 use crate::{Operation, RequestError, StoreError};
 
@@ -259,7 +259,7 @@ impl Execution<'_, '_> {
             self.note_restored_job(&wanted)?;
         }
         if let Some(old) = wanted.after {
-            let ttl = self.former_ttl(&old)?;
+            let ttl = self.former_ttl(&old)?.or_else(|| self.ttl_of_untimed_job(&wanted.key));
             self.put_expiring(&PutRequest::new(wanted.key, old.value).lease(old.lease), ttl)?;
             counts.put += 1;
         } else if let (Some(header), record) = self.old(&wanted.key, false)? {
@@ -267,6 +267,14 @@ impl Execution<'_, '_> {
             counts.deleted += 1;
         }
         Ok(())
+    }
+
+    /// Makes a restored job due if it waits or is claimed, and its timer is unknown, as that of an
+    /// old version is after an import. Only a timer ends those states.
+    fn ttl_of_untimed_job(&self, key: &[u8]) -> Option<KeyTtl> {
+        let (folder, id) = jobs::split(key, jobs::LATER).or(jobs::split(key, jobs::TAKEN))?;
+        let is_job = self.has_job_steps() && self.jobs.is_restored(folder, id);
+        is_job.then_some(KeyTtl { ttl_ms: 1, is_job })
     }
 }
 

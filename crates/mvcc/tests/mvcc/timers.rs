@@ -1,8 +1,11 @@
 //! The rows of timers, before and after the cluster version from which they are appended.
 
 use quorate_kv_api::expiry::{APPENDED_TIMERS_VERSION, RenewRequest, TickRequest};
-use quorate_kv_api::extended::{Addition, ExtendedRequest, PutOptions};
-use quorate_kv_api::{Member, MembersFoundRequest, PutRequest, TxnRequest, VersionRequest};
+use quorate_kv_api::extended::{Addition, ExtendedRequest, PutOptions, sequence};
+use quorate_kv_api::{
+    COMMANDS_VERSION, DeleteRangeRequest, GuardedRestoreRequest, Member, MembersFoundRequest,
+    PutRequest, RangeRequest, RestoreRequest, TxnRequest, VersionRequest, jobs,
+};
 
 use crate::harness::{TestStore, dump};
 
@@ -56,4 +59,32 @@ fn timers_of_an_earlier_version_keep_their_times_and_leave_no_rows() {
     }
     assert_eq!(rows(&store), [0, 0, 0]);
     assert_eq!(store.store.reader().expiry_clock().count, 0);
+}
+
+#[test]
+fn a_restored_job_without_a_known_timer_becomes_ready() {
+    for state in [jobs::LATER, jobs::TAKEN] {
+        let mut store = TestStore::new();
+        let members = vec![Member { id: 1, version: COMMANDS_VERSION, ..Member::default() }];
+        store.apply(MembersFoundRequest { members, version: COMMANDS_VERSION }).unwrap();
+        // An import leaves old versions like these.
+        let key = |kind| jobs::key(b"q/", kind, sequence(2, 0).as_bytes());
+        let puts = [(jobs::PAYLOAD, "mail".into()), (state, jobs::encode_state(0, ""))];
+        let success = puts.map(|(kind, value)| PutRequest::new(key(kind), value).into()).into();
+        store.apply(TxnRequest { success, ..Default::default() }).unwrap();
+        store.apply(DeleteRangeRequest::prefix("q/")).unwrap();
+
+        let restore = RestoreRequest {
+            key: "q/".into(),
+            range_end: "q0".into(),
+            revision: 2,
+            unchanged_since: None,
+        };
+        store.apply(GuardedRestoreRequest { restore, ..Default::default() }).unwrap();
+        tick(&mut store, 10);
+        tick(&mut store, 20);
+        let exists =
+            |kind| store.store.reader().range(&RangeRequest::key(key(kind))).unwrap().count == 1;
+        assert!(exists(jobs::READY) && !exists(state), "{state}");
+    }
 }

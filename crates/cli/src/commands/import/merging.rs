@@ -1,11 +1,12 @@
 //! Puts the current values of a source into a running cluster.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use quorate_kv_api::{
-    KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseTimeToLiveRequest, PutRequest,
-    RangeRequest, RangeResponse, TxnRequest,
+    KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseTimeToLiveRequest, Limits, PutRequest,
+    RangeRequest, RangeResponse, TxnRequest, jobs,
 };
 use quorate_mvcc::Reader;
 use quorate_types::Instant;
@@ -49,6 +50,7 @@ impl MergeTarget {
     pub(super) fn merge(mut self, source: &Reader, out: &mut Output) -> Result<(), Failure> {
         let all = with_prefix(Bytes::new());
         let count = source.range(&RangeRequest { count_only: true, ..all.clone() })?.count;
+        refuse_timed_jobs(source)?;
         let bar = progress::bar("putting", count as u64);
         for_each_page(source, all, |mut page| {
             while !page.is_empty() {
@@ -81,9 +83,19 @@ impl MergeTarget {
 
     fn try_put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), StopReason> {
         let mut txn = TxnRequest::default();
+        // The API of etcd has no timers, so leases stand for them. One from an earlier batch
+        // would end too soon.
+        let mut leases_by_ttl = BTreeMap::new();
         for kv in batch {
+            let lease = match seconds_to_live(source, kv)? {
+                Some(seconds) => match leases_by_ttl.entry(seconds) {
+                    Entry::Occupied(known) => *known.get(),
+                    Entry::Vacant(new) => *new.insert(self.grant(seconds)?),
+                },
+                None => self.lease(source, kv.lease)?,
+            };
             let put = PutRequest::new([&self.under[..], &kv.key].concat(), kv.value.clone());
-            txn.success.push(put.lease(self.lease(source, kv.lease)?).into());
+            txn.success.push(put.lease(lease).into());
         }
         Ok(self.remote.call("KV/Txn", txn)?)
     }
@@ -94,11 +106,48 @@ impl MergeTarget {
             return Ok(self.leases.get(&id).copied().unwrap_or(0));
         }
         let old = source.time_to_live(&LeaseTimeToLiveRequest { id, keys: false }, Instant::ZERO);
-        let grant = LeaseGrantRequest { id: 0, ttl: old.map_err(Failure::from)?.granted_ttl };
-        let new = self.remote.call::<LeaseGrantResponse>("Lease/LeaseGrant", grant)?.id;
+        let new = self.grant(old.map_err(Failure::from)?.granted_ttl)?;
         self.leases.insert(id, new);
         Ok(new)
     }
+
+    fn grant(&mut self, ttl: i64) -> Result<i64, StopReason> {
+        let grant = LeaseGrantRequest { id: 0, ttl };
+        Ok(self.remote.call::<LeaseGrantResponse>("Lease/LeaseGrant", grant)?.id)
+    }
+}
+
+/// Returns the time to live of a key with a timer and without a lease. A dead job has none: a lease
+/// would remove only its state, and leave its payload.
+fn seconds_to_live(source: &Reader, kv: &KeyValue) -> Result<Option<i64>, Failure> {
+    if kv.lease != 0 || jobs::split(&kv.key, jobs::DEAD).is_some() {
+        return Ok(None);
+    }
+    let seconds = source.key_ttl(kv)?.map(|ttl| ttl.as_secs_f64().ceil() as i64);
+    Ok(seconds.map(|seconds| seconds.min(Limits::LEASE_TTL_MAX)))
+}
+
+/// Refuses a source with a job that is delayed or claimed. Only a timer would make it ready again.
+fn refuse_timed_jobs(source: &Reader) -> Result<(), Failure> {
+    if source.expiry_clock().count == 0 {
+        return Ok(());
+    }
+    for_each_page(source, RangeRequest { keys_only: true, ..with_prefix(Bytes::new()) }, |page| {
+        for kv in page {
+            let state = jobs::split(&kv.key, jobs::LATER).or(jobs::split(&kv.key, jobs::TAKEN));
+            if let Some((queue, _)) = state
+                && source.key_ttl(kv)?.is_some()
+            {
+                let text = format!(
+                    "the queue \"{}\" has delayed or claimed jobs, which would never run there",
+                    escaped(queue)
+                );
+                let advice = "Import into a new folder, or leave the queue out with --prefix.";
+                return Err(Failure::new(text).advice(advice));
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Returns how many of the keys go into one transaction; at least one.
