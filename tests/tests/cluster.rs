@@ -23,6 +23,7 @@ mod cluster {
     mod snapshots;
     mod space;
     mod survival;
+    mod test_clock;
     mod two_worlds;
     mod workers;
 }

@@ -19,6 +19,7 @@ pub(crate) mod remote_clients;
 pub(crate) mod route;
 pub(crate) mod seal;
 mod streams;
+pub(crate) mod test_clock;
 mod tuning;
 
 use std::path::PathBuf;
@@ -110,6 +111,7 @@ pub struct Config {
     pub(crate) scrub_interval: Option<Duration>,
     pub(crate) v2_history: V2History,
     pub(crate) tcp: TcpTuning,
+    pub(crate) test_clock: Option<test_clock::TestClock>,
 }
 
 /// The connection of a member to the other members.
@@ -211,6 +213,7 @@ impl Config {
             scrub_interval: Some(Duration::from_secs(7 * 86_400)),
             v2_history: V2History::default(),
             tcp: TcpTuning::default(),
+            test_clock: None,
         }
     }
 
@@ -447,6 +450,7 @@ impl Config {
         for addresses in self.members_at.iter().flat_map(|members| members.members.values()) {
             self.validate_addresses(addresses)?;
         }
+        self.validate_test_clock()?;
         self.validate_joining()?;
         self.validate_remote_clients()?;
         #[cfg(feature = "tls-no-provider")]

@@ -57,7 +57,7 @@
 //! | monitoring | [`Replica::metrics`], [`Replica::problems`], [`Replica::audit`] |
 //! | operations | [`Client::health`], [`monitoring`], [`backup`], [`repair`] |
 //! | data from etcd, and back | [`migration`] |
-//! | tests | the crate `quorate-testkit`; [`MemoryData`] for members without a disk |
+//! | tests | the crate `quorate-testkit`; [`MemoryData`] and [`TestClock`] for unit tests |
 //!
 //! Calls return immediately with a handle. Await it on any runtime, or block on it with `wait()`. A
 //! [`Pending`] is a single request that was already sent. A [`LazyRequest`] is a sequence of
@@ -113,6 +113,7 @@ pub use config::Config;
 pub use config::cluster::Cluster;
 pub use config::memory::MemoryData;
 pub use config::remote_clients::RemoteClients;
+pub use config::test_clock::TestClock;
 pub use data::descriptors;
 #[doc(inline)]
 pub use error::{Error, OpenError};

@@ -33,6 +33,7 @@ pub(crate) mod shutdown;
 pub(crate) mod simulated;
 pub(crate) mod space_quota;
 mod staging;
+pub(crate) mod test_time;
 pub(crate) mod tokens;
 
 use std::sync::Arc;
@@ -103,6 +104,8 @@ pub(crate) struct Member {
     /// What the background maintenance waits on between its steps.
     pub(crate) housekeeping: Arc<Timers>,
     pub(crate) ttl_clocks: maintenance::closing::TtlClocks,
+    /// `None` unless the member has the clock of a test.
+    pub(crate) test_time: Option<Arc<test_time::TestTime>>,
     pub(crate) foreign_tasks: ForeignTasks,
     /// The progress of the content hash that the background maintenance computes.
     pub(crate) hashing: Mutex<Option<(i64, i64)>>,

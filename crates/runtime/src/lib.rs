@@ -15,7 +15,10 @@
 //! | `timers` | an executor with a clock, and the loop of its thread |
 //! | `foreign_tasks` | the thread for tasks that call application code |
 //! | `time_slice` | lets a task yield whose reads are always ready |
+//! | `activity` | knows whether futures have work to do, for the clock of a test |
 
+#[doc(hidden)]
+pub mod activity;
 #[doc(hidden)]
 pub mod clock;
 #[doc(hidden)]

@@ -15,12 +15,13 @@ pub(crate) mod losses;
 pub(crate) mod membership;
 mod replacement;
 pub(crate) mod scrubber;
+mod skipping;
 pub(crate) mod space;
 mod state_repair;
 mod yielding;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use quorate_kv_api::CompactionRequest;
 use quorate_kv_api::jobs::CLAIMS_VERSION;
@@ -32,6 +33,7 @@ use quorate_types::{Instant, MemberId};
 
 use crate::config::Config;
 use crate::config::maintenance::AutoCompaction;
+use crate::config::test_clock::ClockControl;
 use crate::data::HeldData;
 use crate::data::given_addresses::GivenAddresses;
 use crate::member::Member;
@@ -77,6 +79,8 @@ pub struct Maintenance {
     paused_until: Option<Instant>,
     /// Whether there is no operator to clear the alarms of removed members.
     ends_space_alarms: bool,
+    /// `None` unless the member has the clock of a test.
+    test_clock: Option<Arc<ClockControl>>,
 }
 
 impl std::fmt::Debug for Maintenance {
@@ -154,6 +158,7 @@ impl Maintenance {
             gauge: MemoryGauge::default(),
             paused_until: None,
             ends_space_alarms: false,
+            test_clock: None,
         }
     }
 
@@ -299,17 +304,14 @@ fn compaction_up_to(
 }
 
 /// Proposes the time marks and compactions that are due. Lost ones are proposed again.
-fn keep_history(
-    member: &Member,
-    history: &mut HistoryMaintenance,
-    now: Instant,
-) -> Result<(), StoreError> {
+fn keep_history(member: &Member, history: &mut HistoryMaintenance) -> Result<(), StoreError> {
     history.quota = member.memory.steady_quota();
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
-    let work = history.step(now, member.driver.leadership().leads, SystemTime::now)?;
+    let leads = member.driver.leadership().leads;
+    let work = history.step(member.now(), leads, || member.time_of_day())?;
     for command in work.other_commands() {
         if let Command::ReleaseHistory(release) = &command {
-            member.note_release(release.revision, now);
+            member.note_release(release.revision, member.driver.now());
         }
         let _abandoned = member.propose(&command, CHORE_TIMEOUT);
     }
@@ -390,7 +392,10 @@ fn work_on_state(
     let mut leadership = driver.leadership();
     // While renewals are refused no lease may expire. They begin again as after an election.
     leadership.leads &= !member.lacks_lease(&maintenance.reader);
-    let work = maintenance.advance(now, leadership, driver.probe().survey.as_deref())?;
+    let skipped = member.skipped();
+    maintenance.paused_until = maintenance.paused_until.map(|end| end + skipped);
+    let work = maintenance.advance(now + skipped, leadership, driver.probe().survey.as_deref())?;
+    let mut next = member.driver_instant(work.next);
     *member.hashing.lock() = work.hashing;
     for command in work.commands {
         // The response is ignored: a lost command is proposed again.
@@ -398,10 +403,10 @@ fn work_on_state(
     }
     if !is_intact {
         member.attend_to_room();
-        return Ok(work.next);
+        return Ok(next);
     }
     if let Some(history) = &mut maintenance.history {
-        keep_history(member, history, now)?;
+        keep_history(member, history)?;
     }
     if let Some(replacement) = &maintenance.replacement {
         member.voters.lock().to_be_replaced = replacement.problems().to_vec();
@@ -410,7 +415,11 @@ fn work_on_state(
         // The result is ignored: a failed flush stops the member.
         let _abandoned = driver.flush();
     }
-    Ok(maintenance.space.run(member, &maintenance.reader, now)?.min(work.next))
+    next = next.min(maintenance.space.run(member, &maintenance.reader, now)?);
+    if let Some(control) = maintenance.test_clock.clone() {
+        next = next.min(skipping::run(member, maintenance, &control)?);
+    }
+    Ok(next)
 }
 
 /// How often leases are checked. A lease expires late by at most this, plus the time that the

@@ -21,8 +21,8 @@ use crate::client::base::pending::{Pending, Wait as _};
 use crate::config::engine::Engine;
 use crate::config::identity::Identity;
 use crate::config::{Config, Network, wrong};
-use crate::data::OpenData;
 use crate::data::given_addresses::GivenAddresses;
+use crate::data::{HeldData, OpenData};
 use crate::error::{Error, OpenError};
 use crate::ids::draw_number;
 use crate::member::admission::PrefixAdmission;
@@ -43,10 +43,10 @@ use crate::member::no_network::NoNetwork;
 use crate::member::open_store::OpenStore;
 use crate::member::operator::Operator;
 use crate::member::repairs::RepairLog;
-use crate::member::requests::MemberBackend;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
 use crate::member::simulated::{DEVICES, fit_batches};
+use crate::member::test_time::client_of;
 use crate::member::{Member, join};
 
 /// A member of a cluster, running in this process. Dropping it stops the member.
@@ -112,6 +112,9 @@ impl Node {
             let expected = "a `Replica` in a simulation of services".to_owned();
             return Err(wrong("member", "a `Node`".to_owned(), expected).into());
         }
+        if let Some(devices) = DEVICES.get() {
+            devices.note_election_timeout(config.election_timeout);
+        }
         let Some(settings) = &config.remote_clients else { return Self::start(config) };
         let limits = settings.limits;
         let zone = config.zone.clone();
@@ -131,15 +134,13 @@ impl Node {
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
         let ids = (identity.cluster_id, identity.member_id);
         let (log, disk) = DEVICES.get().iter().fold((log, disk), |own, it| it.on_disk(ids, own.0));
-        let given = Arc::new(GivenAddresses::at_opening(&config, &identity, &folder));
         let reader = store.reader();
-        given.warn_of_unknown(&reader.members(), &identity);
-        let peers = given.first_peers(&identity, folder.peers().filter(|_| is_lost(&reader)));
+        let (given, peers) = known_addresses(&config, &identity, &folder, &reader);
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let boot_id = draw_number();
         let room = Arc::new(DiskSpace::on(disk));
         let memory = MemberMemory::new(&config, quota_default);
-        let maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
+        let mut maintenance = Maintenance::configured(&config, &store, identity.member_id, &memory);
         let machine = machine_of(store, &identity, &given, &room);
         let (audit, tokens) = (machine.audit.clone(), machine.tokens.clone());
         let growth = machine.growth.clone();
@@ -151,9 +152,11 @@ impl Node {
         let driver = Driver::start_at(address, driver_config, log, machine, transport)?
             .with_consensus_on_callers(config.consensus_on_callers);
         let facts = facts(&config, &identity, data_id, driver.incarnation(), boot_id);
-        let maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
+        maintenance = maintenance.keeping_members(facts).with_given_addresses(given.clone());
+        let housekeeping = driver.timers().dependent();
         let store = OpenStore::new(reader.clone());
         let member = Arc::new(Member {
+            test_time: maintenance.follow_test_clock(&config, &housekeeping)?,
             #[cfg(feature = "axum")]
             exposure: config.route_exposure(&own_address(&config, &identity, &reader.members())),
             name: identity.name.clone(),
@@ -166,7 +169,7 @@ impl Node {
             is_of_replica: config.replica.is_some(),
             election_timeout: config.election_timeout,
             timers: driver.timers().clone(),
-            housekeeping: driver.timers().dependent(),
+            housekeeping,
             driver,
             tcp,
             acceptor,
@@ -201,7 +204,7 @@ impl Node {
         engine: Option<Engine>,
         timeout: Duration,
     ) -> Self {
-        let client = MemberBackend::client(&member, timeout);
+        let client = client_of(&member, timeout);
         member.inquiries.work.lock().push(client.work_board().clone());
         Self { operator: Operator { member, client }, owner, clients: None, engine }
     }
@@ -423,8 +426,19 @@ impl std::fmt::Debug for Node {
 /// The transport to the other members; for TCP also in its own type, which has statistics.
 type Transports = (Arc<dyn Transport>, Option<Arc<TcpTransport>>);
 
-fn is_lost(state: &Reader) -> bool {
-    state.check_intact().is_err()
+/// Returns the configured addresses, and the peers to contact first. A member whose state is lost
+/// also takes those that its folder has noted.
+fn known_addresses(
+    config: &Config,
+    identity: &Identity,
+    folder: &HeldData,
+    state: &Reader,
+) -> (Arc<GivenAddresses>, Vec<PeerAddress>) {
+    let given = Arc::new(GivenAddresses::at_opening(config, identity, folder));
+    given.warn_of_unknown(&state.members(), identity);
+    let noted = folder.peers().filter(|_| state.check_intact().is_err());
+    let peers = given.first_peers(identity, noted);
+    (given, peers)
 }
 
 /// Returns the address at which the other members reach a member that is being opened: the

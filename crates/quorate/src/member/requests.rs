@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
@@ -180,7 +180,8 @@ impl MemberBackend {
             Query::Gateway(call) => self.for_gateway(guard, call, timeout),
             Query::TimeOfDay => {
                 let others: Vec<_> = self.member.other_clocks().iter().map(|it| it.1).collect();
-                Pending::ready(Ok(Response::TimeOfDay(clocks::agreed(SystemTime::now(), &others))))
+                let agreed = clocks::agreed(self.member.time_of_day(), &others);
+                Pending::ready(Ok(Response::TimeOfDay(agreed)))
             }
             Query::HealthReport => {
                 self.member.driver.request_health_report();
@@ -202,7 +203,7 @@ impl MemberBackend {
             Query::Leases => {
                 let member = self.member.clone();
                 self.at_once(usual, timeout, move |reader| {
-                    guard.pass(reader, || Ok(Response::Leases(reader.leases(member.driver.now()))))
+                    guard.pass(reader, || Ok(Response::Leases(reader.leases(member.now()))))
                 })
             }
             Query::Alarms => self.at_once(usual, timeout, move |reader| {
@@ -220,7 +221,7 @@ impl MemberBackend {
                 let member = self.member.clone();
                 let freshness = Freshness::local_if(read.serializable, usual);
                 self.stepped(freshness, timeout, move |reader| {
-                    let now = member.driver.now();
+                    let now = member.now();
                     let mut reading = guard.pass(reader, || reader.v2_reading(&read, now))?;
                     Ok(estimated(move |records| Ok(reading.step(records)?.map(Response::from))))
                 })
@@ -284,7 +285,7 @@ impl MemberBackend {
         let backend = self.clone();
         self.stepped(freshness, timeout, move |reader| {
             let operation = Operation::TimeToLive(&request);
-            let reading = reader.lease_reading_as(backend.caller(), &request, backend.now());
+            let reading = reader.lease_reading_as(backend.caller(), &request, backend.member.now());
             let mut reading =
                 reading.inspect_err(|it| backend.gate.record(reader, operation, it))?;
             Ok(estimated(move |records| Ok(reading.step(records)?.map(Response::LeaseTimeToLive))))

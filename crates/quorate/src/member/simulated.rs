@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::time::Duration;
 
 use quorate_raft_node::core::Tuning;
 use quorate_storage::LogStore;
@@ -31,6 +32,9 @@ pub trait MemberDevices {
     fn container_use(&self) -> Option<ContainerUse> {
         None
     }
+
+    /// Notes the election timeout of a member that opens.
+    fn note_election_timeout(&self, _: Duration) {}
 
     /// Serves remote clients, and drops `running` at the end.
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl>;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
+use quorate_runtime::activity::Activity;
 use quorate_runtime::executor::{Executor, TaskFuture};
 use quorate_types::Instant;
 
@@ -99,6 +100,12 @@ pub trait Runtime: Send + Sync {
     /// Returns a unique name: no other call returns it, on any member of the cluster and in any
     /// incarnation.
     fn unique(&self) -> Unique;
+
+    /// Returns where calls report their polls, if the clock is that of a test.
+    #[doc(hidden)]
+    fn activity(&self) -> Option<&Arc<Activity>> {
+        None
+    }
 }
 
 /// Whose code a task runs.

@@ -4,6 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use quorate_runtime::activity::{FutureKind, Tracker, poll_tracked};
+
 use crate::client::Client;
 use crate::client::base::backend::Runtime;
 
@@ -13,11 +15,14 @@ use crate::client::base::backend::Runtime;
 pub struct LazyCall<F> {
     runtime: Arc<dyn Runtime>,
     future: Pin<Box<F>>,
+    tracker: Option<Tracker>,
 }
 
 impl<F: Future> LazyCall<F> {
     pub(crate) fn new(client: &Client, future: F) -> Self {
-        Self { runtime: client.runtime(), future: Box::pin(future) }
+        let runtime = client.runtime();
+        let tracker = runtime.activity().map(|activity| activity.track_busy(FutureKind::Caller));
+        Self { runtime, future: Box::pin(future), tracker }
     }
 
     /// Blocks the thread until the call has completed, and returns its result.
@@ -27,8 +32,8 @@ impl<F: Future> LazyCall<F> {
     /// In a waker.
     pub fn wait(mut self) -> F::Output {
         let mut output = None;
-        self.runtime.wait(None, &mut |context| {
-            self.future.as_mut().poll(context).map(|ended| output = Some(ended))
+        self.runtime.clone().wait(None, &mut |context| {
+            Pin::new(&mut self).poll(context).map(|ended| output = Some(ended))
         });
         output.expect("there is no time limit")
     }
@@ -37,8 +42,9 @@ impl<F: Future> LazyCall<F> {
 impl<F: Future> Future for LazyCall<F> {
     type Output = F::Output;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        self.future.as_mut().poll(context)
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { future, tracker, .. } = self.get_mut();
+        poll_tracked(future.as_mut(), tracker.as_ref(), context)
     }
 }
 

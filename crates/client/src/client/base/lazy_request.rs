@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use quorate_runtime::activity::{FutureKind, Tracker, poll_tracked};
 use quorate_types::Instant;
 
 use crate::client::base::backend::Runtime;
@@ -104,7 +106,7 @@ impl<T: Send + 'static> LazyRequest<T> {
         thread: BlockedThread,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Self {
-        let sequence = Sequence { runtime, steps: Box::pin(steps), thread: Some(thread) };
+        let sequence = Sequence::new(runtime, Box::pin(steps), Some(thread));
         Self(Pending::waiting(Box::new(sequence)))
     }
 
@@ -143,7 +145,7 @@ impl<T: Send + 'static> Pending<T> {
         runtime: Arc<dyn Runtime>,
         steps: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Self {
-        Self::waiting(Box::new(Sequence { runtime, steps: Box::pin(steps), thread: None }))
+        Self::waiting(Box::new(Sequence::new(runtime, Box::pin(steps), None)))
     }
 }
 
@@ -153,11 +155,21 @@ pub(crate) type BlockedThread = Arc<OnceLock<ThreadId>>;
 /// The implementation of a sequence: a future that sends one request after the other.
 struct Sequence<T> {
     runtime: Arc<dyn Runtime>,
-    steps: Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>,
+    steps: BoxFuture<'static, Result<T, Error>>,
     thread: Option<BlockedThread>,
+    tracker: Option<Tracker>,
 }
 
 impl<T: Send> Sequence<T> {
+    fn new(
+        runtime: Arc<dyn Runtime>,
+        steps: BoxFuture<'static, Result<T, Error>>,
+        thread: Option<BlockedThread>,
+    ) -> Self {
+        let tracker = runtime.activity().map(|activity| activity.track(FutureKind::Caller));
+        Self { runtime, steps, thread, tracker }
+    }
+
     fn wait_until(&mut self, until: Option<Instant>) -> Option<Result<T, Error>> {
         if let Some(blocked) = &self.thread {
             blocked.get_or_init(|| thread::current().id());
@@ -167,9 +179,10 @@ impl<T: Send> Sequence<T> {
             quorate_runtime::time_slice::restart();
         }
         let mut result = None;
-        let steps = &mut self.steps;
-        self.runtime.wait(until, &mut |context| {
-            steps.as_mut().poll(context).map(|ended| result = Some(ended))
+        let Self { runtime, steps, tracker, .. } = self;
+        runtime.wait(until, &mut |context| {
+            poll_tracked(steps.as_mut(), tracker.as_ref(), context)
+                .map(|ended| result = Some(ended))
         });
         result
     }
@@ -186,6 +199,6 @@ impl<T: Send> Wait<T> for Sequence<T> {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        self.steps.as_mut().poll(context)
+        poll_tracked(self.steps.as_mut(), self.tracker.as_ref(), context)
     }
 }

@@ -37,7 +37,7 @@ impl LastCommands {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M456))]
     pub(crate) fn propose(member: &Member) -> Self {
         let state = member.reader().ok().map(|it| (it.expiry_clock(), it.members().version()));
-        let now = member.driver.now();
+        let now = member.now();
         let mut commands = Vec::new();
         if let Some((clock, version)) = state.filter(|_| member.driver.probe().leader.is_some()) {
             let TtlClocks { ticker, lessors } = &member.ttl_clocks;
@@ -59,7 +59,7 @@ impl LastCommands {
 
     pub(crate) fn wait(self, member: &Member) {
         for mut pending in self.pending {
-            let _ended = pending.wait_timeout(self.deadline.saturating_since(member.driver.now()));
+            let _ended = pending.wait_timeout(self.deadline.saturating_since(member.now()));
         }
     }
 }

@@ -93,6 +93,31 @@ impl ExpiryTicker {
         Some(self.tick(now, clock, time_ms))
     }
 
+    /// Returns the tick that starts or ends a timer at `now`, without the pauses of [`Self::step`].
+    /// It is for a lone member whose clock skips time.
+    pub(super) fn tick_at_once(&mut self, now: Instant, clock: ExpiryClock) -> Option<TickRequest> {
+        if clock.time_ms != self.seen.time_ms && !self.has_set(&clock) {
+            self.origin = None;
+        }
+        self.seen = clock;
+        self.origin.get_or_insert((clock.time_ms, now));
+        // Skipped time is no outage.
+        self.due = None;
+        let is_due = self.next_expiry(&clock).is_some_and(|next| next <= now);
+        let tick = self.last_tick(now, clock).filter(|_| is_due)?;
+        self.proposed = Some((tick, now));
+        Some(tick)
+    }
+
+    /// Returns when a timer must be started or ended next.
+    pub(super) fn next_expiry(&self, clock: &ExpiryClock) -> Option<Instant> {
+        let (origin_ms, since) = self.origin.filter(|_| clock.count > 0)?;
+        let due_ms = if clock.serial_started < clock.serial_last { 0 } else { clock.due_ms? };
+        // Each tick needs a later reading than the last one.
+        let tick_ms = due_ms.max(clock.time_ms + 1);
+        Some(since + Duration::from_millis(tick_ms.saturating_sub(origin_ms)))
+    }
+
     fn tick(&self, now: Instant, clock: ExpiryClock, time_ms: u64) -> TickRequest {
         let grace = self.grace_end(now).saturating_since(now);
         let grace_ms = if self.gives_grace { grace.as_millis() as u64 } else { 0 };

@@ -173,6 +173,14 @@ impl HistoryMaintenance {
         Ok(work)
     }
 
+    /// Lets the next step mark the time of new changes, because the clock is about to skip.
+    pub(super) fn mark_soon(&mut self) {
+        if self.reader.revision() > self.marked.0 {
+            self.next_look = Instant::ZERO;
+            self.next_mark = Instant::ZERO;
+        }
+    }
+
     /// Returns the release that is due if holds keep too much of the space that is left.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M258))]
     fn release(&self, last: &TimeMark) -> Result<Option<ReleaseRequest>, StoreError> {

@@ -11,7 +11,7 @@ use quorate_kv_api::{AUTH_VERSION, KvError};
 use quorate_mvcc::{LimitedPrefixes, Operation, Reader};
 
 use super::MemberBackend;
-use crate::client::base::backend::{Backend as _, Runtime as _};
+use crate::client::base::backend::Backend as _;
 use crate::client::base::pending::Pending;
 use crate::error::Error;
 use crate::member::admission::Rates;
@@ -160,7 +160,7 @@ impl MemberBackend {
             return if is_group { Err(self.member.read_error(denied)) } else { Ok(None) };
         }
         share.map_err(|error| self.member.read_error(error))?;
-        self.member.admission.admit_write(&rates, self.now())?;
+        self.member.admission.admit_write(&rates, self.member.now())?;
         Ok(Some(prefixes))
     }
 }

@@ -1,0 +1,205 @@
+//! A node in memory whose clock the test advances.
+
+use std::future::pending;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use quorate::hub::Hub;
+use quorate::recipes::{Jobs, RecipeError, Schedule, Session};
+use quorate::{Client, Config, Error, MemoryData, Node, Range, TestClock, put, put_with_ttl};
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn midnight() -> SystemTime {
+    UNIX_EPOCH + DAY * 20_000
+}
+
+fn open() -> (TestClock, Node) {
+    let clock = TestClock::starting_at(midnight());
+    let node = Node::open(Config::in_memory(&MemoryData::new()).test_clock(&clock)).unwrap();
+    (clock, node)
+}
+
+fn exists(db: &Client, key: &str) -> bool {
+    db.get(key).wait().unwrap().is_some()
+}
+
+/// Returns the whole minutes since the clock began.
+async fn minute(db: &Client) -> u64 {
+    db.time_of_day().await.unwrap().duration_since(midnight()).unwrap().as_secs() / 60
+}
+
+#[test]
+fn keys_and_leases_expire_after_their_time_and_not_before() {
+    let (clock, node) = open();
+    for _ in 0..3 {
+        let lease = node.lease_grant(7_200).wait().unwrap().id;
+        let writes = node.txn().then(put_with_ttl("timed", "", HOUR));
+        writes.then(put("leased", "").lease(lease)).commit().wait().unwrap();
+
+        clock.advance(MINUTE * 50).wait().unwrap();
+        assert!(exists(&node, "timed"));
+        clock.advance(MINUTE * 10).wait().unwrap();
+        assert!(!exists(&node, "timed"));
+        let left = node.lease_time_to_live(lease, false).wait().unwrap().ttl;
+        assert!((3_000..=3_600).contains(&left), "{left}");
+        assert!(exists(&node, "leased"));
+        // A lease from before the first election has that much longer.
+        clock.advance(HOUR + SECOND).wait().unwrap();
+        assert!(!exists(&node, "leased"));
+    }
+}
+
+#[test]
+fn more_keys_than_one_tick_ends_expire_in_one_call() {
+    let (clock, node) = open();
+    let write = |number| node.txn().then(put_with_ttl(format!("k/{number}"), "", DAY)).commit();
+    for written in (0..5_000).map(write).collect::<Vec<_>>() {
+        written.wait().unwrap();
+    }
+    clock.advance(DAY).wait().unwrap();
+    assert_eq!(node.range(Range::prefix("k/")).wait().unwrap().kvs.len(), 0);
+}
+
+#[test]
+fn a_session_is_renewed_while_time_is_skipped() {
+    let (clock, node) = open();
+    let session = Session::open(&node, 60).wait().unwrap();
+    let _guard = quorate::recipes::Mutex::new(&session, "lock").lock().wait().unwrap();
+    clock.advance(HOUR).wait().unwrap();
+    assert!(!session.is_lost());
+    assert_eq!(node.range(Range::prefix("lock/")).wait().unwrap().kvs.len(), 1);
+}
+
+/// Enqueues a delayed job that fails twice, and returns the minutes of its attempts.
+async fn attempts_of_a_job() -> Vec<u64> {
+    let (clock, node) = open();
+    let jobs = Jobs::new(&node, "mails");
+    let attempts = Arc::new(Mutex::new(Vec::new()));
+    let db = node.client();
+    let noted = attempts.clone();
+    tokio::spawn(jobs.runner().run(async move |job| {
+        let minute = minute(&db).await;
+        noted.lock().unwrap().push(minute);
+        if job.attempt() < 3 { job.retry_after(HOUR, "no route").await } else { Ok(()) }
+    }));
+    jobs.enqueue_after(&"hello".into(), MINUTE * 10).await.unwrap();
+    clock.advance(HOUR * 3).await.unwrap();
+    assert_eq!(jobs.counts().await.unwrap(), Default::default());
+    attempts.lock().unwrap().clone()
+}
+
+#[tokio::test]
+async fn delayed_jobs_and_their_retries_run_within_the_call() {
+    assert_eq!(attempts_of_a_job().await, [10, 70, 130]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_on_other_threads_run_within_the_call() {
+    assert_eq!(attempts_of_a_job().await, [10, 70, 130]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_paused_time_of_tokio_stands_still_while_the_node_works() {
+    let begun = tokio::time::Instant::now();
+    assert_eq!(timeout(SECOND, attempts_of_a_job()).await.unwrap(), [10, 70, 130]);
+    assert_eq!(begun.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_lets_the_node_follow_the_paused_time_of_tokio() {
+    let (clock, node) = open();
+    tokio::spawn(async move {
+        while clock.advance(SECOND).await.is_ok() {
+            sleep(SECOND).await;
+        }
+    });
+    node.txn().then(put_with_ttl("hold", "", MINUTE * 10)).commit().await.unwrap();
+    sleep(MINUTE * 5).await;
+    assert!(node.get("hold").await.unwrap().is_some());
+    sleep(MINUTE * 5 + SECOND * 2).await;
+    assert!(node.get("hold").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn each_tick_of_a_schedule_runs_at_its_time() {
+    let (clock, node) = open();
+    let nightly = Schedule::cron(&node, "nightly", "30 2,4 * * *", "UTC").unwrap();
+    let runs = Arc::new(Mutex::new(Vec::new()));
+    let db = node.client();
+    let noted = runs.clone();
+    tokio::spawn(nightly.runner().run(async move |_| {
+        let minute = minute(&db).await;
+        noted.lock().unwrap().push(minute);
+        Ok::<_, Error>(())
+    }));
+    clock.advance(DAY).await.unwrap();
+    assert_eq!(*runs.lock().unwrap(), [150, 270]);
+}
+
+#[tokio::test]
+async fn a_running_job_keeps_its_claim_until_the_timeout_of_its_runner() {
+    let (clock, node) = open();
+    let jobs = Jobs::new(&node, "mails").attempts_max(1);
+    tokio::spawn(jobs.runner().timeout(HOUR).run(async |_| pending::<Result<(), Error>>().await));
+    jobs.enqueue(&"hello".into()).await.unwrap();
+    clock.advance(MINUTE * 50).await.unwrap();
+    assert_eq!(jobs.counts().await.unwrap().claimed, 1);
+    clock.advance(MINUTE * 11).await.unwrap();
+    assert_eq!(jobs.counts().await.unwrap().dead, 1);
+}
+
+#[test]
+fn the_history_has_the_times_of_the_clock() {
+    let (clock, node) = open();
+    node.put("k", "old").wait().unwrap();
+    clock.advance(HOUR).wait().unwrap();
+    node.put("k", "new").wait().unwrap();
+    clock.advance(MINUTE).wait().unwrap();
+    let recent = node.history("k").after(midnight() + MINUTE * 30);
+    let changes: Vec<_> = recent.map(Result::unwrap).collect();
+    assert_eq!(changes.len(), 1, "{changes:?}");
+}
+
+#[test]
+fn a_reopened_node_goes_on_with_the_clock() {
+    let clock = TestClock::starting_at(midnight());
+    let config = Config::in_memory(&MemoryData::new()).test_clock(&clock);
+    let node = Node::open(config.clone()).unwrap();
+    node.txn().then(put_with_ttl("hold", "", HOUR)).commit().wait().unwrap();
+    clock.advance(MINUTE * 40).wait().unwrap();
+    node.close().wait().unwrap();
+    clock.advance(DAY).wait().unwrap();
+
+    let node = Node::open(config).unwrap();
+    assert!(node.time_of_day().wait().unwrap() >= midnight() + DAY + MINUTE * 40);
+    clock.advance(MINUTE * 10).wait().unwrap();
+    assert!(exists(&node, "hold"));
+    clock.advance(MINUTE * 10).wait().unwrap();
+    assert!(!exists(&node, "hold"));
+}
+
+#[test]
+fn a_call_ends_when_its_node_stops() {
+    let (clock, node) = open();
+    let _session = Session::open(&node, 5).wait().unwrap();
+    let advancing = clock.advance(DAY * 10_000);
+    node.kill();
+    assert!(matches!(advancing.wait(), Err(Error::Stopped(_))));
+}
+
+#[test]
+fn a_clock_is_refused_where_it_cannot_work() {
+    let (clock, _node) = open();
+    let refusal = |config: Config| Node::open(config.test_clock(&clock)).unwrap_err().to_string();
+    let in_memory = || Config::in_memory(&MemoryData::new());
+    assert!(refusal(in_memory()).contains("the clock of an open node"));
+    assert!(refusal(in_memory().in_process(&Hub::new())).contains("a member with a network"));
+    assert!(refusal(Config::new("unused")).contains("a member with a data folder"));
+    let endless = clock.advance(Duration::MAX).wait();
+    assert!(matches!(endless, Err(Error::Recipe(RecipeError::InvalidSetting { .. }))));
+}
