@@ -1,7 +1,7 @@
 //! The speed of a simulation of services on one core: three replicas, and ten requests a second
 //! that each run a transaction. The seeds that run twice count once.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::routing::post;
 use axum::{Json, Router};
@@ -17,6 +17,19 @@ fn main() {
         let speed = summary.time.div_duration_f64(begun.elapsed());
         println!("{name}: {speed:.0} simulated seconds a second");
     }
+    let sim = Sim::new("counter").replicas(3, serve).clients(1, call).faults(Faults::none());
+    let sim = sim.check_end(wait_an_hour).check_timeout(HOUR * 2);
+    let begun = Instant::now();
+    let summary = sim.seeds(1..5).threads(1).run();
+    println!(
+        "idle: {:.0} simulated seconds a second",
+        summary.time.div_duration_f64(begun.elapsed())
+    );
+}
+
+async fn wait_an_hour(_: Env) -> ServiceResult {
+    tokio::time::sleep(HOUR).await;
+    Ok(())
 }
 
 async fn serve(env: Env) -> ServiceResult {
@@ -38,3 +51,5 @@ async fn call(env: Env) -> ServiceResult {
     }
     Ok(())
 }
+
+const HOUR: Duration = Duration::from_secs(3_600);

@@ -102,6 +102,7 @@ mod folders;
 mod history;
 mod http;
 mod http_calls;
+mod idle;
 pub(crate) mod journal;
 pub(crate) mod links;
 mod listener;

@@ -9,6 +9,7 @@ mod determinism;
 mod endings;
 mod etcd;
 mod gateways;
+mod idle;
 mod memory;
 mod network;
 mod outages;

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::routing::post;
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use quorate::recipes::Jobs;
 use quorate::{Client, Error, IdempotencyKey, Range, Replica, Watch, add, put, version};
 use quorate_testkit::{Faults, Sim, millis, secs};
@@ -129,4 +129,40 @@ fn entries_of_indexes_jobs_and_results_are_shown_as_what_they_are() {
     ];
     assert_shows(&report, &texts);
     assert!(!report.contains(['\u{fffd}', '\\']), "{report}");
+}
+
+#[test]
+fn a_write_comes_with_the_lock_that_its_machine_had_lost() {
+    let report = report_after("invoices/7 exists twice", async |db| {
+        let lease = db.lease_grant(2).await?.id;
+        db.put_with(put("lock/first", "").lease(lease)).await?;
+        tokio::time::sleep(secs(5)).await;
+        db.put("invoices/7", "late").await.map(drop)
+    });
+    assert_shows(&report, &["lock/first is deleted, because its LEASE HAS ENDED", "lock/first = "]);
+}
+
+#[test]
+fn a_call_that_was_dropped_does_not_look_like_a_success() {
+    let report = report_after("orders/7 is unknown", async |db| {
+        let mut writing = db.put("orders/7", "paid");
+        assert!((&mut writing).now_or_never().is_none());
+        drop(writing);
+        tokio::time::sleep(secs(1)).await;
+        Ok(())
+    });
+    assert_shows(&report, &["put orders/7=paid -> the caller has STOPPED WAITING"]);
+}
+
+#[test]
+fn a_summary_knows_of_a_lease_that_has_expired_without_a_further_call() {
+    let summary = calm()
+        .workers(1, async |env| {
+            env.connect().await?.lease_grant(2).await?;
+            env.shutdown().await;
+            Ok(())
+        })
+        .run_for(secs(5))
+        .run();
+    assert!(!summary.to_string().contains("no lease expired"), "{summary}");
 }

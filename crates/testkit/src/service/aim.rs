@@ -26,6 +26,8 @@ struct AimState {
     rights: BTreeMap<ProcessId, HeldRights>,
     /// In the order of their grants.
     leases: Vec<GrantedLease>,
+    /// When the first claim of a killed process expires.
+    claim_expiry: Option<Duration>,
 }
 
 #[derive(Clone, Copy)]
@@ -149,11 +151,38 @@ pub(super) fn note_claim(process: ProcessId, timeout: Duration, endings: Weak<At
 pub(super) fn note_renewal(process: ProcessId, lease: Option<i64>, ttl: Duration) {
     STATE.with_borrow_mut(|state| {
         let ends = &mut state.rights_taken_by(process).ends;
-        if ends.iter().any(|(lease, [_, end])| lease.is_some() && *end < now()) {
+        if has_expired_lease(ends) {
             Occurrence::LostLease.note();
         }
         ends.insert(lease, [ttl, now().saturating_add(ttl)]);
         ends.retain(|_, [_, end]| now() < *end);
+    });
+}
+
+fn has_expired_lease(ends: &BTreeMap<Option<i64>, [Duration; 2]>) -> bool {
+    ends.iter().any(|(lease, [_, end])| lease.is_some() && *end < now())
+}
+
+/// Notes when the claims of a process expire that is killed now.
+pub(super) fn note_crash(process: ProcessId) {
+    STATE.with_borrow_mut(|state| {
+        let claims = state.rights.get(&process).into_iter().flat_map(HeldRights::held_claims);
+        let ends = claims.map(|timeout| now().saturating_add(timeout));
+        state.claim_expiry = ends.chain(state.claim_expiry).min();
+    });
+}
+
+/// Notes the leases and claims that have expired, although no call of their holders shows it.
+pub(super) fn note_expired_rights() {
+    STATE.with_borrow(|state| {
+        if state.claim_expiry.is_some_and(|expiry| expiry < now()) {
+            Occurrence::LostClaim.note();
+        }
+        for (process, rights) in &state.rights {
+            if has_expired_lease(&rights.ends) && machines::is_running(*process) {
+                Occurrence::LostLease.note();
+            }
+        }
     });
 }
 
@@ -169,11 +198,18 @@ impl AimState {
 }
 
 impl HeldRights {
+    /// Returns the timeouts of the claims that have not ended.
+    fn held_claims(&self) -> impl Iterator<Item = Duration> {
+        let is_held = |endings: &Weak<AtomicU32>| {
+            endings.upgrade().is_some_and(|count| count.load(Ordering::SeqCst) == 0)
+        };
+        let held = self.claims.iter().filter(move |(_, endings)| is_held(endings));
+        held.map(|(timeout, _)| *timeout)
+    }
+
     /// Returns one of their times to live.
     fn draw(&self) -> Option<Duration> {
-        let is_held =
-            |it: &Weak<AtomicU32>| it.upgrade().is_some_and(|it| it.load(Ordering::SeqCst) == 0);
-        let claims = self.claims.iter().filter(|it| is_held(&it.1)).map(|it| it.0);
+        let claims = self.held_claims();
         let others = self.ends.values().filter(|[_, end]| now() < *end).map(|[ttl, _]| *ttl);
         let mut times =
             Vec::from_iter(claims.chain(others).chain(leases_of_etcd().unwrap_or_default()));

@@ -1,6 +1,7 @@
 //! Selects the events of a run that explain its violation. The keys that the message names come
 //! first. Other events are ranked by the words that they share with the message.
 
+mod locks;
 mod named_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,10 @@ pub(super) fn explain(journal: Journal, message: &str) -> Timeline {
     by_words.retain(|event| !related.contains(event) && (named.is_empty() || !is_call(*event)));
     by_words.truncate(if named.is_empty() { RELATED_MAX } else { RELATED_MAX / 2 });
     related.extend(by_words);
+
+    let shown = related.iter().filter_map(|event| event.checked_sub(first_of_store));
+    let handovers = locks::handovers(&Vec::from_iter(shown), &mut store, &writers);
+    related.extend(handovers.into_iter().map(|position| first_of_store + position));
 
     timeline.related = related;
     timeline.focus = named.iter().map(|key| store_texts::key(key)).collect();
@@ -98,7 +103,7 @@ fn attribute_changes(store: &mut [StoreEvent]) -> BTreeMap<i64, usize> {
     // A write that changes nothing returns the revision of another one.
     let mut writers = BTreeMap::new();
     for event in &*store {
-        if let StoreEventKind::Change { key, revision } = &event.kind
+        if let StoreEventKind::Change { key, revision, .. } = &event.kind
             && let Some(calls) = candidates.get(revision)
             && let Some(writer) = calls.iter().find(|call| named_keys::writes(&store[**call], key))
         {

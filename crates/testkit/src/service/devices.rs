@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::time::Duration;
 
 use quorate::MemoryData;
 use quorate::replicas::Listing;
@@ -26,7 +27,7 @@ use super::local::run_local;
 use super::machines::{self, MachineKind, Volume};
 use super::system::refusal::refuse;
 use super::transport::LinkTransport;
-use super::{remote_server, shared_ports};
+use super::{idle, remote_server, shared_ports};
 
 /// The machine of the present process.
 pub(crate) struct CurrentMachine;
@@ -152,6 +153,10 @@ impl MemberDevices for CurrentMachine {
 
     fn container_use(&self) -> Option<ContainerUse> {
         machines::is_running(current()).then(|| container_use(current().machine))?
+    }
+
+    fn note_election_timeout(&self, timeout: Duration) {
+        idle::note_election_timeout(timeout);
     }
 
     fn serve_clients(&self, host: Arc<ClientHost>, running: Sender<()>) -> Arc<dyn ServerControl> {

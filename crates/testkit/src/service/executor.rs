@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use quorate_types::backports::extract_if;
 
+use super::idle;
 use super::local::run_local;
 use super::system::{self, SystemInput, on_run_thread};
 use crate::rng::{Purpose, Stream, nanos};
@@ -157,7 +158,7 @@ pub(crate) async fn timeout<T>(duration: Duration, future: impl Future<Output = 
 /// Waits until a condition holds, which is checked at intervals.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
     while !holds() {
-        sleep(CHECK_INTERVAL).await;
+        sleep(idle::stretch(CHECK_INTERVAL)).await;
     }
 }
 

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::connection::Connection;
 use super::executor::ProcessId;
-use super::{listener, names};
+use super::{journal, listener, names};
 use crate::sim::secs;
 
 /// Opens simulated connections for the client of `hyper-util`, and for tonic's
@@ -147,7 +147,13 @@ impl IntoFuture for HttpRequest {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async {
             let name = self.name.clone();
-            let result = tokio::time::timeout(self.timeout, self.send()).await;
+            let caller = self.connector.0;
+            let timeout = self.timeout;
+            let result = tokio::time::timeout(timeout, self.send()).await;
+            if result.is_err() {
+                // The response may still arrive, and its line then looks like a success.
+                journal::log(caller.machine, format!("gives up {name} after {timeout:?}"));
+            }
             let result = result.unwrap_or_else(|late| Err(late.into()));
             result.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
         })

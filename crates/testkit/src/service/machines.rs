@@ -387,6 +387,7 @@ pub(crate) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let is_crash = matches!(cause, EndCause::Kill | EndCause::PowerLoss);
     if is_crash {
         Occurrence::Crash.note();
+        super::aim::note_crash(process.id);
     }
     if is_wanted || process.replica.is_some() {
         journal::mark(index, if is_crash { MarkKind::Crashed } else { MarkKind::Stopped }, text);

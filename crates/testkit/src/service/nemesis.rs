@@ -12,7 +12,7 @@ use super::links::{self, LINKS, Links};
 use super::local::run_local;
 use super::machines::{self, EndCause, MachineKind, name};
 use super::plan::{FaultAction, PlannedFault, Victim};
-use super::{aim, mishaps, platform};
+use super::{aim, mishaps, outage, platform};
 use crate::rng::nanos;
 use crate::sim::{millis, secs};
 use crate::timeline::FaultSpan;
@@ -45,6 +45,11 @@ pub(crate) fn schedule(fault: PlannedFault) {
 
 pub(crate) fn has_finished() -> bool {
     STATE.with_borrow(|state| state.unfinished == 0)
+}
+
+/// Returns whether a fault is on or still to come, or a machine has not recovered.
+pub(super) fn is_disturbing() -> bool {
+    !has_finished() || outage::missing().is_some() || !platform::unready().is_empty()
 }
 
 pub(super) fn declare_over() {

@@ -11,7 +11,7 @@ use super::machines::{self, EndCause, Machine, MachineKind, name};
 use super::nemesis::{self, during};
 use super::plan::FaultAction;
 use super::summary::Occurrence;
-use super::{journal, listener, outage, shared_ports, store_events};
+use super::{aim, idle, journal, listener, outage, shared_ports, store_events};
 use crate::exemptions::Exemption;
 use crate::sim::{millis, secs};
 use crate::timeline::{MarkKind, StateKind};
@@ -72,16 +72,19 @@ pub(crate) async fn observe_roles() {
             };
             journal::set_state(machine, kind, term);
         }
-        sleep(ROLES_INTERVAL).await;
+        sleep(idle::stretch(ROLES_INTERVAL)).await;
     }
 }
 
-/// Records the changes of the store and of the cluster.
+/// Records the changes of the store and of the cluster, and whether they are idle.
 pub(super) async fn observe_changes() {
     let mut first = None;
+    let mut last_revision = None;
     loop {
         store_events::follow_changes();
-        if let Some(leader) = leader()
+        aim::note_expired_rights();
+        let leader = leader();
+        if let Some(leader) = leader
             && let Some(present) = consensus(leader)
         {
             let voters = Vec::from_iter(present.membership.voters());
@@ -96,7 +99,13 @@ pub(super) async fn observe_changes() {
                 Occurrence::NewRole.note();
             }
         }
-        sleep(ROLES_INTERVAL).await;
+        let revision = leader.and_then(machines::replica).and_then(|replica| replica.reader());
+        let revision = revision.map(|reader| reader.revision());
+        if revision.is_none() || revision != last_revision || nemesis::is_disturbing() {
+            idle::note_activity();
+        }
+        last_revision = revision;
+        sleep(idle::stretch(ROLES_INTERVAL)).await;
     }
 }
 

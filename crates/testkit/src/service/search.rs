@@ -65,7 +65,7 @@ impl ServiceSim {
             totals.lock().add(&journal);
             let done = totals.lock().summary.seeds;
             progress.show(format_args!(
-                "{}: {done} of {} seeds",
+                "{}: {done} of {} seeds, the last was seed {seed}",
                 common.name,
                 seeds.end - seeds.start
             ));

@@ -104,6 +104,7 @@ impl ObservedBackend {
         let caller = self.origin().caller;
         let begun = now();
         Pending::steps(runtime.clone(), async move {
+            let mut awaited = AwaitedCall { process, event };
             let result = sent.await;
             if !machines::is_running(process) {
                 return result;
@@ -124,8 +125,23 @@ impl ObservedBackend {
             if let Some(time) = is_caught.then_some(millis(1)).max(left) {
                 let _stopped = runtime.clone().timer(runtime.now() + time).await;
             }
+            awaited.event = None;
             if is_lost { Err(error) } else { result }
         })
+    }
+}
+
+/// Shows in the event of a call if its caller has dropped it before the result.
+struct AwaitedCall {
+    process: ProcessId,
+    event: Option<usize>,
+}
+
+impl Drop for AwaitedCall {
+    fn drop(&mut self) {
+        if self.event.is_some() && machines::is_running(self.process) {
+            store_events::abandon_call(self.event);
+        }
     }
 }
 

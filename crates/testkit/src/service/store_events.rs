@@ -13,7 +13,7 @@ use super::journal::JOURNAL;
 use super::machines::{self, MachineKind};
 use super::store_texts;
 use crate::rng::nanos;
-use crate::timeline::LogLine;
+use crate::timeline::{LogLine, words};
 
 #[derive(Default)]
 pub(super) struct StoreEvents {
@@ -37,6 +37,8 @@ pub(super) enum StoreEventKind {
     Change {
         key: Bytes,
         revision: i64,
+        /// That of the new value; zero after a deletion.
+        lease: i64,
     },
     Write {
         /// The keys that it names.
@@ -140,6 +142,17 @@ pub(super) fn end_call(position: Option<usize>, result: &Result<Response, Error>
     });
 }
 
+/// Notes that the caller has dropped a call, perhaps at a timeout of its own.
+pub(super) fn abandon_call(position: Option<usize>) {
+    let Some(position) = position else { return };
+    with_events(|events| {
+        let event = &mut events.all[position];
+        let waited = words::duration(nanos(now()) - event.line.at);
+        event.line.text += if event.end.is_some() { ", but" } else { " ->" };
+        event.line.text += &format!(" the caller has STOPPED WAITING after {waited}");
+    });
+}
+
 fn written_revisions(response: &CommandResponse) -> Vec<i64> {
     let has_effect = match response {
         CommandResponse::Group(group) => {
@@ -232,7 +245,7 @@ impl StoreEvents {
         let revision = kv.mod_revision;
         let line =
             line(machine, format!("revision {revision}: {}", store_texts::change(&kv, is_result)));
-        let kind = StoreEventKind::Change { key: kv.key, revision };
+        let kind = StoreEventKind::Change { key: kv.key, revision, lease: kv.lease };
         self.all.push(StoreEvent { line, kind, end: None });
     }
 }

@@ -153,11 +153,39 @@ impl fmt::Display for ServiceSummary {
         if !never.is_empty() {
             write!(f, "\nNot tested: {}.", never.join("; "))?;
         }
-        let mut errors: Vec<_> = self.errors.iter().collect();
-        errors.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-        errors.truncate(ERRORS_SHOWN);
-        errors.iter().try_for_each(|(error, count)| write!(f, "\n{count} restarts after: {error}"))
+        for (error, count) in by_cause(&self.errors).into_iter().take(ERRORS_SHOWN) {
+            write!(f, "\n{count} restarts after: {error}")?;
+        }
+        Ok(())
     }
 }
 
+/// Returns an example and the count of each cause, the most frequent first. Errors have one cause
+/// if they differ only in words with digits, such as ids and revisions.
+fn by_cause(errors: &BTreeMap<String, u64>) -> Vec<(&String, u64)> {
+    let mut causes = BTreeMap::<Vec<&str>, (&String, u64)>::new();
+    for (error, count) in errors {
+        let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
+        let words = error.split(' ').filter(|word| !has_digit(word)).collect();
+        causes.entry(words).or_insert((error, 0)).1 += count;
+    }
+    let mut causes = Vec::from_iter(causes.into_values());
+    causes.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    causes
+}
+
 const ERRORS_SHOWN: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restarts_are_counted_by_cause() {
+        let errors = [("lease 1f is lost", 2), ("lease 2a is lost", 3), ("request timed out", 4)];
+        let errors = errors.map(|(error, count)| (error.to_owned(), count)).into();
+        let text = ServiceSummary { errors, ..ServiceSummary::default() }.to_string();
+        let expected = "\n5 restarts after: lease 1f is lost\n4 restarts after: request timed out";
+        assert!(text.ends_with(expected), "{text}");
+    }
+}

@@ -13,8 +13,9 @@ use quorate_runtime::threads::Scheduler;
 use quorate_runtime::wakers::contain;
 
 use super::executor::{self, ProcessId};
-use super::system::on_run_thread;
+use super::idle;
 use super::system::refusal::refuse;
+use super::system::{guests, on_run_thread};
 
 pub(super) struct Coroutines;
 
@@ -36,7 +37,8 @@ impl Scheduler for Coroutines {
             let waker = own_waker();
             let own = waker.data();
             BLOCKED.with_borrow_mut(|blocked| blocked.push((key, waker)));
-            executor::wake_after(timeout);
+            let is_of_service = guests::is_calling();
+            executor::wake_after(if is_of_service { timeout } else { idle::stretch(timeout) });
             suspend();
             BLOCKED.with_borrow_mut(|blocked| blocked.retain(|(_, waker)| waker.data() != own));
         });

@@ -106,7 +106,7 @@ fn drop_noise(words: &[String]) -> Vec<&str> {
 }
 
 /// Returns a duration in a readable form: three digits and a unit.
-pub(super) fn duration(nanos: u64) -> String {
+pub(crate) fn duration(nanos: u64) -> String {
     let (value, unit) = match nanos {
         0..1_000 => return format!("{nanos} ns"),
         1_000..1_000_000 => (nanos as f64 / 1e3, "us"),

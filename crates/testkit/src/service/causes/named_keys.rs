@@ -156,7 +156,7 @@ fn changes_of_jobs(events: &BTreeSet<usize>, store: &[StoreEvent]) -> Vec<usize>
     let revisions = BTreeSet::from_iter(revisions);
     let mut jobs = BTreeMap::<String, (bool, Vec<usize>)>::new();
     for (position, event) in store.iter().enumerate() {
-        if let StoreEventKind::Change { key, revision } = &event.kind
+        if let StoreEventKind::Change { key, revision, .. } = &event.kind
             && let Some((_, job)) = store_texts::job_of(key)
         {
             let (is_related, changes) = jobs.entry(job).or_default();
