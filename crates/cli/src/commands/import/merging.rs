@@ -26,6 +26,7 @@ pub(super) struct MergeTarget {
     under: Vec<u8>,
     /// The lease in the target for each one of the source.
     leases: BTreeMap<i64, i64>,
+    granted_count: usize,
 }
 
 impl MergeTarget {
@@ -44,7 +45,7 @@ impl MergeTarget {
             let failure = Failure::new(format!("{count} keys at {url} start with \"{prefix}\""));
             return Err(failure.advice("Choose another prefix with --under, or use --overwrite."));
         }
-        Ok(Self { remote, under, leases: BTreeMap::new() })
+        Ok(Self { remote, under, leases: BTreeMap::new(), granted_count: 0 })
     }
 
     pub(super) fn merge(mut self, source: &Reader, out: &mut Output) -> Result<(), Failure> {
@@ -67,7 +68,7 @@ impl MergeTarget {
         })?;
         drop(bar);
         let text = format!("{count} keys have been put under \"{}\"", escaped(&self.under));
-        out.say(&text, &Record::default().with("keys", count).with("leases", self.leases.len()))
+        out.say(&text, &Record::default().with("keys", count).with("leases", self.granted_count))
     }
 
     fn put(&mut self, source: &Reader, batch: &[KeyValue]) -> Result<(), StopReason> {
@@ -113,6 +114,7 @@ impl MergeTarget {
 
     fn grant(&mut self, ttl: i64) -> Result<i64, StopReason> {
         let grant = LeaseGrantRequest { id: 0, ttl };
+        self.granted_count += 1;
         Ok(self.remote.call::<LeaseGrantResponse>("Lease/LeaseGrant", grant)?.id)
     }
 }
@@ -129,14 +131,11 @@ fn seconds_to_live(source: &Reader, kv: &KeyValue) -> Result<Option<i64>, Failur
 
 /// Refuses a source with a job that is delayed or claimed. Only a timer would make it ready again.
 fn refuse_timed_jobs(source: &Reader) -> Result<(), Failure> {
-    if source.expiry_clock().count == 0 {
-        return Ok(());
-    }
     for_each_page(source, RangeRequest { keys_only: true, ..with_prefix(Bytes::new()) }, |page| {
         for kv in page {
             let state = jobs::split(&kv.key, jobs::LATER).or(jobs::split(&kv.key, jobs::TAKEN));
-            if let Some((queue, _)) = state
-                && source.key_ttl(kv)?.is_some()
+            if let Some((queue, id)) = state
+                && source.range(&RangeRequest::key(jobs::key(queue, jobs::PAYLOAD, id)))?.count > 0
             {
                 let text = format!(
                     "the queue \"{}\" has delayed or claimed jobs, which would never run there",
