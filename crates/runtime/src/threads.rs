@@ -16,7 +16,7 @@ use crate::clock::Deadline;
 /// Runs threads in turns on the calling thread.
 pub trait Scheduler {
     /// Adds a thread.
-    fn spawn(&self, body: Box<dyn FnOnce() + Send>);
+    fn spawn(&self, name: &str, body: Box<dyn FnOnce() + Send>);
 
     /// Lets other threads run until `key` is notified or `timeout` is over. It may return earlier.
     fn block(&self, key: usize, timeout: Duration);
@@ -106,10 +106,13 @@ pub fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<Joi
     };
     let ended = Parker::new();
     let handle = JoinHandle::Simulated(ended.clone());
-    scheduler.spawn(Box::new(move || {
-        body();
-        ended.wake();
-    }));
+    scheduler.spawn(
+        name,
+        Box::new(move || {
+            body();
+            ended.wake();
+        }),
+    );
     Ok(handle)
 }
 

@@ -33,7 +33,10 @@ async fn service(env: Env, election_timeout: Duration) -> ServiceResult {
     loop {
         assert!(replica.readiness().is_ready(), "{}", replica.readiness());
         assert!(replica.problems().is_empty(), "{:?}", replica.problems());
-        sleep(millis(3_100)).await;
+        sleep(secs(3)).await;
+        let begun = Instant::now();
+        db.after(millis(100)).await?;
+        assert!(begun.elapsed() < millis(110), "{:?}", begun.elapsed());
     }
 }
 

@@ -14,8 +14,8 @@ use quorate_runtime::wakers::contain;
 
 use super::executor::{self, ProcessId};
 use super::idle;
+use super::system::on_run_thread;
 use super::system::refusal::refuse;
-use super::system::{guests, on_run_thread};
 
 pub(super) struct Coroutines;
 
@@ -28,8 +28,8 @@ thread_local! {
 }
 
 impl Scheduler for Coroutines {
-    fn spawn(&self, body: Box<dyn FnOnce() + Send>) {
-        on_run_thread(|| spawn(executor::current(), body));
+    fn spawn(&self, name: &str, body: Box<dyn FnOnce() + Send>) {
+        on_run_thread(|| idle::note_thread(name, spawn(executor::current(), body)));
     }
 
     fn block(&self, key: usize, timeout: Duration) {
@@ -37,8 +37,8 @@ impl Scheduler for Coroutines {
             let waker = own_waker();
             let own = waker.data();
             BLOCKED.with_borrow_mut(|blocked| blocked.push((key, waker)));
-            let is_of_service = guests::is_calling();
-            executor::wake_after(if is_of_service { timeout } else { idle::stretch(timeout) });
+            let is_periodic = idle::is_periodic(executor::current_task());
+            executor::wake_after(if is_periodic { idle::stretch(timeout) } else { timeout });
             suspend();
             BLOCKED.with_borrow_mut(|blocked| blocked.retain(|(_, waker)| waker.data() != own));
         });

@@ -38,7 +38,7 @@ std::thread_local! {
 }
 
 impl Scheduler for ShuttleThreads {
-    fn spawn(&self, body: Box<dyn FnOnce() + Send>) {
+    fn spawn(&self, _: &str, body: Box<dyn FnOnce() + Send>) {
         thread::spawn(body);
     }
 
