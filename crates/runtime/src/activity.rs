@@ -1,22 +1,26 @@
 //! Knows whether futures have work to do, so that the clock of a test skips only idle time.
+//!
+//! A future is *busy* from when it is woken until the end of the poll that follows. The code that
+//! awaits it cannot be seen. So a thread that has taken a result counts as busy, too, until it
+//! waits for a tracked future again, or for a short time.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::relay;
-use crate::wakers::direct;
+use crate::wakers::{direct, is_direct};
 
-/// The tracked futures of one member. A future is *busy* from when it is woken until the end of the
-/// poll that follows.
+/// The tracked futures of one member.
 pub struct Activity {
     state: Mutex<ActivityState>,
-    /// Is woken when a future ceases to be busy.
+    /// Is woken when the activity may have become idle.
     observer: Waker,
 }
 
@@ -24,16 +28,36 @@ pub struct Activity {
 struct ActivityState {
     number_last: u64,
     changes: u64,
-    /// The busy futures, and since when they are.
-    busy: BTreeMap<u64, (FutureKind, Instant)>,
-    /// The wakers of the futures that were not woken since their last poll began.
-    wakers: BTreeMap<u64, Waker>,
+    /// The busy futures, and when each ceases to count.
+    busy: BTreeMap<u64, (BusyCause, Instant)>,
+    /// The futures that were not woken since their last poll began, each with its waker.
+    waiting: BTreeMap<u64, Option<Waker>>,
+    callers: HashMap<ThreadId, CallerThread>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BusyCause {
+    /// A caller has just created it, perhaps to spawn it.
+    New,
+    /// A caller polls it.
+    Polled,
+    /// It is woken, or the member works on it.
+    Working,
+}
+
+/// A thread of the application that has taken results.
+struct CallerThread {
+    /// When it took the first of those that followed each other closely, and the last one.
+    first: Instant,
+    last: Instant,
+    /// Whether it has not waited since.
+    is_running: bool,
 }
 
 /// What a tracked future stands for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FutureKind {
-    /// A request that the member works on. It is busy until its response was taken.
+    /// A request that the member works on. It is busy from its first poll until its response.
     Request,
     /// A task on a thread of the member.
     Task,
@@ -41,7 +65,7 @@ pub enum FutureKind {
     Caller,
 }
 
-/// Reports the polls and wake-ups of one future. Drop it when the future has completed.
+/// Reports the polls and wake-ups of one future.
 pub struct Tracker {
     activity: Arc<Activity>,
     number: u64,
@@ -55,64 +79,91 @@ impl Activity {
         Arc::new(Self { state: Mutex::default(), observer })
     }
 
-    /// Tracks a future that is busy from the start.
-    pub fn track_busy(self: &Arc<Self>, kind: FutureKind) -> Tracker {
-        let tracker = self.track(kind);
-        self.state.lock().note_busy(tracker.number, kind);
-        tracker
-    }
-
-    /// Tracks a future from its first poll on.
+    /// Tracks a new future.
     pub fn track(self: &Arc<Self>, kind: FutureKind) -> Tracker {
         let mut state = self.state.lock();
         state.number_last += 1;
         let number = state.number_last;
+        match kind {
+            FutureKind::Task => state.note_busy(number, BusyCause::Working),
+            FutureKind::Caller if is_outermost() => state.note_busy(number, BusyCause::New),
+            FutureKind::Caller | FutureKind::Request => {}
+        }
         let activity = Arc::downgrade(self);
         let waker = direct(Box::new(move || {
             if let Some(activity) = activity.upgrade() {
-                activity.wake(number, kind);
+                activity.wake(number);
             }
         }));
         Tracker { activity: self.clone(), number, kind, waker }
     }
 
-    /// Returns whether no future is busy.
+    /// Returns whether no future and no caller is busy.
     pub fn is_idle(&self) -> bool {
-        !self.has_busy(|_| true)
+        let now = Instant::now();
+        let state = self.state.lock();
+        state.busy.values().all(|(_, until)| *until <= now)
+            && !state.callers.values().any(|caller| caller.is_busy(now))
     }
 
     /// Returns a number that grows whenever a future becomes busy.
     pub fn changes(&self) -> u64 {
-        let state = self.state.lock();
-        state.changes
+        self.state.lock().changes
     }
 
-    fn has_busy(&self, counts: impl Fn(FutureKind) -> bool) -> bool {
-        let state = self.state.lock();
-        state.busy.values().any(|(kind, since)| counts(*kind) && since.elapsed() < BUSY_TIME_MAX)
-    }
-
-    fn wake(&self, number: u64, kind: FutureKind) {
-        let mut state = self.state.lock();
-        let Some(waker) = state.wakers.remove(&number) else { return };
-        state.note_busy(number, kind);
-        drop(state);
-        relay::wake(waker);
-    }
-
-    fn note_idle(&self, number: u64, mut state: MutexGuard<'_, ActivityState>) {
-        let was_busy = state.busy.remove(&number).is_some();
-        drop(state);
-        if was_busy {
+    /// Notes that the calling thread waits for the clock, and so has no result to act on.
+    pub fn note_waiting(&self) {
+        if self.state.lock().callers.remove(&thread::current().id()).is_some() {
             self.observer.wake_by_ref();
+        }
+    }
+
+    fn wake(&self, number: u64) {
+        let mut state = self.state.lock();
+        let Some(waker) = state.waiting.remove(&number) else { return };
+        state.note_busy(number, BusyCause::Working);
+        drop(state);
+        if let Some(waker) = waker {
+            relay::wake(waker);
         }
     }
 }
 
 impl ActivityState {
-    fn note_busy(&mut self, number: u64, kind: FutureKind) {
+    fn note_busy(&mut self, number: u64, cause: BusyCause) {
+        let time_max = if cause == BusyCause::New { UNSEEN_TIME_MAX } else { BUSY_TIME_MAX };
         self.changes += 1;
-        self.busy.insert(number, (kind, Instant::now()));
+        self.busy.insert(number, (cause, Instant::now() + time_max));
+    }
+
+    fn is_member_working(&self) -> bool {
+        let now = Instant::now();
+        self.busy.values().any(|(cause, until)| *cause == BusyCause::Working && now < *until)
+    }
+
+    fn note_result(&mut self) {
+        let now = Instant::now();
+        self.callers.retain(|_, caller| now < caller.last + UNSEEN_TIME_MAX);
+        let new = CallerThread { first: now, last: now, is_running: true };
+        let caller = self.callers.entry(thread::current().id()).or_insert(new);
+        caller.last = now;
+        caller.is_running = true;
+    }
+
+    fn note_wait(&mut self, kind: FutureKind) {
+        let thread = thread::current().id();
+        if kind == FutureKind::Caller {
+            self.callers.remove(&thread);
+        } else if let Some(caller) = self.callers.get_mut(&thread) {
+            caller.is_running = false;
+        }
+    }
+}
+
+impl CallerThread {
+    /// A thread that polls the store in real time must not stop the clock for good.
+    fn is_busy(&self, now: Instant) -> bool {
+        self.is_running && now < self.last + UNSEEN_TIME_MAX && now < self.first + BUSY_TIME_MAX
     }
 }
 
@@ -123,51 +174,73 @@ impl Tracker {
         context: &mut Context<'_>,
         poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        self.begin_poll(context.waker());
+        self.begin_poll();
         let nesting = PollNesting::enter();
         let polled = poll(&mut Context::from_waker(&self.waker));
         drop(nesting);
-        self.end_poll(context, polled.is_ready());
+        match polled {
+            Poll::Ready(_) => self.end(self.is_of_application()),
+            Poll::Pending => self.suspend(context),
+        }
         polled
     }
 
-    fn begin_poll(&self, waker: &Waker) {
-        let waker = waker.clone();
+    /// Returns whether the application polls the future itself.
+    fn is_of_application(&self) -> bool {
+        self.kind != FutureKind::Task && is_outermost()
+    }
+
+    fn begin_poll(&self) {
+        let is_task = self.kind == FutureKind::Task;
         let mut state = self.activity.state.lock();
-        state.note_busy(self.number, self.kind);
-        let former = state.wakers.insert(self.number, waker);
+        state.note_busy(self.number, if is_task { BusyCause::Working } else { BusyCause::Polled });
+        let former = state.waiting.insert(self.number, None);
         drop(state);
         drop(former);
     }
 
-    fn end_poll(&self, context: &Context<'_>, is_ready: bool) {
-        if is_ready {
-            return self.end();
+    fn suspend(&self, context: &Context<'_>) {
+        let waker = context.waker().clone();
+        let mut state = self.activity.state.lock();
+        if self.is_of_application() {
+            state.note_wait(self.kind);
         }
-        let state = self.activity.state.lock();
-        let is_woken = !state.wakers.contains_key(&self.number);
-        if is_woken || self.kind == FutureKind::Request {
+        if !state.waiting.contains_key(&self.number) {
             drop(state);
-        } else {
-            self.activity.note_idle(self.number, state);
+            return waker.wake();
         }
-        let is_member_busy = || self.activity.has_busy(|kind| kind != FutureKind::Caller);
-        if self.kind != FutureKind::Task && is_member_busy() {
+        match self.kind {
+            FutureKind::Request => state.note_busy(self.number, BusyCause::Working),
+            FutureKind::Task | FutureKind::Caller => _ = state.busy.remove(&self.number),
+        }
+        if self.is_of_application() && can_keep_awake(context) && state.is_member_working() {
+            drop(state);
             keep_awake(context);
+        } else {
+            state.waiting.insert(self.number, Some(waker));
+            drop(state);
         }
+        self.activity.observer.wake_by_ref();
     }
 
-    fn end(&self) {
+    fn end(&self, has_result: bool) {
         let mut state = self.activity.state.lock();
-        let waker = state.wakers.remove(&self.number);
-        self.activity.note_idle(self.number, state);
+        if has_result {
+            state.note_result();
+        }
+        let waker = state.waiting.remove(&self.number);
+        let was_busy = state.busy.remove(&self.number).is_some();
+        drop(state);
         drop(waker);
+        if was_busy {
+            self.activity.observer.wake_by_ref();
+        }
     }
 }
 
 impl Drop for Tracker {
     fn drop(&mut self) {
-        self.end();
+        self.end(false);
     }
 }
 
@@ -184,20 +257,29 @@ pub fn poll_tracked<F: Future + ?Sized>(
     }
 }
 
+/// Returns whether a poll is one of the application's executor. Within a tracked future,
+/// [`keep_awake`] would keep that busy for ever, and a blocked thread has no need of it.
+pub fn can_keep_awake(context: &Context<'_>) -> bool {
+    is_outermost() && !is_direct(context.waker())
+}
+
 /// Keeps the executor of a task from going idle while the threads of a member work for it. An idle
 /// tokio runtime with paused time would jump to its next timer, such as the timeout of the call.
 ///
-/// It does nothing within a tracked future, which would then be busy for ever.
+/// No other thread may get the waker meanwhile. If that thread were preempted within a late call of
+/// it, tokio would neither run the task nor know that it is woken.
 pub fn keep_awake(context: &Context<'_>) {
-    if NESTING.get() == 0 {
-        std::thread::yield_now();
-        context.waker().wake_by_ref();
-    }
+    thread::yield_now();
+    context.waker().wake_by_ref();
 }
 
 thread_local! {
     /// The number of tracked polls that this thread is in.
     static NESTING: Cell<u32> = const { Cell::new(0) };
+}
+
+fn is_outermost() -> bool {
+    NESTING.get() == 0
 }
 
 /// Counts a poll in [`NESTING`], also if that panics.
@@ -218,3 +300,6 @@ impl Drop for PollNesting {
 
 /// A future that stays busy for longer counts as idle: its owner has put it aside, or blocks.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// How long the application may take to poll a new future, or to make its next call.
+const UNSEEN_TIME_MAX: Duration = Duration::from_millis(200);

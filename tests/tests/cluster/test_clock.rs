@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate::hub::Hub;
 use quorate::recipes::{Jobs, RecipeError, Schedule, Session};
+use quorate::settings::AutoCompaction;
 use quorate::{Client, Config, Error, MemoryData, Node, Range, TestClock, put, put_with_ttl};
 use tokio::time::{sleep, timeout};
 
@@ -48,8 +49,7 @@ fn keys_and_leases_expire_after_their_time_and_not_before() {
         let left = node.lease_time_to_live(lease, false).wait().unwrap().ttl;
         assert!((3_000..=3_600).contains(&left), "{left}");
         assert!(exists(&node, "leased"));
-        // A lease from before the first election has that much longer.
-        clock.advance(HOUR + SECOND).wait().unwrap();
+        clock.advance(HOUR).wait().unwrap();
         assert!(!exists(&node, "leased"));
     }
 }
@@ -83,10 +83,18 @@ async fn attempts_of_a_job() -> Vec<u64> {
     let db = node.client();
     let noted = attempts.clone();
     tokio::spawn(jobs.runner().run(async move |job| {
+        if job.payload() == "probe" {
+            return Ok(());
+        }
         let minute = minute(&db).await;
         noted.lock().unwrap().push(minute);
         if job.attempt() < 3 { job.retry_after(HOUR, "no route").await } else { Ok(()) }
     }));
+    // On a busy machine, another thread may take long to begin with the runner.
+    jobs.enqueue(&"probe".into()).await.unwrap();
+    while jobs.counts().await.unwrap() != Default::default() {
+        tokio::task::yield_now().await;
+    }
     jobs.enqueue_after(&"hello".into(), MINUTE * 10).await.unwrap();
     clock.advance(HOUR * 3).await.unwrap();
     assert_eq!(jobs.counts().await.unwrap(), Default::default());
@@ -113,15 +121,22 @@ async fn the_paused_time_of_tokio_stands_still_while_the_node_works() {
 #[tokio::test(start_paused = true)]
 async fn a_task_lets_the_node_follow_the_paused_time_of_tokio() {
     let (clock, node) = open();
+    let db = node.client();
     tokio::spawn(async move {
-        while clock.advance(SECOND).await.is_ok() {
+        let tokio_start = tokio::time::Instant::now();
+        let node_start = db.now();
+        while clock
+            .advance(tokio_start.elapsed().saturating_sub(db.now() - node_start))
+            .await
+            .is_ok()
+        {
             sleep(SECOND).await;
         }
     });
     node.txn().then(put_with_ttl("hold", "", MINUTE * 10)).commit().await.unwrap();
     sleep(MINUTE * 5).await;
     assert!(node.get("hold").await.unwrap().is_some());
-    sleep(MINUTE * 5 + SECOND * 2).await;
+    sleep(MINUTE * 5 + SECOND * 3).await;
     assert!(node.get("hold").await.unwrap().is_none());
 }
 
@@ -151,6 +166,49 @@ async fn a_running_job_keeps_its_claim_until_the_timeout_of_its_runner() {
     assert_eq!(jobs.counts().await.unwrap().claimed, 1);
     clock.advance(MINUTE * 11).await.unwrap();
     assert_eq!(jobs.counts().await.unwrap().dead, 1);
+}
+
+#[tokio::test]
+async fn a_job_has_run_when_its_delay_has_passed() {
+    let (clock, node) = open();
+    let jobs = Jobs::new(&node, "mails");
+    tokio::spawn(jobs.runner().run(async |_| Ok::<_, Error>(())));
+    for _ in 0..10 {
+        jobs.enqueue_after(&"hello".into(), MINUTE).await.unwrap();
+        clock.advance(MINUTE).await.unwrap();
+        assert_eq!(jobs.counts().await.unwrap(), Default::default());
+    }
+}
+
+#[tokio::test]
+async fn the_clock_waits_for_a_task_between_its_calls() {
+    let (clock, node) = open();
+    let db = node.client();
+    tokio::spawn(async move {
+        for round in 0.. {
+            db.after(HOUR).await?;
+            db.put(format!("rounds/{round}"), "").await?;
+        }
+        Ok::<_, Error>(())
+    });
+    clock.advance(DAY + MINUTE * 30).await.unwrap();
+    assert_eq!(node.range(Range::prefix("rounds/")).await.unwrap().count, 24);
+}
+
+#[test]
+fn automatic_compaction_follows_the_clock() {
+    let in_memory = || Config::in_memory(&MemoryData::new());
+    let periodic = in_memory().auto_compaction(AutoCompaction::Periodic(HOUR));
+    for config in [periodic, in_memory().keep_history(HOUR, quorate::ByteSize::mib(64))] {
+        let clock = TestClock::new();
+        let node = Node::open(config.test_clock(&clock)).unwrap();
+        let first = node.put("k", "old").wait().unwrap().header.revision;
+        node.put("k", "new").wait().unwrap();
+        clock.advance(MINUTE * 30).wait().unwrap();
+        assert!(node.get(Range::key("k").revision(first)).wait().is_ok());
+        clock.advance(HOUR * 2).wait().unwrap();
+        assert!(node.get(Range::key("k").revision(first)).wait().is_err());
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use quorate_raft_node::driver::{Abandoned, Completer, Completion, StopCause, completion};
-use quorate_runtime::activity::{Activity, FutureKind, Tracker, keep_awake};
+use quorate_runtime::activity::{Activity, FutureKind, Tracker, can_keep_awake, keep_awake};
 
 use crate::client::base::pending::{Pending, Wait};
 use crate::config::{Config, Data, Network, wrong};
@@ -84,12 +84,14 @@ impl TestClock {
     /// Lets `duration` pass, without waiting for it.
     ///
     /// The clock stops at each moment at which something is due, and goes on when the node and its
-    /// runners are idle again. So sessions and claims are renewed, and handlers run, fail and are
+    /// callers are idle again. So sessions and claims are renewed, and handlers run, fail and are
     /// retried in the same order as in real time. At the end, all that was due has happened. With a
-    /// duration of zero, the call only waits until they are idle.
+    /// duration of zero, the call only waits until they are idle. Dropping the handle does not
+    /// cancel it.
     ///
-    /// The clock does not wait for a handler that awaits anything but the node, such as a socket or
-    /// a timer of tokio. For a task that is woken but does not run, it waits two seconds.
+    /// The clock waits for code that goes from one call of the node to the next, but not for code
+    /// that awaits anything else, such as a socket or a timer of tokio. For a call that is woken
+    /// and not polled, it waits two seconds.
     ///
     /// While no node is open, only the time of day advances.
     ///
@@ -108,11 +110,12 @@ impl TestClock {
             state.skipped += duration;
             return Pending::ready(Ok(()));
         };
-        let hold = Some(member.activity.track_busy(FutureKind::Caller));
+        let activity = member.activity.clone();
+        let hold = Some(activity.track(FutureKind::Task));
         let (done, completion) = completion();
         member.requests.push(AdvanceRequest { duration, done });
         member.waker.wake_by_ref();
-        Pending::waiting(Box::new(AdvanceWait { completion, hold, is_polled: false }))
+        Pending::waiting(Box::new(AdvanceWait { completion, activity, hold, is_polled: false }))
     }
 
     /// Returns by how much the clock is ahead of a real one.
@@ -205,19 +208,28 @@ impl Config {
 
 struct AdvanceWait {
     completion: Completion<()>,
+    activity: Arc<Activity>,
     /// Stops the clock until the caller's executor has run the tasks that were just spawned.
     hold: Option<Tracker>,
     is_polled: bool,
 }
 
+impl AdvanceWait {
+    /// Lets the clock go on, as far as this thread is concerned.
+    fn let_go(&mut self) {
+        self.hold = None;
+        self.activity.note_waiting();
+    }
+}
+
 impl Wait<()> for AdvanceWait {
     fn wait(mut self: Box<Self>) -> Result<(), Error> {
-        self.hold = None;
+        self.let_go();
         self.completion.wait().map_err(stopped)
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<(), Error>> {
-        self.hold = None;
+        self.let_go();
         Some(self.completion.wait_timeout(timeout)?.map_err(stopped))
     }
 
@@ -226,8 +238,12 @@ impl Wait<()> for AdvanceWait {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        self.hold = None;
-        let polled = Pin::new(&mut self.completion).poll(context);
+        self.let_go();
+        let completion = Pin::new(&mut self.completion);
+        if !can_keep_awake(context) {
+            return completion.poll(context).map_err(stopped);
+        }
+        let polled = completion.poll(&mut Context::from_waker(Waker::noop()));
         if polled.is_pending() {
             keep_awake(context);
         }

@@ -169,9 +169,12 @@ impl Maintenance {
         member: MemberId,
         memory: &MemberMemory,
     ) -> Self {
+        // A lease must not outlive its time because the test has granted it before the election.
+        let extension =
+            if config.test_clock.is_some() { Duration::ZERO } else { config.election_timeout };
         let settings = MaintenanceConfig {
             leases: LessorTiming {
-                election_timeout: config.election_timeout,
+                election_timeout: extension,
                 checkpoint_interval: config.lease_checkpoint_interval,
                 ..LessorTiming::default()
             },
@@ -303,22 +306,24 @@ fn compaction_up_to(
     Ok(is_new.then_some(CompactionRequest { revision, physical: false }))
 }
 
-/// Proposes the time marks and compactions that are due. Lost ones are proposed again.
-fn keep_history(member: &Member, history: &mut HistoryMaintenance) -> Result<(), StoreError> {
+/// Returns the time marks and compactions that are due. Lost ones are returned again.
+fn keep_history(
+    member: &Member,
+    history: &mut HistoryMaintenance,
+) -> Result<Vec<Command>, StoreError> {
     history.quota = member.memory.steady_quota();
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
     let leads = member.driver.leadership().leads;
     let work = history.step(member.now(), leads, || member.time_of_day())?;
+    let mut commands = Vec::new();
     for command in work.other_commands() {
         if let Command::ReleaseHistory(release) = &command {
             member.note_release(release.revision, member.driver.now());
         }
-        let _abandoned = member.propose(&command, CHORE_TIMEOUT);
+        commands.push(command);
     }
-    if let Some(compaction) = work.compaction {
-        let _abandoned = member.propose(&compaction.into(), CHORE_TIMEOUT);
-    }
-    Ok(())
+    commands.extend(work.compaction.map(Command::from));
+    Ok(commands)
 }
 
 /// Runs the background maintenance on a thread of the member until the member stops.
@@ -406,7 +411,9 @@ fn work_on_state(
         return Ok(next);
     }
     if let Some(history) = &mut maintenance.history {
-        keep_history(member, history)?;
+        for command in keep_history(member, history)? {
+            let _abandoned = member.propose(&command, CHORE_TIMEOUT);
+        }
     }
     if let Some(replacement) = &maintenance.replacement {
         member.voters.lock().to_be_replaced = replacement.problems().to_vec();

@@ -21,7 +21,7 @@ pub struct LazyCall<F> {
 impl<F: Future> LazyCall<F> {
     pub(crate) fn new(client: &Client, future: F) -> Self {
         let runtime = client.runtime();
-        let tracker = runtime.activity().map(|activity| activity.track_busy(FutureKind::Caller));
+        let tracker = runtime.activity().map(|activity| activity.track(FutureKind::Caller));
         Self { runtime, future: Box::pin(future), tracker }
     }
 

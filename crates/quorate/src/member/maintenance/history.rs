@@ -181,6 +181,11 @@ impl HistoryMaintenance {
         }
     }
 
+    /// Returns when a step next looks for changes that are too old; `None` if all are kept.
+    pub(super) fn next_check(&self) -> Option<Instant> {
+        self.kept.map(|_| self.compactor.next().max(self.next_look).max(self.next_size_check))
+    }
+
     /// Returns the release that is due if holds keep too much of the space that is left.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M258))]
     fn release(&self, last: &TimeMark) -> Result<Option<ReleaseRequest>, StoreError> {

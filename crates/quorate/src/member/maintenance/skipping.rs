@@ -8,7 +8,8 @@ use quorate_mvcc::StoreError;
 use quorate_raft_node::driver::{Completer, Timers};
 use quorate_types::Instant;
 
-use super::{CHORE_TIMEOUT, Maintenance, keep_history};
+use super::history::HistoryMaintenance;
+use super::{CHORE_TIMEOUT, GC_RECORDS_MAX, Maintenance, compaction_up_to, keep_history};
 use crate::config::Config;
 use crate::config::test_clock::ClockControl;
 use crate::error::ConfigError;
@@ -68,12 +69,11 @@ impl TimeSkipper<'_> {
             member.housekeeping.wait(member.driver.now() + LOOK_INTERVAL);
             return Ok(());
         }
-        if self.expire(now) {
+        let mut commands = self.expiries(now);
+        commands.extend(self.compactions(now)?);
+        if !commands.is_empty() {
+            self.carry_out(&commands);
             return Ok(());
-        }
-        if let Some(history) = &mut self.maintenance.history {
-            history.mark_soon();
-            keep_history(member, history)?;
         }
         let next = self.next_moment();
         // The application may have begun something since the first look.
@@ -82,13 +82,15 @@ impl TimeSkipper<'_> {
         }
         // A call counts from here, where all times to live have begun.
         for request in self.control.take_requests() {
-            self.ends.push((now + request.duration + ROUNDING, request.done));
+            self.ends.push((now + request.duration, request.done));
         }
-        for (_, done) in self.ends.extract_if(.., |(end, _)| *end <= now) {
+        let is_over = |end: Instant| end <= now && end + ROUNDING < next;
+        for (_, done) in self.ends.extract_if(.., |(end, _)| is_over(*end)) {
             done.complete(());
         }
         if let Some(end) = self.ends.iter().map(|(end, _)| *end).min() {
-            self.control.skip(next.min(end).saturating_since(member.now()));
+            let stop = if end <= now { next } else { next.min(end) };
+            self.control.skip(stop.saturating_since(member.now()));
         }
         Ok(())
     }
@@ -98,36 +100,58 @@ impl TimeSkipper<'_> {
         driver.leadership().leads && !driver.has_commands() && self.time.activity.is_idle()
     }
 
-    /// Starts the new times to live, and ends those that are over. Returns whether it had work.
-    fn expire(&mut self, now: Instant) -> bool {
+    /// Returns the commands that start the new times to live, and end those that are over.
+    fn expiries(&self, now: Instant) -> Vec<Command> {
         let Maintenance { lessors, expiry, reader, .. } = &*self.maintenance;
         let term = self.member.driver.term();
-        let mut commands: Vec<Command> = Vec::new();
+        let mut commands = Vec::new();
         for lessor in lessors {
             commands.extend(lessor.due_commands(now, term, true));
         }
         commands.extend(expiry.lock().tick_at_once(now, reader.expiry_clock()).map(Command::from));
+        commands
+    }
+
+    /// Removes compacted data, and returns the time marks and compactions that are due.
+    fn compactions(&mut self, now: Instant) -> Result<Vec<Command>, StoreError> {
+        let Maintenance { collector, compactor, history, reader, .. } = &mut *self.maintenance;
+        while reader.collected() < reader.compact_revision() && collector.step(GC_RECORDS_MAX)? {}
+        let target = compactor.look_at(now, reader)?;
+        let mut commands = Vec::from_iter(compaction_up_to(reader, target)?.map(Command::from));
+        if let Some(history) = history {
+            history.mark_soon();
+            commands.extend(keep_history(self.member, history)?);
+        }
+        Ok(commands)
+    }
+
+    fn carry_out(&self, commands: &[Command]) {
         let propose = |command| self.member.propose(command, CHORE_TIMEOUT);
         let proposed: Vec<_> = commands.iter().map(propose).collect();
         for mut command in proposed {
             // One that fails is due again.
             let _result = command.wait();
         }
-        !commands.is_empty()
     }
 
-    /// Returns when a timer of a client, a lease or a key is due next.
+    /// Returns when a timer of a client, a lease, a key or a compaction is due next.
     fn next_moment(&self) -> Instant {
-        let Maintenance { lessors, expiry, reader, .. } = &*self.maintenance;
-        let timer = self.time.timers.executor().next_due();
-        let key = expiry.lock().next_expiry(&reader.expiry_clock());
-        let moments = [timer, key, lessors[0].next(), lessors[1].next()];
+        let Maintenance { lessors, expiry, reader, compactor, history, .. } = &*self.maintenance;
+        let moments = [
+            self.time.timers.executor().next_due(),
+            expiry.lock().next_expiry(&reader.expiry_clock()),
+            lessors[0].next(),
+            lessors[1].next(),
+            Some(compactor.next()),
+            history.as_ref().and_then(HistoryMaintenance::next_check),
+        ];
         moments.into_iter().flatten().min().unwrap_or(Instant::MAX)
     }
 }
 
-/// A timer may start a millisecond late, and its key lives a millisecond longer than it must.
-const ROUNDING: Duration = Duration::from_millis(3);
+/// A call includes what is due so soon after its end. Times to live and delays are rounded up to
+/// milliseconds, and start with the next tick.
+const ROUNDING: Duration = Duration::from_millis(10);
 
-/// The activity reports when it is idle, but the driver does not.
+/// The activity reports when it is idle, but the driver does not, and neither do its time limits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_raft_node::driver::{Deadline, block_on};
 use quorate_runtime::activity::{Activity, FutureKind, Tracker, poll_tracked};
 use quorate_runtime::executor::TaskFuture;
 use quorate_types::Instant;
@@ -40,14 +41,14 @@ struct TrackedBackend {
 
 impl Backend for TrackedBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
-        tracked(self.activity.track_busy(FutureKind::Request), self.real.submit(command, timeout))
+        tracked(self.activity.track(FutureKind::Request), self.real.submit(command, timeout))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
         let tracker = match query {
             // They wait for events, which may need time to pass.
             Query::Watch(_) | Query::V2Wait(_) => self.activity.track(FutureKind::Caller),
-            _ => self.activity.track_busy(FutureKind::Request),
+            _ => self.activity.track(FutureKind::Request),
         };
         tracked(tracker, self.real.query(query, timeout))
     }
@@ -86,13 +87,21 @@ struct TrackedResponse {
     response: Pending<Response>,
 }
 
+impl TrackedResponse {
+    fn wait_until(&mut self, deadline: Deadline) -> Option<Result<Response, Error>> {
+        let mut result = None;
+        block_on(deadline, &mut |context| self.poll(context).map(|ended| result = Some(ended)));
+        result
+    }
+}
+
 impl Wait<Response> for TrackedResponse {
-    fn wait(self: Box<Self>) -> Result<Response, Error> {
-        self.response.wait()
+    fn wait(mut self: Box<Self>) -> Result<Response, Error> {
+        self.wait_until(Deadline::NEVER).expect("there is no time limit")
     }
 
     fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
-        self.response.wait_timeout(timeout)
+        self.wait_until(Deadline::after(timeout))
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
@@ -114,11 +123,14 @@ impl Runtime for TestRuntime {
 
     fn sleep(&self, duration: Duration) {
         let mut sleep = self.time.timers.executor().sleep_until(self.now() + duration);
-        self.real.wait(None, &mut |context| Pin::new(&mut sleep).poll(context).map(drop));
+        let tracker = self.time.activity.track(FutureKind::Caller);
+        block_on(Deadline::NEVER, &mut |context| {
+            poll_tracked(Pin::new(&mut sleep), Some(&tracker), context).map(drop)
+        });
     }
 
     fn spawn(&self, kind: TaskKind, mut task: TaskFuture) -> TaskHandle {
-        let tracker = self.time.activity.track_busy(FutureKind::Task);
+        let tracker = self.time.activity.track(FutureKind::Task);
         let tracked = poll_fn(move |context| poll_tracked(task.as_mut(), Some(&tracker), context));
         self.real.spawn(kind, Box::pin(tracked))
     }
