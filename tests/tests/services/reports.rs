@@ -166,3 +166,32 @@ fn a_summary_knows_of_a_lease_that_has_expired_without_a_further_call() {
         .run();
     assert!(!summary.to_string().contains("no lease expired"), "{summary}");
 }
+
+#[test]
+fn a_write_comes_with_the_outdated_read_of_another_of_its_keys() {
+    let sim = calm().clients(2, async |env| {
+        let db = env.connect().await?;
+        let is_late = env.shared(|has_first: &mut bool| std::mem::replace(has_first, true));
+        db.get("last-number").await?;
+        tokio::time::sleep(secs(if is_late { 4 } else { 2 })).await;
+        let invoice = if is_late { "invoices/b-2" } else { "invoices/a-1" };
+        db.txn().then(put(invoice, "1")).then(put("last-number", "1")).commit().await?;
+        Ok(())
+    });
+    let sim = sim.check_end(async |_| panic!("invoices/b-2 repeats a number"));
+    let report = assert_found(sim, "service-panic", "b-2").to_string();
+    assert_shows(&report, &["read last-number -> nothing", "last-number = 1"]);
+}
+
+#[test]
+fn a_key_comes_with_its_last_read_and_with_all_jobs_that_carry_its_id() {
+    let report = report_after("rides/ride-7 is charged twice", async |db| {
+        db.put("rides/ride-7", "finished").await?;
+        for ride in ["ride-7", "ride-8", "ride-7"] {
+            Jobs::new(&db, "bills").enqueue(&ride.into()).await?;
+        }
+        db.get(Range::key("rides/ride-7").local()).await.map(drop)
+    });
+    assert_eq!(report.matches("enqueue ride-7 in bills").count(), 2, "{report}");
+    assert_shows(&report, &["read rides/ride-7 at one member"]);
+}

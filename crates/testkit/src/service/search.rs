@@ -64,11 +64,11 @@ impl ServiceSim {
             };
             totals.lock().add(&journal);
             let done = totals.lock().summary.seeds;
-            progress.show(format_args!(
-                "{}: {done} of {} seeds, the last was seed {seed}",
-                common.name,
-                seeds.end - seeds.start
-            ));
+            if journal.violation.is_none() {
+                let count = seeds.end - seeds.start;
+                let name = &common.name;
+                progress.show(format_args!("{name}: {done} of {count} seeds; seed {seed} passed"));
+            }
             journal.violation.is_some().then_some((plan, journal))
         });
         if let Some((plan, journal)) = failed {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate::Error;
+use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::kept::OWNED_PREFIX;
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{KeySpan, KeyValue, WatchPosition, WatchQuery, prefix_end};
+use quorate_kv_api::{KeySpan, KeyValue, WatchPosition, WatchQuery, jobs, prefix_end};
 
 use super::executor::{ProcessId, now};
 use super::journal::JOURNAL;
@@ -89,10 +90,16 @@ fn spans_of(command: &Command) -> Vec<KeySpan> {
     let mut spans = Vec::new();
     command.clone().visit_keys(&mut |key, end| {
         // The store completes the keys of jobs, and those that end with a sequence.
+        let key = match key.split_last_chunk::<SEQUENCE_SIZE>() {
+            Some((start, sequence)) if jobs::revision_of(sequence) == Some(0) => {
+                Bytes::copy_from_slice(start)
+            }
+            _ => key.clone(),
+        };
         let is_prefix = is_of_queue || key.ends_with(b"/");
         let end = end.filter(|end| !end.is_empty()).map(|end| end.clone());
-        let end = end.or(is_prefix.then(|| prefix_end(key))).unwrap_or_default();
-        spans.push(KeySpan::new(key, &end));
+        let end = end.or(is_prefix.then(|| prefix_end(&key))).unwrap_or_default();
+        spans.push(KeySpan::new(&key, &end));
     });
     spans
 }

@@ -236,6 +236,9 @@ fn op(op: &RequestOp, options: &mut std::slice::Iter<'_, PutOptions>) -> String 
 
 fn put(request: &PutRequest, options: Option<&PutOptions>) -> String {
     let name = key(&request.key);
+    if is_result_of_closure(&request.value) {
+        return format!("keep {} in {name}", result(&request.value));
+    }
     let mut text = match (options.and_then(|own| own.addition), queue_of_new_job(&request.key)) {
         (Some(addition), _) => format!("add {} to {name}", addition.delta),
         (_, Some((jobs::PAYLOAD, queue))) => format!("enqueue {} in {queue}", text(&request.value)),

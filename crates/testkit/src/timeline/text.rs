@@ -13,7 +13,7 @@ pub(super) const SUMMARY: TextSize = TextSize { lines: 30, columns: 140 };
 
 /// The related events come on top of these lines.
 #[cfg(feature = "tokio")]
-pub(super) const REPORT: TextSize = TextSize { lines: 30, columns: 240 };
+pub(super) const REPORT: TextSize = TextSize { lines: 30, columns: 360 };
 
 /// Largest number of lines for the details of the violation.
 const FOUND_LINES_MAX: usize = 4;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::jobs;
 
 use super::{is_id, names_in};
 use crate::service::store_events::{StoreEvent, StoreEventKind};
@@ -127,11 +128,53 @@ pub(super) fn events(
         for call in calls {
             shown.insert(call);
             shown.extend(read_before(call, key, store));
+            shown.extend(outdated_reads(call, store));
+        }
+        shown.extend(last_reads(key, store));
+    }
+    for change in changes_of_jobs(&shown, &ids, store) {
+        shown.insert(change);
+        // A job is named after the revision that has added it.
+        if let StoreEventKind::Change { key, revision, .. } = &store[change].kind
+            && jobs::split(key, jobs::PAYLOAD).and_then(|(_, id)| jobs::revision_of(id))
+                == Some(*revision)
+        {
+            shown.extend(writers.get(revision));
         }
     }
-    let of_jobs = changes_of_jobs(&shown, store);
-    shown.extend(of_jobs);
     shown
+}
+
+/// Returns the last reads of just this key. A wrong response often rests on one of them.
+fn last_reads(key: &[u8], store: &[StoreEvent]) -> Vec<usize> {
+    let reads = |position: &usize| match &store[*position].kind {
+        StoreEventKind::Read(spans) => spans.iter().any(|span| span.is_key() && span.contains(key)),
+        _ => false,
+    };
+    (0..store.len()).rev().filter(reads).take(READS_MAX).collect()
+}
+
+/// Returns the reads of keys that a call has written, if those had changed since, each with the
+/// last such change.
+fn outdated_reads(call: usize, store: &[StoreEvent]) -> Vec<usize> {
+    let StoreEventKind::Write { revisions, .. } = &store[call].kind else { return Vec::new() };
+    let Some(written) = revisions.first() else { return Vec::new() };
+    let mut events = Vec::new();
+    for key in keys_of(&store[call]) {
+        let Some(read) = read_before(call, key, store) else { continue };
+        let is_unseen = |event: &StoreEvent| match &event.kind {
+            StoreEventKind::Change { key: own, revision, .. } => {
+                own == key
+                    && revision < written
+                    && store[read].end.is_some_and(|end| end < event.line.at)
+            }
+            _ => false,
+        };
+        if let Some(change) = store.iter().rposition(is_unseen) {
+            events.extend([read, change]);
+        }
+    }
+    events
 }
 
 /// Returns the read of a key on which a write or a watch may rest: the last one of its machine,
@@ -147,8 +190,13 @@ fn read_before(call: usize, key: &[u8], store: &[StoreEvent]) -> Option<usize> {
     since_write.find(|earlier| reads(&store[*earlier]))
 }
 
-/// Returns the last changes of the jobs that have changed together with some events.
-fn changes_of_jobs(events: &BTreeSet<usize>, store: &[StoreEvent]) -> Vec<usize> {
+/// Returns the last changes of the jobs that have changed together with some events, or whose
+/// payload has one of the `ids`.
+fn changes_of_jobs(
+    events: &BTreeSet<usize>,
+    ids: &BTreeSet<String>,
+    store: &[StoreEvent],
+) -> Vec<usize> {
     let revisions = events.iter().filter_map(|event| match store[*event].kind {
         StoreEventKind::Change { revision, .. } => Some(revision),
         _ => None,
@@ -160,7 +208,9 @@ fn changes_of_jobs(events: &BTreeSet<usize>, store: &[StoreEvent]) -> Vec<usize>
             && let Some((_, job)) = store_texts::job_of(key)
         {
             let (is_related, changes) = jobs.entry(job).or_default();
-            *is_related |= revisions.contains(revision);
+            let payload = event.line.text.split_once(" is added: ").map_or("", |(_, rest)| rest);
+            let has_id = names_in(payload).intersection(ids).any(|name| is_id(name));
+            *is_related |= has_id || revisions.contains(revision);
             changes.push(position);
         }
     }
@@ -197,6 +247,7 @@ fn choose(
 /// A message that names more keys lists them, and each of them has the same story.
 const KEYS_MAX: usize = 6;
 const JOBS_MAX: usize = 2;
+const READS_MAX: usize = 2;
 
 /// The changes that all keys share, and those of each key. Its other writes and its watches get
 /// half as many lines each.

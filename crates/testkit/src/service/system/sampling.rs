@@ -1,5 +1,6 @@
 //! Finds the line at which a run spins, by interrupting it from outside.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::thread::JoinHandle;
 
@@ -7,9 +8,15 @@ use super::refusal::first_own_frame;
 use super::{Order, direct};
 
 /// Returns a further line for a message, or nothing if the run is found only in libraries.
+///
+/// Several samples vote, because one may find the run in a library that is taken for the service.
 pub(in crate::service) fn line_of(run: &JoinHandle<()>) -> String {
-    let mut lines = (0..SAMPLES_MAX).map_while(|_| sample(run));
-    lines.find_map(|frames| first_own_frame(&describe(&frames))).unwrap_or_default()
+    let samples = (0..SAMPLES_MAX).map_while(|_| sample(run));
+    let mut votes = BTreeMap::<String, usize>::new();
+    for line in samples.filter_map(|frames| first_own_frame(&describe(&frames))).take(VOTES) {
+        *votes.entry(line).or_default() += 1;
+    }
+    votes.into_iter().max_by_key(|(_, count)| *count).map(|(line, _)| line).unwrap_or_default()
 }
 
 /// Returns the addresses on the stack; `None` if the run does not respond.
@@ -51,3 +58,4 @@ const FRAMES_MAX: usize = 128;
 
 /// A loop around an `.await` spends most of its time in tokio.
 const SAMPLES_MAX: usize = 1_000;
+const VOTES: usize = 7;
