@@ -115,6 +115,12 @@ impl Node {
         if let Some(devices) = DEVICES.get() {
             devices.note_election_timeout(config.election_timeout);
         }
+        if config.test_clock.is_some() {
+            let version = config.cluster_version_max;
+            let node = Self::start(config)?;
+            node.member().await_cluster_version(version);
+            return Ok(node);
+        }
         let Some(settings) = &config.remote_clients else { return Self::start(config) };
         let limits = settings.limits;
         let zone = config.zone.clone();

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use quorate_raft_node::driver::Timers;
 use quorate_runtime::activity::Activity;
+use quorate_runtime::threads;
 use quorate_runtime::wakers::direct;
 use quorate_types::Instant;
 
@@ -62,8 +63,21 @@ impl Member {
         Instant::ZERO + instant.saturating_since(Instant::ZERO + self.skipped())
     }
 
+    /// Waits until a new cluster has its version. Until then calls pause on a timer, and a test
+    /// with the paused time of tokio would see its timeouts fire.
+    pub(crate) fn await_cluster_version(&self, version: u32) {
+        let deadline = self.driver.now() + VERSION_TIMEOUT;
+        let lacks_version = || self.reader().is_ok_and(|state| state.members().version() < version);
+        while lacks_version() && self.stop_error().is_none() && self.driver.now() < deadline {
+            threads::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Returns this member's own time of day.
     pub(crate) fn time_of_day(&self) -> SystemTime {
         self.test_time.as_ref().map_or_else(SystemTime::now, |time| time.clock.time_of_day())
     }
 }
+
+/// A lone member in memory takes milliseconds for it. Data of a larger cluster never get it.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
