@@ -21,17 +21,19 @@ fn midnight() -> SystemTime {
 
 fn open() -> (TestClock, Node) {
     let clock = TestClock::starting_at(midnight());
-    let node = Node::open(Config::in_memory(&MemoryData::new()).test_clock(&clock)).unwrap();
+    let node =
+        Node::open(Config::in_memory(&MemoryData::new()).test_clock(&clock)).expect("it opens");
     (clock, node)
 }
 
 fn exists(db: &Client, key: &str) -> bool {
-    db.get(key).wait().unwrap().is_some()
+    db.get(key).wait().expect("the node runs").is_some()
 }
 
 /// Returns the whole minutes since the clock began.
 async fn minute(db: &Client) -> u64 {
-    db.time_of_day().await.unwrap().duration_since(midnight()).unwrap().as_secs() / 60
+    let time = db.time_of_day().await.expect("the node runs");
+    time.duration_since(midnight()).expect("the clock began then").as_secs() / 60
 }
 
 #[test]
@@ -87,18 +89,18 @@ async fn attempts_of_a_job() -> Vec<u64> {
             return Ok(());
         }
         let minute = minute(&db).await;
-        noted.lock().unwrap().push(minute);
+        noted.lock().expect("no holder panics").push(minute);
         if job.attempt() < 3 { job.retry_after(HOUR, "no route").await } else { Ok(()) }
     }));
     // On a busy machine, another thread may take long to begin with the runner.
-    jobs.enqueue(&"probe".into()).await.unwrap();
-    while jobs.counts().await.unwrap() != Default::default() {
+    jobs.enqueue(&"probe".into()).await.expect("the node runs");
+    while jobs.counts().await.expect("the node runs") != Default::default() {
         tokio::task::yield_now().await;
     }
-    jobs.enqueue_after(&"hello".into(), MINUTE * 10).await.unwrap();
-    clock.advance(HOUR * 3).await.unwrap();
-    assert_eq!(jobs.counts().await.unwrap(), Default::default());
-    attempts.lock().unwrap().clone()
+    jobs.enqueue_after(&"hello".into(), MINUTE * 10).await.expect("the node runs");
+    clock.advance(HOUR * 3).await.expect("the node runs");
+    assert_eq!(jobs.counts().await.expect("the node runs"), Default::default());
+    attempts.lock().expect("no holder panics").clone()
 }
 
 #[tokio::test]
