@@ -156,7 +156,7 @@ impl TestReplica {
 
     /// Lets some seconds pass without a step.
     pub(super) fn block_for(&mut self, seconds: u64) {
-        self.now = self.now + Duration::from_secs(seconds);
+        self.now += Duration::from_secs(seconds);
     }
 
     pub(super) fn is_announcing(&self) -> bool {
