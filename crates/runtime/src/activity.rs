@@ -54,8 +54,9 @@ struct CallerThread {
     is_running: bool,
 }
 
-/// What a tracked future stands for.
+/// What a tracked future stands for. Applications must not use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum FutureKind {
     /// A request that the member works on. It is busy from its first poll until its response.
     Request,
