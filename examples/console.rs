@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate::auth::{Access, Permission};
 use quorate::limits::PrefixLimits;
-use quorate::recipes::{Assignment, Delivery, Jobs, Schedule};
+use quorate::recipes::{Assignment, Delivery, JobOptions, Jobs, Schedule};
 use quorate::{Client, Config, Error, MemoryData, RemoteClients, Replica, Replicas, Security};
 use quorate_gateway::{ConsoleSettings, Gateway};
 
@@ -100,10 +100,10 @@ fn start_work(db: &Client) -> Result<(), Error> {
     let search = Delivery::new(db, "shop/to-search", "shop/orders/");
     search.create().wait()?;
     Delivery::new(db, "billing/to-archive", "shop/orders/").create().wait()?;
-    std::thread::spawn(move || search.run(|_| Ok::<(), Infallible>(())).wait());
+    std::thread::spawn(move || search.runner().run(async |_| Ok::<(), Infallible>(())).wait());
 
     let report = Schedule::every(db, "shop/report", Duration::from_secs(2));
-    std::thread::spawn(move || report.run(async |_| Ok::<(), Infallible>(())).wait());
+    std::thread::spawn(move || report.runner().run(async |_| Ok::<(), Infallible>(())).wait());
 
     let shipping = Jobs::new(db, "shop/shipping").attempts_max(1);
     for order in 1..=40 {
@@ -113,7 +113,8 @@ fn start_work(db: &Client) -> Result<(), Error> {
     for _ in 0..3 {
         shipping.claim().wait()?.fail("the carrier does not respond").wait()?;
     }
-    Jobs::new(db, "billing/reminders").enqueue_after(&"order 7".into(), DAY).wait().map(drop)
+    let tomorrow = JobOptions::default().delay(DAY);
+    Jobs::new(db, "billing/reminders").enqueue_with(&"order 7".into(), &tomorrow).wait().map(drop)
 }
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -28,7 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 
     // The first process campaigns and is elected. Its session lives as long as it renews its lease.
-    let session = Session::open(&nodes[0], SESSION_SECONDS).wait()?;
+    let session = Session::start(&nodes[0], SESSION_TTL).wait()?;
     let leads = Election::new("scheduler").campaign(&session, names[0]).wait()?;
     println!("a leads, fencing token {}", leads.token());
 
@@ -75,7 +75,7 @@ fn stand(
     name: &'static str,
     elected: &mpsc::Sender<(&'static str, i64)>,
 ) -> Result<(), quorate::Error> {
-    let session = Session::open(client, SESSION_SECONDS).wait()?;
+    let session = Session::start(client, SESSION_TTL).wait()?;
     let leads = Election::new("scheduler").campaign(&session, name).wait()?;
     // The receiver is gone if the example has failed.
     let _ = elected.send((name, leads.token()));
@@ -87,6 +87,6 @@ fn ensure(holds: bool, what: &str) -> Result<(), String> {
 }
 
 /// Time after which a dead leader is replaced.
-const SESSION_SECONDS: i64 = 10;
+const SESSION_TTL: Duration = Duration::from_secs(10);
 
 const TIMEOUT: Duration = Duration::from_secs(30);

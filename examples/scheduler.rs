@@ -28,8 +28,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut reports = nodes[0].watch(Watch::prefix("reports/")).await?;
     for (name, node) in names.into_iter().zip(&nodes) {
         let schedule = Schedule::every(node, "schedules/report", Duration::from_millis(200));
-        let schedule = schedule.missed(MissedTicks::RunAll).claim_timeout(Duration::from_secs(2));
-        tokio::spawn(schedule.run(async move |tick| {
+        let schedule = schedule.missed(MissedTicks::RunAll).claim_ttl(Duration::from_secs(2));
+        tokio::spawn(schedule.runner().run(async move |tick| {
             let time = tick.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
             let report = put(format!("reports/{}", time.as_millis()), name);
             tick.completing().then(report).commit().await.map(drop)

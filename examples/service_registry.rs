@@ -31,8 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // Two processes offer a service. Each is registered as long as its session lives.
     let services = ServiceRegistry::new("services");
-    let session_a = Session::open(&a, 10).wait()?;
-    let session_b = Session::open(&b, 10).wait()?;
+    let session_a = Session::start(&a, Duration::from_secs(10)).wait()?;
+    let session_b = Session::start(&b, Duration::from_secs(10)).wait()?;
     let at_a = Instance::new("a", "10.0.0.1:8080").with("zone", "north");
     let at_b = Instance::new("b", "10.0.0.2:8080").with("zone", "south");
     let registered_a = services.register(&session_a, "search", &at_a).wait()?;
@@ -60,7 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // The registration reports its loss. A living process would register again with a new session.
     registered_b.lost().wait()?;
-    let session = Session::open(&a, 10).wait()?;
+    let session = Session::start(&a, Duration::from_secs(10)).wait()?;
     let _again = services.register(&session, "search", &moved).wait()?;
     alive.until(&["10.0.0.3:8080"])
 }

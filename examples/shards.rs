@@ -27,7 +27,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let mut replicas = Vec::new();
     for (name, node) in names.into_iter().zip(&nodes) {
-        let shards = Assignment::new(node, "shards", 12).ttl_seconds(3).join(name).await?;
+        let shards = Assignment::new(node, "shards", 12)
+            .session_ttl(Duration::from_secs(3))
+            .join(name)
+            .await?;
         replicas.push(shards.clone());
         let db = node.client();
         tokio::spawn(async move {

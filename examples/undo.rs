@@ -43,7 +43,9 @@ fn main() -> Result<(), Failure> {
     let delivery = Delivery::new(&c, "deliveries/mirror", PRODUCTS);
     delivery.create().wait()?;
     let mirror = Arc::new(Mutex::new(Mirror::default()));
-    let consumer = delivery.run(feed(mirror.clone()));
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let fed = mirror.clone();
+    let consumer = delivery.runner().until(stopped).run(async move |event| feed(&fed, event));
     let consumer = std::thread::spawn(|| consumer.wait());
 
     fill(&a)?;
@@ -61,7 +63,7 @@ fn main() -> Result<(), Failure> {
     while delivery.lag().wait()?.changes > 0 && !consumer.is_finished() {
         std::thread::sleep(Duration::from_millis(100));
     }
-    delivery.stop();
+    drop(stop);
     consumer.join().map_err(|_| "the consumer panicked")??;
 
     let mirror = mirror.lock();
@@ -117,16 +119,14 @@ fn script_user(client: &Client) -> Result<Client, Error> {
 }
 
 /// Returns the handler of the delivery. A repeated change does no harm.
-fn feed(mirror: Arc<Mutex<Mirror>>) -> impl FnMut(&Event) -> Result<(), Infallible> {
-    move |event| {
-        let mut mirror = mirror.lock();
-        mirror.events += 1;
-        match event.is_delete() {
-            true => mirror.products.remove(&event.kv.key),
-            false => mirror.products.insert(event.kv.key.clone(), event.kv.value.clone()),
-        };
-        Ok(())
-    }
+fn feed(mirror: &Mutex<Mirror>, event: &Event) -> Result<(), Infallible> {
+    let mut mirror = mirror.lock();
+    mirror.events += 1;
+    match event.is_delete() {
+        true => mirror.products.remove(&event.kv.key),
+        false => mirror.products.insert(event.kv.key.clone(), event.kv.value.clone()),
+    };
+    Ok(())
 }
 
 /// Returns the work of the service, which writes other keys all the time.

@@ -1,5 +1,7 @@
 //! Callers that make the same requests to a member in this process or to a server.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate::api::{
@@ -151,7 +153,9 @@ impl Contender {
         match caller {
             Caller::Floor(_) => Err(ONLY_PUTS.into()),
             Caller::Member(client) => {
-                let session = Session::open(&client, LEASE_SECONDS).await?;
+                let session =
+                    Session::start(&client, Duration::from_secs(LEASE_SECONDS.unsigned_abs()))
+                        .await?;
                 Ok(Self::Member(Mutex::new(&session, LOCK)))
             }
             Caller::Server(server) => {

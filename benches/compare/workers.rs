@@ -79,7 +79,7 @@ fn disturb(hosts: &mut Hosts, pause: Duration) -> Outcome {
     sleep(pause);
     hosts.reopen(leader)?;
     // A lease that is no longer renewed ends within this time.
-    sleep(pause.max(Duration::from_secs(SESSION_SECONDS.unsigned_abs())));
+    sleep(pause.max(SESSION_TTL));
     Ok(())
 }
 
@@ -117,7 +117,7 @@ struct Worker {
 impl Worker {
     /// Returns the worker, and its watch of the keys of its group.
     fn new(number: usize, client: Client) -> Outcome<(Self, Watcher)> {
-        let session = Session::open(&client, SESSION_SECONDS).wait()?;
+        let session = Session::start(&client, SESSION_TTL).wait()?;
         let guard = Mutex::new(&session, format!("locks/{number}")).lock().wait()?;
         let watcher = client.watch(Watch::prefix(group(number))).wait()?;
         let slowest = Duration::ZERO;
@@ -237,7 +237,7 @@ fn group(number: usize) -> String {
 const GROUPS: &str = "groups/";
 const GROUP_SIZE: usize = 10;
 const MEMBERS: usize = 3;
-const SESSION_SECONDS: i64 = 10;
+const SESSION_TTL: Duration = Duration::from_secs(10);
 
 /// The pause between two puts of a worker.
 const ROUND: Duration = Duration::from_secs(1);

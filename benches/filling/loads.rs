@@ -122,7 +122,7 @@ impl Load {
             return Err(format!("{found} of {count} items were found").into());
         }
         if self.kind == ItemKind::Value {
-            let session = Session::open(db, 10).wait()?;
+            let session = Session::start(db, Duration::from_secs(10)).wait()?;
             let _guard = Mutex::new(&session, "locks/cleanup").lock().wait()?;
             db.delete_prefix(PREFIX).wait()?;
         }
@@ -146,7 +146,7 @@ fn wait_all<T>(requests: impl Iterator<Item = quorate::Pending<T>>) -> Vec<Resul
 fn drain(db: &Client) -> BenchResult<u64> {
     let work = || -> Result<(), Error> {
         let jobs = Jobs::<bytes::Bytes>::new(db, QUEUE);
-        while let Some(job) = jobs.claim_timeout(Duration::from_secs(1)).wait()? {
+        while let Some(job) = jobs.claim_within(Duration::from_secs(1)).wait()? {
             job.acknowledging().then(add("sent", 1)).commit().wait()?;
         }
         Ok(())

@@ -58,7 +58,7 @@ fn measure(
 
 /// Acquires and releases the lock until the time is over.
 fn contend(client: &Client, end: Instant) -> Result<Latencies, Error> {
-    let session = Session::open(client, SESSION_TTL).wait()?;
+    let session = Session::start(client, SESSION_TTL).wait()?;
     let lock = Mutex::new(&session, "bench");
     let mut taken = latencies();
     loop {
@@ -74,4 +74,4 @@ fn contend(client: &Client, end: Instant) -> Result<Latencies, Error> {
 const MEMBERS_COUNT: u32 = 3;
 
 /// Time to live in seconds, longer than any pause of a busy machine.
-const SESSION_TTL: i64 = 30;
+const SESSION_TTL: Duration = Duration::from_secs(30);

@@ -80,12 +80,14 @@ impl Call {
         match self {
             Self::Put { keys } => db.put(format!("key/{}", drawn % keys), value).await.map(drop),
             Self::Add => db.add("count", 1).await.map(drop),
-            Self::Transact => db.transact(async |tx| tx.add(add("count", 1)).await).await.map(drop),
+            Self::Transact => {
+                db.transact(async |tx| tx.read_and_add(add("count", 1)).await).await.map(drop)
+            }
             Self::Transfer => {
                 let account = |number: u64| format!("account/{}", number % 100);
                 let transfer = db.transact(async |tx| {
-                    tx.add(add(account(drawn), -1)).await?;
-                    tx.add(add(account(drawn / 100), 1)).await
+                    tx.read_and_add(add(account(drawn), -1)).await?;
+                    tx.read_and_add(add(account(drawn / 100), 1)).await
                 });
                 transfer.await.map(drop)
             }
@@ -163,7 +165,7 @@ async fn idle(members: &Members) -> Outcome {
         let clients: Vec<Client> = callers(members, processes).iter().map(apart).collect();
         let mut workers = JoinSet::new();
         for db in clients.iter().cycle().take(100) {
-            workers.spawn(Jobs::new(db, &name).work(async |_| Ok::<(), Error>(())));
+            workers.spawn(Jobs::new(db, &name).runner().run(async |_| Ok::<(), Error>(())));
         }
         let before = members.successes("Job");
         for _ in 0..100 {
@@ -237,10 +239,8 @@ async fn groups(clients: &[Client], count: u64) -> Outcome {
     measure(Call::EnqueueInGroups(200), count / 50).await?;
     measure(Call::EnqueueInGroups(count / 10), count / 5).await?;
     Call::EnqueueInGroups(1).repeat(clients, count).await?;
-    let _first = Jobs::new(&clients[0], "jobs")
-        .visibility_timeout(Duration::from_secs(3_600))
-        .claim()
-        .await?;
+    let _first =
+        Jobs::new(&clients[0], "jobs").claim_ttl(Duration::from_secs(3_600)).claim().await?;
     println!("behind {count} blocked jobs:");
     measure(Call::Enqueue, count / 50).await?;
     measure(Call::EnqueueInGroups(200), count / 50).await

@@ -44,7 +44,7 @@ fn measure(at: At, load: Load, time: Duration, data: &Path) -> Outcome {
     let sessions = members.clients(At::Spread);
     let sessions: Vec<Session> = sessions
         .iter()
-        .map(|client| Session::open(client, TTL).wait())
+        .map(|client| Session::start(client, TTL).wait())
         .collect::<Result<_, _>>()?;
     let written = AtomicU64::new(0);
     let failed = AtomicU64::new(0);
@@ -110,7 +110,7 @@ fn shown(taken: &Latencies) -> String {
 }
 
 /// Time to live of a session without renewals, in seconds.
-const TTL: i64 = 5;
+const TTL: Duration = Duration::from_secs(5);
 
 /// Number of keys of each caller, which it overwrites repeatedly.
 const KEYS: u64 = 16;

@@ -36,7 +36,8 @@ async fn serve(env: Env) -> ServiceResult {
     let replica = Replica::start(env.replica_config(), env.replicas())?;
     let db = replica.client();
     let count = async move || {
-        let sum: Result<_, Error> = db.transact(async |tx| tx.add(add("count", 1)).await).await;
+        let sum: Result<_, Error> =
+            db.transact(async |tx| tx.read_and_add(add("count", 1)).await).await;
         Json(sum.ok().map(|sum| sum.value))
     };
     let app = Router::new().route("/", post(count));

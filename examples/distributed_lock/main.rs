@@ -6,6 +6,7 @@
 //! ```
 
 use std::error::Error;
+use std::time::Duration;
 
 use quorate::hub::Hub;
 use quorate::recipes::{Guard, Mutex, Session};
@@ -24,12 +25,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut printer = Printer::default();
 
     // A session renews a lease in the background; everything it holds lives as long as the lease.
-    let first = Session::open(&nodes[0], 5).wait()?;
+    let first = Session::start(&nodes[0], Duration::from_secs(5)).wait()?;
     let held_by_a = Mutex::new(&first, "locks/printer").lock().wait()?;
     println!("a holds the lock with token {}", held_by_a.token());
     printer.print("page 1 of a", &held_by_a)?;
 
-    let second = Session::open(&nodes[1], 5).wait()?;
+    let second = Session::start(&nodes[1], Duration::from_secs(5)).wait()?;
     let lock = Mutex::new(&second, "locks/printer");
     check(lock.try_lock().wait()?.is_none(), "b must not hold the lock as well")?;
 
@@ -56,7 +57,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     check(write.wait()?.succeeded, "b may write")?;
 
     held_by_b.unlock().wait()?;
-    let third = Session::open(&nodes[2], 5).wait()?;
+    let third = Session::start(&nodes[2], Duration::from_secs(5)).wait()?;
     let next = Mutex::new(&third, "locks/printer").try_lock().wait()?;
     println!("c holds the lock with token {}", next.ok_or("the lock is free")?.token());
     Ok(())

@@ -11,6 +11,7 @@
 use std::error::Error;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
@@ -136,7 +137,7 @@ async fn take_order(State(db): State<Client>, amount: String) -> StatusCode {
 /// A worker: it takes orders, and adds each to the total while it holds the lock.
 async fn work(db: Client, booked: mpsc::Sender<()>) -> Result<(), Failure> {
     let orders = Queue::new(&db, "queues/orders");
-    let ledger = Mutex::new(&Session::open(&db, 30).await?, "locks/ledger");
+    let ledger = Mutex::new(&Session::start(&db, Duration::from_secs(30)).await?, "locks/ledger");
     loop {
         let amount: u64 = str::from_utf8(&orders.take().await?)?.parse()?;
         let guard = ledger.lock().await?;

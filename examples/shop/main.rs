@@ -12,25 +12,7 @@
 //! and short queues; it does for a trial, and builds faster with `--no-default-features`.
 //!
 //! It serves once all three replicas run. Start the others with their own `SHOP_ADDRESS`,
-//! `SHOP_HTTP` and `SHOP_DATA`.
-//!
-//! | variable | meaning |
-//! |---|---|
-//! | `SHOP_REPLICAS` | `dns=NAME:PORT`, `stateful-set=SERVICE:PORT` or `list=ADDRESS,…` |
-//! | `SHOP_SECRET` | the secret of the replicas |
-//! | `SHOP_ACCEPTED_SECRET` | a second one, while the secret is being changed |
-//! | `SHOP_DATA` | the data folder; default `/data` |
-//! | `SHOP_ENGINE` | `rocksdb` or `checkpoint`, to which a folder is converted; optional |
-//! | `SHOP_HTTP` | where it serves HTTP; default `127.0.0.1:8080` |
-//! | `SHOP_CARRIER` | the URL of a service that gets each order as `POST /parcels`; optional |
-//! | `SHOP_ADDRESS`, `SHOP_ZONE`, `SHOP_VOTERS`, `SHOP_MAY_CREATE`, `SHOP_REPORT_CRON` | optional |
-//! | `SHOP_NAME`, `SHOP_FORMER_NAME`, `SHOP_FIRST_ORDINAL` | optional settings of `Replicas` |
-//! | `SHOP_WITHOUT_VOLUMES` | `true` if the folder ends with the pod |
-//! | `SHOP_GRACE_SECONDS` | the grace period of the platform; default 30 |
-//! | `SHOP_ARCHIVE`, `SHOP_ARCHIVE_KEY` | `s3://BUCKET/PREFIX` or a shared folder; a key of age |
-//! | `SHOP_ARCHIVE_SECONDS` | the time between two backups; default 900 |
-//! | `SHOP_LOSS_SECONDS` | the writes that a crash of all pods may lose, to go on by itself |
-//! | `SHOP_HOLD_CLUSTER_VERSION` | keeps a rollback to an earlier Quorate possible |
+//! `SHOP_HTTP` and `SHOP_DATA`. `settings.rs` lists all variables.
 //!
 //! ```text
 //! curl 127.0.0.1:8080/stock/tea -H 'Idempotency-Key: a' --json 10
@@ -45,10 +27,10 @@
 //! After the status 503, a caller repeats its request with the same key. A real service
 //! authenticates its callers.
 
+mod settings;
 #[cfg(all(test, target_os = "linux"))]
 mod simulation;
 
-use std::env;
 use std::error::Error;
 use std::time::Duration;
 
@@ -59,9 +41,7 @@ use axum::routing::{get, put};
 use axum::{Json, Router};
 use quorate::recipes::{Job, Jobs, Schedule, Tick};
 use quorate::typed::{Entry, Indexed, PageQuery};
-use quorate::{
-    Archive, ByteSize, Client, Config, IdempotencyKey, Range, Replica, Replicas, Security, add,
-};
+use quorate::{Client, IdempotencyKey, Range, Replica, add};
 #[cfg(test)]
 use quorate_testkit::service::signal;
 use serde::{Deserialize, Serialize};
@@ -103,15 +83,14 @@ async fn run() -> Result<(), Box<dyn Error>> {
     #[expect(deprecated, reason = "the other provider needs a long build of C")]
     let _exists = rustls::crypto::ring::default_provider().install_default();
     let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    let listener = TcpListener::bind(variable_or("SHOP_HTTP", "127.0.0.1:8080")).await?;
-    let replica = Replica::start(config()?, replicas()?)?;
+    let listener = TcpListener::bind(settings::http_address()).await?;
+    let replica = Replica::start(settings::config()?, settings::replicas()?)?;
     let db = replica.client().namespaced("shop/");
     let orders = db.typed::<Order>("orders/").keep_unknown_fields().indexed("orders-by/")?;
-    let orders = orders.index("customer", |order| order.customer.clone());
-    let orders = orders.unique("reference", |order| order.reference.clone());
+    let orders = orders.sorted_index("customer", |order| order.customer.clone());
+    let orders = orders.sorted_unique("reference", |order| order.reference.clone());
     let shipping = Jobs::json(&db, "shipping");
-    let cron = variable_or("SHOP_REPORT_CRON", "30 2 * * *");
-    let nightly = Schedule::cron(&db, "nightly", &cron, "Europe/Berlin")?;
+    let nightly = Schedule::cron(&db, "nightly", &settings::report_cron(), "Europe/Berlin")?;
     let shop =
         Shop { replica: replica.clone(), db: db.clone(), orders, shipping, carrier: carrier()? };
     let runner = shop.shipping.runner().concurrency(WORKERS).timeout(SHIPPING_TIMEOUT);
@@ -133,49 +112,8 @@ async fn run() -> Result<(), Box<dyn Error>> {
     Ok(replica.serve(listener, app, async { _ = terminate.recv().await }).await?)
 }
 
-fn config() -> Result<Config, Box<dyn Error>> {
-    let secret = env::var("SHOP_SECRET").map_err(|_| "SHOP_SECRET is not set")?;
-    let config = Config::new(variable_or("SHOP_DATA", "/data"));
-    let config = config.engine(env::var("SHOP_ENGINE").ok().map(|it| it.parse()).transpose()?);
-    let accepted =
-        env::var("SHOP_ACCEPTED_SECRET").ok().filter(|it| !it.is_empty()).unwrap_or(secret.clone());
-    let config = config.over_tcp(Security::shared_secrets(secret, accepted));
-    let config = config.keep_history(Duration::from_secs(86_400), ByteSize::mib(256));
-    let held = env::var("SHOP_HOLD_CLUSTER_VERSION").ok().map(|it| it.parse()).transpose()?;
-    let config = held.into_iter().fold(config, Config::hold_cluster_version);
-    let config = env::var("SHOP_ADDRESS").into_iter().fold(config, Config::at);
-    Ok(env::var("SHOP_ZONE").into_iter().filter(|zone| !zone.is_empty()).fold(config, Config::zone))
-}
-
-fn replicas() -> Result<Replicas, Box<dyn Error>> {
-    let replicas = match variable_or("SHOP_REPLICAS", "").split_once('=') {
-        Some(("dns", address)) => Replicas::dns(address),
-        Some(("stateful-set", service)) => Replicas::stateful_set(service),
-        Some(("list", addresses)) => Replicas::list(addresses.split(',')),
-        _ => return Err("SHOP_REPLICAS must begin with dns=, stateful-set= or list=".into()),
-    };
-    let replicas = env::var("SHOP_NAME").into_iter().fold(replicas, Replicas::name);
-    let replicas = env::var("SHOP_FORMER_NAME").into_iter().fold(replicas, Replicas::former_name);
-    let replicas = replicas.first_ordinal(variable_or("SHOP_FIRST_ORDINAL", "0").parse()?);
-    let replicas = replicas.may_create(variable_or("SHOP_MAY_CREATE", "true").parse()?);
-    let seconds = |name, default| variable_or(name, default).parse().map(Duration::from_secs);
-    let mut replicas = replicas.grace_period(seconds("SHOP_GRACE_SECONDS", "30")?);
-    if variable_or("SHOP_WITHOUT_VOLUMES", "false").parse()? {
-        replicas = replicas.without_volumes();
-    }
-    if let Ok(url) = env::var("SHOP_ARCHIVE") {
-        let mut archive = Archive::url(url)?.interval(seconds("SHOP_ARCHIVE_SECONDS", "900")?);
-        if env::var_os("SHOP_LOSS_SECONDS").is_some() {
-            archive = archive.loss_max(seconds("SHOP_LOSS_SECONDS", "")?);
-        }
-        replicas =
-            replicas.archive(env::var("SHOP_ARCHIVE_KEY").into_iter().fold(archive, Archive::key));
-    }
-    Ok(replicas.voters(variable_or("SHOP_VOTERS", "3").parse()?))
-}
-
 fn carrier() -> Result<Option<(reqwest::Client, String)>, reqwest::Error> {
-    let Ok(url) = env::var("SHOP_CARRIER") else { return Ok(None) };
+    let Some(url) = settings::carrier_url() else { return Ok(None) };
     Ok(Some((reqwest::Client::builder().timeout(SHIPPING_TIMEOUT / 4).build()?, url)))
 }
 
@@ -194,10 +132,10 @@ async fn store_order(
         .then(add(format!("stock/{}", order.item), -quantity).at_least(0))
         .then(add(format!("sold/{}", order.item), quantity))
         .then_insert(&shop.orders, &id, &order)
-        .then(shop.shipping.enqueuing(&id, Duration::ZERO)?)
+        .then_enqueue(&shop.shipping, &id)?
         .run_once(request_key(&headers)?)
         .await?;
-    if headers.get("Await-Archive").is_some_and(|it| it == "true") {
+    if headers.get("Await-Archive").is_some_and(|value| value == "true") {
         let no_archive = |error| Failure(StatusCode::BAD_REQUEST, format!("{error}"));
         shop.replica.on_archived(stored.header.revision).map_err(no_archive)?.await?;
     }
@@ -214,7 +152,10 @@ async fn find_order(State(shop): State<Shop>, Path(reference): Path<String>) -> 
 
 /// Returns a page of the ids and quantities of a customer's orders.
 async fn list_orders(State(shop): State<Shop>, Path(path): Path<Vec<String>>) -> Reply {
-    let query = path.get(1).into_iter().fold(PageQuery::first(100), PageQuery::after);
+    let mut query = PageQuery::first(100);
+    if let Some(last_id) = path.get(1) {
+        query = query.after(last_id);
+    }
     let page = shop.orders.find("customer", &path[0], query).await?;
     Ok(Json(
         page.entries.into_iter().map(|order| (order.name, order.value.quantity.get())).collect(),
@@ -233,10 +174,11 @@ async fn supply(
 
 /// Returns the counters of an item at one revision.
 async fn read_stock(State(shop): State<Shop>, Path(item): Path<String>) -> Reply {
-    let names = ["stock", "sold", "shipped"];
-    let reads = names.map(|name| Range::key(format!("{name}/{item}")));
-    let found = reads.into_iter().fold(shop.db.txn(), quorate::Txn::then).commit().await?;
-    Ok(Json(names.into_iter().zip((0..).map(|index| found.number(index).unwrap_or(0))).collect()))
+    let read = |name: &str| Range::key(format!("{name}/{item}"));
+    let txn = shop.db.txn().then(read("stock")).then(read("sold")).then(read("shipped"));
+    let found = txn.commit().await?;
+    let number = |position: usize| found.number(position).unwrap_or(0);
+    Ok(Json(json!({ "stock": number(0), "sold": number(1), "shipped": number(2) })))
 }
 
 async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
@@ -316,10 +258,6 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         (self.0, self.1 + "\n").into_response()
     }
-}
-
-fn variable_or(name: &str, default: &str) -> String {
-    env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
 /// The orders that a replica ships at once, and the time for one.

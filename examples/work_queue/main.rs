@@ -25,9 +25,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut nodes = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
 
-    let queue = |node: &Node| {
-        Jobs::<i64>::json(node, "jobs/squares").visibility_timeout(Duration::from_secs(2))
-    };
+    let queue =
+        |node: &Node| Jobs::<i64>::json(node, "jobs/squares").claim_ttl(Duration::from_secs(2));
     let mut sums = nodes[0].watch(Watch::key("sum")).await?;
     for number in 1..=JOBS {
         queue(&nodes[0]).enqueue(&number).await?;
@@ -38,7 +37,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     doomed.kill();
 
     for node in &nodes {
-        tokio::spawn(queue(node).work(async |job| {
+        tokio::spawn(queue(node).runner().run(async |job| {
             if job.attempt() > 1 {
                 println!("{job:?} has returned");
             }

@@ -53,6 +53,11 @@ enum Location {
 impl Archive {
     /// Uses a folder that all replicas share. It must exist, because a missing one may be a volume
     /// that is not mounted.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// let archive = Archive::folder("/mnt/shared/shop");
+    /// ```
     pub fn folder(path: impl Into<PathBuf>) -> Self {
         Self::at(Location::Folder(Arc::new(FolderStore { path: path.into(), may_create: false })))
     }
@@ -60,6 +65,14 @@ impl Archive {
     /// Uses `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`, with the feature
     /// `object-store`. The credentials are those of the platform, or of variables such as
     /// `AWS_ACCESS_KEY_ID`. `file:///path` and an absolute path name a [folder](Self::folder).
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// // One setting serves production and a test.
+    /// let archive = Archive::url("s3://backups/shop")?;
+    /// let archive = Archive::url("/mnt/shared/shop")?;
+    /// # Ok::<(), quorate_archive::ArchiveError>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -81,6 +94,15 @@ impl Archive {
     /// names are those of the crate `object_store`: `endpoint`, `region`, `access_key_id`,
     /// `secret_access_key`, `allow_http`, `proxy_url`, `timeout`. One that cannot take effect is
     /// refused at the start.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// // A server with the API of S3, in the own network.
+    /// let archive = Archive::url("s3://backups/shop")?
+    ///     .option("endpoint", "http://storage:9000")
+    ///     .option("allow_http", "true");
+    /// # Ok::<(), quorate_archive::ArchiveError>(())
+    /// ```
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.push((name.into(), value.into()));
         self
@@ -88,6 +110,13 @@ impl Archive {
 
     /// Encrypts the data, with the feature `age`. `key` is the text that `age-keygen` prints.
     /// Keys in further lines or calls only decrypt. Default: no encryption.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// # let (new_key, former_key) = ("", "");
+    /// // The first key encrypts. The second one still reads the older backups.
+    /// let archive = Archive::folder("/mnt/shared/shop").key(new_key).key(former_key);
+    /// ```
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.keys.push(key.into());
         self
@@ -109,6 +138,12 @@ impl Archive {
     /// Sets the time between two backups of a cluster that takes writes; 1 s to a year. Default:
     /// 15 min. Each backup has all data, and a restore replays the log since the last one. So a
     /// short time costs traffic, and a long one prolongs a restore.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// use std::time::Duration;
+    /// let archive = Archive::folder("/mnt/shared/shop").interval(Duration::from_secs(3_600));
+    /// ```
     pub fn interval(mut self, interval: Duration) -> Self {
         self.interval = interval;
         self
@@ -116,6 +151,12 @@ impl Archive {
 
     /// Sets how many of the newest backups are kept; 1 to 10,000. Default: 24. Beside those, up to
     /// 32 older ones cover the last week.
+    ///
+    /// ```
+    /// # use quorate_archive::Archive;
+    /// // With the default interval, these are the backups of a day.
+    /// let archive = Archive::folder("/mnt/shared/shop").keep(96);
+    /// ```
     pub fn keep(mut self, count: usize) -> Self {
         self.retention.count = count;
         self

@@ -6,3 +6,5 @@ mod client;
 mod names;
 mod positional;
 pub mod seam;
+mod sessions;
+mod work;

@@ -107,7 +107,7 @@ pub mod auth {
 
 /// Errors of requests.
 pub mod error {
-    pub use quorate_kv_api::KvError;
+    pub use quorate_kv_api::{ErrorKind, KvError};
     pub use quorate_types::errors::{StopCause, StoreError};
 
     pub use crate::client::base::error::Error;

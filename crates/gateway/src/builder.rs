@@ -205,6 +205,8 @@ impl Builder {
     /// renewals and for up to 16 streams of watches, else 64 KiB. An unread stream delays no other
     /// call. The [limits](Self::limits) of a connection apply to each call.
     ///
+    /// Create one channel, and clone it for each client: each new one has limits of its own.
+    ///
     /// The channel can be created anywhere, and shared between runtimes. A call needs a tokio
     /// runtime with timers, and runs in a task of the one that first polls it.
     pub fn into_channel(mut self) -> GrpcChannel {

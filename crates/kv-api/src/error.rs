@@ -1,9 +1,12 @@
 //! Errors of the key-value API.
 
+mod kind;
+
 use std::time::SystemTime;
 
 use thiserror::Error;
 
+pub use self::kind::ErrorKind;
 use crate::receipts::ReceiptFault;
 use crate::{AuthError, LimitKind, V2Error};
 

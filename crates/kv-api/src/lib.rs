@@ -84,7 +84,7 @@ pub use compat::names::{
 pub use compat::{
     Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
 };
-pub use error::KvError;
+pub use error::{ErrorKind, KvError};
 #[doc(hidden)]
 pub use history::GuardedRestoreRequest;
 pub use history::{

@@ -8,7 +8,7 @@ pub use quorate_archive::ArchiveError;
 #[doc(inline)]
 pub use quorate_client::Error;
 pub use quorate_client::error::RemoteError;
-pub use quorate_kv_api::KvError;
+pub use quorate_kv_api::{ErrorKind, KvError};
 pub use quorate_mvcc::StoreError;
 pub use quorate_raft_node::core::CoreError;
 pub use quorate_raft_node::driver::{StartError, StopCause};

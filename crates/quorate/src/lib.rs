@@ -59,10 +59,43 @@
 //! | data from etcd, and back | [`migration`] |
 //! | tests | the crate `quorate-testkit`; [`MemoryData`] and [`TestClock`] for unit tests |
 //!
-//! Calls return immediately with a handle. Await it on any runtime, or block on it with `wait()`. A
-//! [`Pending`] is a single request that was already sent. A [`LazyRequest`] is a sequence of
-//! requests that starts only when it is awaited or waited for. Calls that return many items return
-//! a blocking iterator; its method `stream` converts it into a stream.
+//! Errors are sorted by what the caller should do: see [`Error::kind`].
+//!
+//! # What a call returns
+//!
+//! A call returns at once, with a handle. Await that on any runtime, or block on it with `wait()`.
+//!
+//! | handle | for example from | begins | if you drop it |
+//! |---|---|---|---|
+//! | [`Pending`] | `put`, `get`, `commit` | at the call | a write may still happen |
+//! | [`LazyRequest`] | `lock`, `claim` | when awaited | it stops, and undoes what it can |
+//! | [`LazyCall`] | `transact`, a runner | when awaited | your closure is dropped |
+//! | an iterator, or its `stream()` | `scan`, `history` | when it is read | it stops |
+//!
+//! # How things end
+//!
+//! | what | in order | by dropping it | if the process dies |
+//! |---|---|---|---|
+//! | [`Replica`] | `shutdown`, or through `serve` | blocks until it has stopped | it is replaced |
+//! | [`Node`] | `close` | blocks until it has stopped | it recovers when it is opened |
+//! | a [runner](recipes::Runner) | with its replica; `until` | gives work back | claims expire |
+//! | [`Job`](recipes::Job) | `acknowledge`, `fail`, `bury` | its claim expires | the same |
+//! | [`Session`](recipes::Session) | `close` | closes it | it expires |
+//! | a [lock](recipes::Guard), leadership | `unlock`, `resign` | releases it | its session expires |
+//! | [`Lease`] | `revoke` | it expires | the same |
+//! | [`Watcher`], [`Cached`] | by dropping it | ends it | nothing remains |
+//!
+//! # Three meanings of "in ten minutes"
+//!
+//! | measured by | API | after a crash | while the whole cluster is down |
+//! |---|---|---|---|
+//! | this process | [`Client::after`], timeouts | it is gone | it goes on |
+//! | the cluster | a time to live, a job's [delay], `Job::sleep` | it goes on | it stands still |
+//! | the [calendar](Client::time_of_day) | a [`Schedule`] | it goes on | ticks are [missed] |
+//!
+//! [delay]: recipes::JobOptions::delay
+//! [`Schedule`]: recipes::Schedule
+//! [missed]: recipes::MissedTicks
 //!
 //! # Features
 //!

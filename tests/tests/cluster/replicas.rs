@@ -61,7 +61,7 @@ fn locks_watches_and_restrictions_outlast_changes_of_role() {
     fleet.await_roles([3, 0, 1]);
     let db = fleet.client(3);
     let reader = db.restricted_to("", Access::Read);
-    let session = Session::open(&db, 60).wait().unwrap();
+    let session = Session::start(&db, Duration::from_secs(60)).wait().unwrap();
     let guard = Mutex::new(&session, "lock").lock().wait().unwrap();
     let mut watcher = db.watch(Watch::key("k")).wait().unwrap();
     for (version, (voters, roles)) in (1..).zip([(4, [4, 0, 0]), (3, [3, 0, 1]), (4, [4, 0, 0])]) {

@@ -1,5 +1,7 @@
 //! A node in memory whose clock the test advances.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -70,7 +72,7 @@ fn more_keys_than_one_tick_ends_expire_in_one_call() {
 #[test]
 fn a_session_is_renewed_while_time_is_skipped() {
     let (clock, node) = open();
-    let session = Session::open(&node, 60).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
     let _guard = quorate::recipes::Mutex::new(&session, "lock").lock().wait().unwrap();
     clock.advance(HOUR).wait().unwrap();
     assert!(!session.is_lost());
@@ -246,7 +248,7 @@ fn a_reopened_node_goes_on_with_the_clock() {
 #[test]
 fn a_call_ends_when_its_node_stops() {
     let (clock, node) = open();
-    let _session = Session::open(&node, 5).wait().unwrap();
+    let _session = Session::start(&node, Duration::from_secs(5)).wait().unwrap();
     let advancing = clock.advance(DAY * 10_000);
     node.kill();
     assert!(matches!(advancing.wait(), Err(Error::Stopped(_))));

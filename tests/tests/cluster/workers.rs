@@ -38,7 +38,7 @@ fn a_rolling_restart_fails_no_call_and_repeats_no_write() {
     };
     let mut nodes = [0, 1, 2].map(|index| Some(open(index)));
     let db = connect(&members[0].1, ClientCredentials::insecure()).unwrap();
-    let session = Session::open(&db, 60).wait().unwrap();
+    let session = Session::start(&db, Duration::from_secs(60)).wait().unwrap();
     let guard = Mutex::new(&session, "lock").lock().wait().unwrap();
     let mut watcher = db.watch(Watch::key("k")).wait().unwrap();
     let mut count = 0;

@@ -17,7 +17,7 @@ fn check(processes: [(usize, u64); 4]) {
             while Instant::now() < end {
                 let begun = Instant::now();
                 let increment = db.transact(async |tx| {
-                    let sum = tx.add(add("count", 1)).await;
+                    let sum = tx.read_and_add(add("count", 1)).await;
                     sleep(millis(closure_ms)).await;
                     sum
                 });

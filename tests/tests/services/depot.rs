@@ -1,5 +1,7 @@
 //! A parcel service with ten bugs, each behind a switch. It uses the API of a carrier.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
@@ -90,7 +92,7 @@ async fn read_scans(State(depot): State<Depot>) -> Reply {
 
 /// Draws the next number, and reports it to the carrier, whose copy must never go back.
 async fn number_invoice(State(Depot { env, bug, db, .. }): State<Depot>) -> Reply {
-    let session = Session::open(&db, 2).await?;
+    let session = Session::start(&db, secs(2)).await?;
     let guard = Mutex::new(&session, "lock").lock_timeout(secs(5)).await?;
     let guard = guard.ok_or(Failure::Unavailable)?;
     let next = number(&db, Range::key("invoices")).await?.0 + 1;
@@ -122,7 +124,7 @@ async fn accept_parcel(
         txn.commit().await?;
         tokio::spawn(async move { call_carrier(env, &format!("parcels/{id}")).await });
     } else {
-        txn.then(shipping(&db).enqueuing(&id, millis(0))?).commit().await?;
+        txn.then_enqueue(&shipping(&db), &id)?.commit().await?;
     }
     Ok(Json(0))
 }

@@ -1,5 +1,7 @@
 //! Long times in which nothing is written. Members then wake seldom, and must not notice it.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::time::Duration;
 
 use quorate::recipes::{Jobs, Mutex, Schedule, Session};
@@ -43,7 +45,7 @@ async fn service(env: Env, election_timeout: Duration) -> ServiceResult {
 async fn all_happens_in_time(env: Env) -> ServiceResult {
     let db = env.connect().await?;
     let term = db.put("first", "").await?.header.raft_term;
-    let session = Session::open(&db, 2).await?;
+    let session = Session::start(&db, secs(2)).await?;
     let _guard = Mutex::new(&session, "lock").lock().await?;
     db.txn().then(put_with_ttl("hold", "", secs(200))).commit().await?;
     Jobs::new(&db, "reminders").enqueue_after(&"call".into(), secs(300)).await?;

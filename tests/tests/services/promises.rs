@@ -1,5 +1,7 @@
 //! Promises of the guide that no workload checks: default times, the quota, and restores.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::future::pending;
 use std::time::Instant;
 
@@ -57,8 +59,11 @@ fn a_restore_neither_removes_a_result_nor_brings_one_back() {
 #[test]
 fn a_transaction_with_an_idempotency_key_keeps_no_error() {
     check(async |db| {
-        let sell =
-            || db.transact_once("sale", (), async |tx| tx.add(add("stock", -1).at_least(0)).await);
+        let sell = || {
+            db.transact_once("sale", (), async |tx| {
+                tx.read_and_add(add("stock", -1).at_least(0)).await
+            })
+        };
         assert!(matches!(sell().await, Err(Error::Refused(KvError::OutOfBounds { .. }))));
         db.add("stock", 5).await?;
         assert_eq!([sell().await?.value, sell().await?.value], [4, 4]);
@@ -110,7 +115,7 @@ fn shards_and_ticks_in_a_full_store_wait_only_for_the_reserve() {
         let second = assignment.join("second").await?;
         fill(&db).await;
         let mut sessions = Vec::new();
-        while let Ok(session) = quorate::recipes::Session::open(&db, 300).await {
+        while let Ok(session) = quorate::recipes::Session::start(&db, secs(300)).await {
             sessions.push(session);
         }
         first.leave().await?;
@@ -189,7 +194,7 @@ fn a_job_is_dead_after_ten_attempts() {
     check(async |db| {
         let jobs = Jobs::new(&db, "jobs").backoff(millis(10), millis(10));
         jobs.enqueue(&"mail".into()).await?;
-        while let Some(job) = jobs.claim_timeout(secs(5)).await? {
+        while let Some(job) = jobs.claim_within(secs(5)).await? {
             job.fail("").await?;
         }
         assert_eq!(jobs.dead("", 0).await?[0].attempts, 10);

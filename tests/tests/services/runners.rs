@@ -1,5 +1,8 @@
 //! Runners of jobs and ticks with the default times: their stop, their claims and their reports.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
+mod deliveries;
 mod fates;
 mod problems;
 mod rollouts;
@@ -305,7 +308,7 @@ fn a_claim_with_a_timeout_ends_among_payloads_of_another_version() {
         let jobs = Jobs::<u64>::json(&db, "jobs");
         jobs.enqueue(&0).await?;
         for has_job in [true, false] {
-            assert_eq!(timeout(secs(15), jobs.claim_timeout(secs(0))).await??.is_some(), has_job);
+            assert_eq!(timeout(secs(15), jobs.claim_within(secs(0))).await??.is_some(), has_job);
         }
         Ok(())
     });

@@ -1,12 +1,15 @@
-//! Which connections `serve` closes.
+//! Which connections `serve` closes, and what `open_and_serve` serves when.
 
 use std::convert::Infallible;
+use std::future::pending;
 
 use axum::Router;
 use axum::body::Body;
+use axum::extract::Path;
 use axum::routing::get;
 use futures_util::stream;
-use quorate::Replica;
+use quorate::{Error, Replica};
+use quorate_testkit::service::Env;
 use quorate_testkit::{Faults, Sim, secs};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
@@ -47,4 +50,58 @@ fn only_a_connection_that_owes_a_header_times_out() {
         Ok(())
     });
     sim.faults(Faults::none()).run_for(secs(95)).seeds(0..1).must_reach("checked").run();
+}
+
+/// Returns the status and the text of a response.
+async fn fetch(env: Env, path: &str) -> (u16, String) {
+    let response = env.request("GET", format!("http://web{path}")).await.expect("it serves");
+    (response.status, response.text().trim().to_owned())
+}
+
+#[test]
+fn probes_are_served_while_the_state_opens() {
+    let sim = Sim::new("web").replicas(3, async |env| {
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        let probes = Router::new().route("/live", get("running"));
+        let open = async {
+            assert!(replica.readiness().is_ready());
+            replica.client().put("opened", "").await?;
+            sleep(secs(30)).await;
+            let echo = async |Path(name): Path<String>| name;
+            Ok::<_, Error>(Router::new().route("/echo/{name}", get(echo)))
+        };
+        Ok(replica.open_and_serve(env.listener(80), probes, open, env.shutdown()).await?)
+    });
+    let sim = sim.clients(1, async |env| {
+        sleep(secs(20)).await;
+        assert_eq!(fetch(env, "/live").await, (200, "running".to_owned()));
+        assert_eq!(fetch(env, "/echo/tea").await, (503, "opening".to_owned()));
+        sleep(secs(30)).await;
+        assert_eq!(fetch(env, "/live").await, (200, "running".to_owned()));
+        assert_eq!(fetch(env, "/echo/tea").await, (200, "tea".to_owned()));
+        assert_eq!(fetch(env, "/other").await.0, 404);
+        env.reached("checked");
+        Ok(())
+    });
+    sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("checked").run();
+}
+
+#[test]
+fn a_failure_or_a_signal_during_the_opening_shuts_the_replica_down() {
+    let sim = Sim::new("web").replicas(1, async |env| {
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        let open = async { replica.client().put("", "").await.map(|_| Router::new()) };
+        let served = replica.open_and_serve(env.listener(80), Router::new(), open, pending()).await;
+        assert!(matches!(served, Err(Error::Refused(_))), "{served:?}");
+        timeout(secs(0), replica.on_stop()).await??;
+
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        let open = pending::<Result<Router, Error>>();
+        replica.open_and_serve(env.listener(81), Router::new(), open, sleep(secs(10))).await?;
+        timeout(secs(0), replica.on_stop()).await??;
+        env.reached("stopped");
+        let _again = Replica::start(env.replica_config(), env.replicas())?;
+        pending().await
+    });
+    sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("stopped").run();
 }

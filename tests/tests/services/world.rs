@@ -1,5 +1,7 @@
 //! What the world does to a service with default settings.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeMap;
 
 use axum::Router;
@@ -46,7 +48,8 @@ fn a_stall_outlasts_the_default_claim_of_its_victim() {
 fn a_stall_finds_the_one_holder_of_a_long_lease() {
     let sim = calm().workers(6, async |env| {
         let db = env.connect().await?;
-        let session = if env.number() == 4 { Some(Session::open(&db, 100).await?) } else { None };
+        let session =
+            if env.number() == 4 { Some(Session::start(&db, secs(100)).await?) } else { None };
         while !session.as_ref().is_some_and(Session::is_lost) {
             let _failed = db.get("k").await;
             sleep(millis(300)).await;

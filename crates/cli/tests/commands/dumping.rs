@@ -106,7 +106,7 @@ fn the_keys_of_recipes_are_there_only_on_request() {
     let rows =
         site.json_lines(&format!("jobs list {} shop/shipping --state claimed", service.access()));
     assert_eq!(rows[0]["steps"], json!(["charge"]));
-    let session = Session::open(&shop, 900).wait().expect(WORKS);
+    let session = Session::start(&shop, Duration::from_secs(900)).wait().expect(WORKS);
     let _guard = Mutex::new(&session, "locks/report").lock().wait().expect(WORKS);
     Delivery::new(&shop, "mirror", "orders/").create().wait().expect(WORKS);
     let once = shop.txn().then(put("stock/tea", "3")).run_once(IdempotencyKey::new("request-1"));

@@ -1,5 +1,7 @@
 //! The sources and options of `import`.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::fs;
 
 use quorate_kv_api::{KeyValue, PutRequest};

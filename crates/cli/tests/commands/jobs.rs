@@ -1,5 +1,7 @@
 //! `jobs list`, `jobs retry` and `jobs cancel`.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::time::Duration;
 
 use quorate::recipes::{JobOptions, JobState, Jobs};

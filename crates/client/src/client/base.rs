@@ -6,6 +6,7 @@ pub mod background;
 pub(crate) mod claim_endings;
 pub(crate) mod conversions;
 pub mod error;
+mod error_kind;
 pub(crate) mod features;
 pub(crate) mod http_status;
 #[cfg(feature = "serde")]

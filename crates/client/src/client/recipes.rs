@@ -33,7 +33,6 @@
 //! | [`Assignment`] | `NAME/replicas/LEASE`, `NAME/owners/SHARD` |
 //! | [`RateLimit`] | `NAME/WINDOW/SUBJECT` |
 //! | [`LiveConfig`] | the given key |
-//! | [`transact()`] | any |
 //!
 //! Except for the first row, every object needs a name of its own, and no name may be the beginning
 //! of another one up to a slash.
@@ -58,11 +57,12 @@ pub use crate::client::locks::rw_lock::RwLock;
 pub use crate::client::locks::semaphore::Semaphore;
 pub use crate::client::locks::session::Session;
 pub use crate::client::transactions::rate_limit::{RateLimit, RateVerdict};
-pub use crate::client::transactions::transact::{
-    AsyncTransaction, Transacted, Transaction, transact, transact_up_to,
-};
+pub use crate::client::transactions::transact::{AsyncTransaction, Transacted};
+#[doc(hidden)]
+#[expect(deprecated, reason = "the released paths")]
+pub use crate::client::transactions::transact::{Transaction, transact, transact_up_to};
 pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, Shards};
-pub use crate::client::work::delivery::{Delivery, FailedChange, Lag};
+pub use crate::client::work::delivery::{Delivery, DeliveryRunner, FailedChange, Lag};
 pub use crate::client::work::jobs::{
     DeadJob, EnqueuedJob, Job, JobCounts, JobOptions, JobState, JobStatus, JobTicket, Jobs,
     ListedJob,
@@ -71,5 +71,6 @@ pub use crate::client::work::runner::Runner;
 pub use crate::client::work::schedule::{MissedTicks, Schedule, Tick};
 
 /// The former name of [`Leadership`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `Leadership`")]
 pub type Candidacy = Leadership;

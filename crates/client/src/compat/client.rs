@@ -24,6 +24,7 @@ use crate::client::{Client, IN_KIND};
 
 impl Client {
     /// The former name of [`Self::v2`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `v2`")]
     #[must_use]
     pub fn tree(&self) -> crate::v2::V2Store {

@@ -21,6 +21,7 @@ use crate::client::base::status::{Consensus, Status};
 
 /// A request that was validated against the limits of its member.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub enum Request {
     /// A change to be replicated.
@@ -75,6 +76,7 @@ impl Request {
 
 /// The response to a [`Request`], of the corresponding kind.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub enum Response {
     /// The response to a command, or to a read-only transaction or a list of alarms.
@@ -136,6 +138,7 @@ impl<T: Into<CommandResponse>> From<T> for Response {
 }
 
 /// The interface of a member for its handles.
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub trait Seam: Send + Sync {
     /// Starts a request, which takes effect or fails even if the returned handle is dropped. It
@@ -284,6 +287,7 @@ pub trait Seam: Send + Sync {
 }
 
 /// The sending end of [`Seam::promise`]. If it is dropped, the receiver gets [`Error::Stopped`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `Client`")]
 pub struct Promise(Box<dyn FnOnce(Result<Response, Error>) + Send>);
 

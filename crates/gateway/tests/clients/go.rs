@@ -69,7 +69,7 @@ fn lock_is_held_by_one_client_at_a_time() {
     let Some(go) = Go::build() else { return };
     let served = TestServer::new();
     let node = &served.node;
-    let session = Session::open(node, 60).wait().expect("it is served");
+    let session = Session::start(node, Duration::from_secs(60)).wait().expect("it is served");
     let lock = recipes::Mutex::new(&session, "turns");
     let first = lock.lock().wait().expect("it is free");
     let mut other = go.start(&served, &["turns", "turns", &ROUNDS.to_string()]);
@@ -95,7 +95,7 @@ fn leadership_passes_between_clients() {
     let Some(go) = Go::build() else { return };
     let served = TestServer::new();
     let node = &served.node;
-    let session = Session::open(node, 60).wait().expect("it is served");
+    let session = Session::start(node, Duration::from_secs(60)).wait().expect("it is served");
     let election = Election::new("leader");
     let leads = election.campaign(&session, "quorate").wait().expect("there is no other candidate");
 

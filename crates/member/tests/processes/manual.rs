@@ -1,5 +1,7 @@
 //! Compares the tables of flags and of metrics in the manual with the program and the gateway.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;

@@ -1,10 +1,17 @@
 //! A replica on the port of an axum service.
 
 use std::fmt;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
 use axum::serve::Listener;
+use tower_service::Service as _;
 
 use crate::error::Error;
 use crate::member::router::{Entrance, serve_with};
@@ -22,6 +29,8 @@ impl Replica {
     /// `shutdown` completes or the replica stops. It then ends both in the same order, with
     /// [`Self::shutdown`]. Handlers, and then responses, have a third of the
     /// [grace period](crate::Replicas::grace_period). Needs the feature `axum`.
+    ///
+    /// If `app` can be built only from what the store holds, use [`Self::open_and_serve`].
     ///
     /// ```
     /// # use quorate::{Config, Replica, Replicas};
@@ -51,20 +60,91 @@ impl Replica {
     where
         L: Listener<Addr: fmt::Debug>,
     {
-        let mut shutdown = std::pin::pin!(shutdown);
-        let mut stopped = self.on_stop();
-        let either = std::future::poll_fn(|context| match stopped.poll_result(context) {
-            std::task::Poll::Pending => shutdown.as_mut().poll(context),
-            ended => ended.map(drop),
-        });
         let signal = async {
-            either.await;
+            either(self.on_stop(), shutdown).await;
             self.shared().note_signal();
         };
         serve_with(self.entrance(), listener, app, signal, self.shared().deadlines, async {
             self.shutdown().await
         })
         .await
+    }
+
+    /// Serves as [`Self::serve`] does, for a service that must use the store before it takes
+    /// requests: to load its settings, or to fill a cache. Needs the feature `axum`.
+    ///
+    /// The routes of `probes` are served at once. When the replica is [ready](Self::on_ready),
+    /// `open` is awaited, and its router then gets all other paths. Until then, these get the
+    /// status 503. So put the liveness probe and the metrics into `probes`, and the readiness probe
+    /// into the router of `open`. A fallback of `probes` is never used.
+    ///
+    /// If the shutdown begins before `open` has completed, that is dropped.
+    ///
+    /// ```
+    /// # use axum::{Router, routing::get};
+    /// # use quorate::{Error, Replica};
+    /// # async fn example(replica: Replica, listener: tokio::net::TcpListener)
+    /// # -> Result<(), Error> {
+    /// # let (routes, sigterm) = (Router::new(), async {});
+    /// let probes = Router::new().route("/live", get("running\n"));
+    /// let open = async { Ok(routes.with_state(replica.client().cached("prices/").await?)) };
+    /// replica.open_and_serve(listener, probes, open, sigterm).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error of `open`, after the replica has shut down in order. Otherwise those of
+    /// [`Self::serve`].
+    ///
+    /// # Panics
+    ///
+    /// If `probes` has the route `/quorate` already.
+    pub async fn open_and_serve<L, E>(
+        &self,
+        listener: L,
+        probes: Router,
+        open: impl Future<Output = Result<Router, E>>,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), E>
+    where
+        L: Listener<Addr: fmt::Debug>,
+        E: From<Error>,
+    {
+        let opened = Arc::new(OnceLock::new());
+        let app = self.with_later_routes(probes, opened.clone());
+        let mut failure = None;
+        // It completes only if `open` fails. If the replica stops, `serve` reports the cause.
+        let opening = async {
+            if self.on_ready().await.is_ok() {
+                match open.await {
+                    Ok(routes) => _ = opened.set(routes),
+                    Err(error) => return failure = Some(error),
+                }
+            }
+            pending().await
+        };
+        let served = self.serve(listener, app, either(shutdown, opening)).await;
+        match failure {
+            Some(error) => Err(error),
+            None => Ok(served?),
+        }
+    }
+
+    /// Passes the paths that `probes` lacks to the router in `opened`, once there is one.
+    fn with_later_routes(&self, probes: Router, opened: Arc<OnceLock<Router>>) -> Router {
+        let replica = self.0.0.clone();
+        probes.fallback(async move |request: Request| {
+            if let Some(routes) = opened.get() {
+                // A router is always ready.
+                return routes.clone().call(request).await.into_response();
+            }
+            let text = match &replica.state.lock().readiness {
+                readiness if readiness.is_ready() => "opening\n".to_owned(),
+                readiness => format!("{readiness}\n"),
+            };
+            (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+        })
     }
 
     fn entrance(&self) -> Entrance {
@@ -75,4 +155,15 @@ impl Replica {
             (state.exposure, state.tcp.clone().ok_or(closed))
         })
     }
+}
+
+/// Waits until one of two futures completes, and drops both.
+async fn either(first: impl Future, second: impl Future) {
+    let mut first = pin!(first);
+    let mut second = pin!(second);
+    poll_fn(|context| match first.as_mut().poll(context) {
+        Poll::Ready(_) => Poll::Ready(()),
+        Poll::Pending => second.as_mut().poll(context).map(drop),
+    })
+    .await;
 }

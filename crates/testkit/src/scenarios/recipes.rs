@@ -59,7 +59,7 @@ pub use undo::undo;
 fn open_session(me: &Actor) -> Result<Session, ActorError> {
     let db = me.db();
     let seconds = i64::try_from(me.random(2..5)).unwrap_or(2);
-    Ok(Session::open(&db, seconds).wait()?)
+    Ok(Session::start(&db, Duration::from_secs(seconds.unsigned_abs())).wait()?)
 }
 
 /// Returns the result of a recipe; `None` if it failed in a way that faults can cause. A session

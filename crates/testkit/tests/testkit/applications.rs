@@ -35,7 +35,8 @@ impl Counter {
 
     fn count(self, me: &Actor) -> Result<(), ActorError> {
         let db = me.db();
-        let session = Session::open(&db, self.ttl_seconds).wait()?;
+        let session =
+            Session::start(&db, Duration::from_secs(self.ttl_seconds.unsigned_abs())).wait()?;
         loop {
             let guard = Mutex::new(&session, "lock").lock().wait()?;
             let next = read(&db)? + 1;
@@ -136,7 +137,7 @@ fn holders_of_every_kind_are_stalled_after_their_last_check() {
     for hold in holds {
         let body = move |me: &Actor| {
             while !me.faults_over() {
-                hold(me, &Session::open(&me.db(), 3).wait()?)?;
+                hold(me, &Session::start(&me.db(), secs(3)).wait()?)?;
             }
             Ok(())
         };
@@ -185,7 +186,7 @@ fn the_end_check_may_write() {
     sim().seeds(0..20).check_end(one_put).run();
     // For longer than the members have to agree, and with work that it leaves behind.
     let much = |_: &RunHistory, db: &Client| {
-        let session = Session::open(db, 5).wait()?;
+        let session = Session::start(db, secs(5)).wait()?;
         let _guard = Mutex::new(&session, "lock").lock().wait()?;
         for _ in 0..400 {
             drop(db.put("k", "v"));
@@ -221,7 +222,7 @@ fn an_actor_that_lost_its_session_in_a_crash_is_restarted() {
     for use_session in USES {
         let sim = Sim::new("lost").nodes(3).run_for(secs(15)).faults(Faults::none()).seeds(0..2);
         let body = move |me: &Actor| {
-            let session = Session::open(&me.db(), 2).wait()?;
+            let session = Session::start(&me.db(), secs(2)).wait()?;
             me.note("begun", "");
             while me.now() < Instant::ZERO + secs(12) {
                 me.sleep(secs(1));

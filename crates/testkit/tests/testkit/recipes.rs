@@ -142,7 +142,7 @@ fn a_session_ended_by_another_client_is_reported_as_lost() {
         .faults(Faults::none())
         .actors(1, |me| {
             let db = me.db();
-            let session = Session::open(&db, 60).wait()?;
+            let session = Session::start(&db, secs(60)).wait()?;
             db.lease_revoke(session.lease()).wait()?;
             let refused = Mutex::new(&session, "lock").lock().wait();
             let is_lost = matches!(refused, Err(Error::Recipe(RecipeError::SessionLost { .. })));
@@ -215,7 +215,7 @@ fn keys_that_are_dropped_without_the_permission_are_removed_when_it_returns() {
         auth.add_role("user").wait()?;
         auth.grant_role("user", "user").wait()?;
         allow(Access::ReadWrite)?;
-        let session = Session::open(&me.db().as_user("user"), 60).wait()?;
+        let session = Session::start(&me.db().as_user("user"), secs(60)).wait()?;
         let guard = Mutex::new(&session, "own/lock").lock().wait()?;
         let instance = Instance::new("one", "host:1");
         let registration =

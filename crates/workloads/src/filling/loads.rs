@@ -56,7 +56,7 @@ async fn write(db: &Client, load: Load, items: Range<u64>, size: usize) -> Tried
         txn = match load {
             Load::Values | Load::LeasedKeys => txn.then(put(key, value).lease(lease)),
             Load::ExpiringKeys => txn.then(put_with_ttl(key, value, TIME_TO_LIVE)),
-            Load::Jobs => txn.then(Jobs::json(db, QUEUE).enqueuing(&value, Duration::ZERO)?),
+            Load::Jobs => txn.then_enqueue(&Jobs::json(db, QUEUE), &value)?,
             Load::Overwrites => txn.then(put(format!("{ITEMS}{}", item % KEY_COUNT), value)),
         };
     }

@@ -48,7 +48,7 @@ async fn call(db: &Client, nuisance: Nuisance) -> Tried {
     let name = |size: usize| format!("nuisances/{:0size$}", unique());
     match nuisance {
         Nuisance::Sessions => {
-            let session = Session::open(db, 3).await?;
+            let session = Session::start(db, secs(3)).await?;
             let guard = Mutex::new(&session, name(800)).lock().await?;
             if chance(50) {
                 guard.unlock().await?;
@@ -60,7 +60,7 @@ async fn call(db: &Client, nuisance: Nuisance) -> Tried {
             timeout(millis(200), schedule.next()).await.ok().transpose().map(drop)
         }
         Nuisance::Results | Nuisance::Trades => {
-            let session = Session::open(db, 3).await?;
+            let session = Session::start(db, secs(3)).await?;
             let guard = Mutex::new(&session, name(800)).lock().await?;
             let release = db.txn().then(delete(guard.key().to_owned()));
             if nuisance == Nuisance::Results {

@@ -19,12 +19,12 @@ pub(super) async fn make_room(db: &Client, shape: TurnShape) {
     }
     let ended = match shape.load {
         Load::Values => {
-            let schedule = Schedule::every(db, "nightly", secs(2)).claim_timeout(secs(3));
+            let schedule = Schedule::every(db, "nightly", secs(2)).claim_ttl(secs(3));
             let task = async |tick: &Tick| noted(delete_items(db, tick).await);
             schedule.runner().run(task).await
         }
         Load::Jobs => {
-            let jobs = Jobs::<String>::json(db, QUEUE).visibility_timeout(secs(5));
+            let jobs = Jobs::<String>::json(db, QUEUE).claim_ttl(secs(5));
             jobs.runner().concurrency(16).run(async |job| noted(acknowledge(job).await)).await
         }
         Load::ExpiringKeys | Load::LeasedKeys | Load::Overwrites => {
@@ -40,7 +40,7 @@ async fn delete_items(db: &Client, tick: &Tick) -> Tried {
     if phase() != TurnPhase::Emptying {
         return Ok(());
     }
-    let session = Session::open(db, 5).await?;
+    let session = Session::start(db, secs(5)).await?;
     let guard = Mutex::new(&session, "locks/cleanup").lock().await?;
     let done = tick.completing().when(guard.held()).then(delete_prefix(ITEMS)).commit().await?;
     turn(|it| it.has_made_room |= done.succeeded);

@@ -1,10 +1,13 @@
 //! Deliveries of the changes of a counter.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::sync::Arc;
 
 use quorate::recipes::{Delivery, RecipeError, WorkFault};
 use quorate::{Error, Event, Range, delete_prefix, put};
 use quorate_kv_api::KvError;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio::try_join;
 
@@ -180,22 +183,19 @@ async fn resume_anywhere(me: &Caller) -> Tried {
 /// Lets a handler hang once, fail for good at the next change, and seeks past a third one.
 async fn fail_for_long(me: &Caller) -> Tried {
     let (db, _) = UnreliableBackend::wrap(&me.own);
-    let delivery = Delivery::new(&db, "failing", "a").timeout(secs(1));
+    let delivery = Delivery::new(&db, "failing", "a");
     let delivery = delivery.attempts_max(9).backoff(millis(200), millis(600));
     delivery.create().await?;
     try_join!(db.add("a", 1), db.add("a", 1))?;
     let third = db.txn().then(put("a", "3")).commit().await?.header.revision;
     db.add("a", 1).await?;
     let calls = Arc::new(parking_lot::Mutex::new([0; 5]));
-    let noted = calls.clone();
-    let running = delivery.run_async(move |event: Event| {
+    let running = delivery.runner().timeout(secs(1)).run(async |event: &Event| {
         let number = number_in(Some(&event.kv)) as usize;
-        noted.lock()[number] += 1;
-        let hangs = *noted.lock() == [0, 1, 0, 0, 0];
-        async move {
-            sleep(if hangs { FOR_LONG } else { millis(10) }).await;
-            if matches!(number, 2 | 3) { Err("€".repeat(100)) } else { Ok(()) }
-        }
+        calls.lock()[number] += 1;
+        let hangs = *calls.lock() == [0, 1, 0, 0, 0];
+        sleep(if hangs { FOR_LONG } else { millis(10) }).await;
+        if matches!(number, 2 | 3) { Err("€".repeat(100)) } else { Ok(()) }
     });
     beside(running, async {
         let begun = now();
@@ -215,19 +215,18 @@ async fn fail_for_long(me: &Caller) -> Tried {
 /// Cuts a consumer off within its first call, until another one has handled the batch.
 async fn lose_turn(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let [first, next] = [&db, &me.own].map(|db| Delivery::new(db, "lost", "b").session_seconds(3));
+    let [first, next] =
+        [&db, &me.own].map(|db| Delivery::new(db, "lost", "b").session_ttl(secs(3)));
     next.create().await?;
     try_join!(me.own.add("b", 1), me.own.add("b", 1))?;
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let run = |delivery: &Delivery, name: &'static str| {
         let calls = calls.clone();
-        delivery.run_async(move |event: Event| {
+        delivery.runner().run(async move |event: &Event| {
             calls.lock().push((name, number_in(Some(&event.kv))));
             let time = if calls.lock().len() == 1 { secs(9) } else { AT_ONCE };
-            async move {
-                sleep(time).await;
-                Tried::Ok(())
-            }
+            sleep(time).await;
+            Tried::Ok(())
         })
     };
     let reaches = async |limit, number| {
@@ -253,9 +252,10 @@ async fn lose_turn(me: &Caller) -> Tried {
 
 /// Runs a consumer of the counter of all processes, until `beside` ends.
 async fn consume_beside(me: &Caller, beside: impl Future<Output = Tried>) -> Tried {
-    let delivery = Delivery::new(&me.db, "delivery", "count").session_seconds(pick(&[3, 10]));
+    let delivery = Delivery::new(&me.db, "delivery", "count").session_ttl(secs(pick(&[3, 10])));
     delivery.create().await?;
-    let mut running = delivery.run_async(move |event: Event| async move {
+    let (signal, signalled) = oneshot::channel::<()>();
+    let mut running = delivery.runner().until(signalled).run(async |event: &Event| {
         sleep(up_to(millis(100))).await;
         if chance(10) {
             return Err("the receiver is down");
@@ -271,7 +271,7 @@ async fn consume_beside(me: &Caller, beside: impl Future<Output = Tried>) -> Tri
         biased;
         ended = &mut running => ensure(false, "a delivery catches up", ended),
         result = beside => {
-            delivery.stop();
+            drop(signal);
             me.within(AT_ONCE, "a consumer stops when it is asked to", running).await.and(result)?;
         }
     }

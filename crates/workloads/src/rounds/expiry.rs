@@ -36,9 +36,9 @@ pub(super) async fn expire(me: &Caller) -> Tried {
     let txn = db.txn().then(put("permanent", "")).then(add("counter", 1).ttl(ttl * 3));
     let (done, _) = try_join!(txn.commit(), db.put_with_ttl("renewed", "", ttl))?;
     let adding = db.transact(async |tx| {
-        tx.add(add("twice", 1).ttl(ttl)).await?;
-        tx.add(add("twice", 1)).await?;
-        tx.add(add("kept", 1)).await
+        tx.read_and_add(add("twice", 1).ttl(ttl)).await?;
+        tx.read_and_add(add("twice", 1)).await?;
+        tx.read_and_add(add("kept", 1)).await
     });
     let sum = adding.await?.value;
     let added = now();
@@ -73,7 +73,7 @@ pub(super) async fn keep_lease(me: &Caller) -> Tried {
     lease.renew().await?;
     let left = lease.time_left().await?;
     me.expect(left >= Some(ttl - secs(2)), "a renewal gives the whole time to live", left);
-    drop(Session::adopt(&me.own, lease.id(), lease.ttl().as_secs() as i64));
+    drop(Session::resume(&me.own, lease.id(), lease.ttl()));
     await_end(me, "leased", renewed + ttl, ttl + secs(4)).await?;
     let is_over = is_refused(lease.renew().await, |it| {
         matches!(it, Error::Refused(KvError::LeaseNotFound { .. }))
@@ -183,7 +183,7 @@ async fn respond_late(me: &Caller, command: &'static str) -> Tried {
         sleep(millis(6_200) - delay).await;
         Tried::Ok(())
     };
-    let ((), session) = try_join!(delaying, Session::open(&db, 6))?;
+    let ((), session) = try_join!(delaying, Session::start(&db, secs(6)))?;
     me.expect(session.is_lost(), "a session is lost before its locks are", command);
     Ok(())
 }
@@ -213,7 +213,7 @@ async fn miss_renewals(me: &Caller) -> Tried {
 /// Cuts a holder off, so that only its own clock shows the loss.
 async fn lose_in_silence(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
-    let (lease, session) = try_join!(db.lease(secs(4)), Session::open(&db, 4))?;
+    let (lease, session) = try_join!(db.lease(secs(4)), Session::start(&db, secs(4)))?;
     let guard = Mutex::new(&session, "mutex").lock().await?;
     stage.cut(secs(9));
     sleep(secs(3)).await;

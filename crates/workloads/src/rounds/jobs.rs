@@ -1,5 +1,7 @@
 //! Jobs: each step of one, their workers, and a queue of all processes.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 mod fates;
 mod states;
 mod steps;
@@ -32,7 +34,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
     let jobs =
         Jobs::<i64>::json(&me.own, "jobs").attempts_max(attempts_max).backoff(secs(1), secs(2));
     let visibility = if chance(5) { secs(30) } else { some_time() };
-    let jobs = if visibility == secs(30) { jobs } else { jobs.visibility_timeout(visibility) };
+    let jobs = if visibility == secs(30) { jobs } else { jobs.claim_ttl(visibility) };
     let mut due = now() + secs(pick(&[0, 2]));
     let delay = due - now();
     let mut id = match random(0..3) {
@@ -45,7 +47,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
     for _ in 0..6 {
         let asked = now().max(due);
         let job = match abandon(jobs.claim()).await.transpose()? {
-            None => jobs.claim_timeout(due.saturating_sub(now()) + secs(1) + SLACK).await?,
+            None => jobs.claim_within(due.saturating_sub(now()) + secs(1) + SLACK).await?,
             job => job,
         };
         id = id.or(job.as_ref().map(|it| it.id().to_owned()));
@@ -128,7 +130,7 @@ async fn act_late(me: &Caller, job: &Job<i64>, next: Option<&Job<i64>>) -> Tried
 async fn acknowledge(db: &Client, job: &Job<i64>) -> Tried {
     let done = db.transact(async |tx| {
         tx.acknowledge(job);
-        tx.add(add(format!("done/{}", job.payload()), 1)).await
+        tx.read_and_add(add(format!("done/{}", job.payload()), 1)).await
     });
     let count = done.await?.value;
     ensure(count == 1, "the writes of an acknowledgement take effect once", (job, count));
@@ -139,7 +141,7 @@ async fn acknowledge(db: &Client, job: &Job<i64>) -> Tried {
 /// through.
 pub(super) async fn work(me: &Caller) -> Tried {
     let jobs = Jobs::<usize>::json(&me.own, "jobs")
-        .visibility_timeout(secs(3))
+        .claim_ttl(secs(3))
         .backoff(millis(200), secs(1))
         .decode_timeout(secs(2));
     Jobs::new(&me.own, "jobs").enqueue(&"undecodable".into()).await?;
@@ -201,7 +203,7 @@ pub(super) async fn work(me: &Caller) -> Tried {
 /// Runs a worker behind a caller that is no longer polled, and fails its first acknowledgement.
 pub(super) async fn work_hindered(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let jobs = Jobs::<i64>::json(&db, "jobs").visibility_timeout(secs(20));
+    let jobs = Jobs::<i64>::json(&db, "jobs").claim_ttl(secs(20));
     let mut stalled = jobs.claim();
     keeps_waiting(me, &mut stalled).await?;
     jobs.enqueue(&0).await?;
@@ -228,7 +230,7 @@ pub(super) async fn bury(me: &Caller) -> Tried {
     let existed = [jobs.cancel(&delayed).await?, jobs.cancel(&delayed).await?];
     ensure(existed == [true, false], "a job is cancelled once", existed);
     for id in &ids {
-        let job = jobs.claim_timeout(AT_ONCE).await?.ok_or(Error::TimedOut)?;
+        let job = jobs.claim_within(AT_ONCE).await?.ok_or(Error::TimedOut)?;
         me.expect(job.id() == id.as_str(), "the oldest job is claimed first", (&job, id));
         if chance(50) { job.bury("why").await? } else { job.fail("why").await? }
     }
@@ -240,7 +242,7 @@ pub(super) async fn bury(me: &Caller) -> Tried {
 }
 
 fn shared(me: &Caller) -> Jobs<i64> {
-    Jobs::json(&me.db, "jobs").visibility_timeout(secs(3)).attempts_max(1_000_000)
+    Jobs::json(&me.db, "jobs").claim_ttl(secs(3)).attempts_max(1_000_000)
 }
 
 pub(super) async fn contend(me: &Caller) -> Tried {
@@ -248,7 +250,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
         shared(me).enqueue(&payload).await?;
         with_shared(|it: &mut Enqueued| it.0.push(payload));
     }
-    while let Some(job) = shared(me).claim_timeout(secs(1)).await? {
+    while let Some(job) = shared(me).claim_within(secs(1)).await? {
         linger().await;
         is_refused(acknowledge(&me.db, &job).await, |it| {
             matches!(it, Error::Recipe(RecipeError::RequirementFailed { .. }))
@@ -258,7 +260,7 @@ pub(super) async fn contend(me: &Caller) -> Tried {
 }
 
 pub(super) async fn audit(me: &Caller) -> Tried {
-    while let Some(job) = shared(me).claim_timeout(secs(5)).await? {
+    while let Some(job) = shared(me).claim_within(secs(5)).await? {
         acknowledge(&me.db, &job).await?;
     }
     let done =

@@ -22,7 +22,7 @@ use crate::unreliable::UnreliableBackend;
 struct Holders(BTreeMap<i64, u32>);
 
 pub(super) async fn session(db: &Client) -> Tried<Session> {
-    Session::open(db, some_time().as_secs() as i64).await
+    Session::start(db, secs(some_time().as_secs())).await
 }
 
 /// Waits for a time, not at all, or without a limit.
@@ -51,7 +51,7 @@ pub(super) async fn acquire(
 }
 
 pub(super) async fn contend(me: &Caller) -> Tried {
-    let session = Session::open(&me.db, pick(&[3, 10])).await?;
+    let session = Session::start(&me.db, secs(pick(&[3, 10]))).await?;
     for _ in 0..3 {
         let kinds = pick(&[["mutex"; 2], ["read", "write"], ["permit"; 2]]);
         let hold = |kind| tolerate(hold(me, &session, kind));
@@ -147,8 +147,8 @@ pub(super) async fn act_late(me: &Caller) -> Tried {
 /// Takes one mutex several times with the same lease, and so with the same key.
 pub(super) async fn lock_again(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let session = Session::open(&db, 30).await?;
-    let twin = Session::adopt(&me.own, session.lease(), 30);
+    let session = Session::start(&db, secs(30)).await?;
+    let twin = Session::resume(&me.own, session.lease(), secs(30));
     let lock =
         |session| me.within(secs(3), "a free lock is granted", Mutex::new(session, "mutex").lock());
     let old = lock(&twin).await?;
@@ -179,7 +179,7 @@ pub(super) async fn lock_again(me: &Caller) -> Tried {
 /// Deposes a caller while it waits, and cuts another one off while it releases.
 pub(super) async fn wait_in_vain(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let (holder, waiter) = try_join!(Session::open(&db, 60), session(&me.own))?;
+    let (holder, waiter) = try_join!(Session::start(&db, secs(60)), session(&me.own))?;
     let [held, wanted] = pick(&[["mutex"; 2], ["write", "read"], ["read", "write"]]);
     let Some(guard) = acquire(&holder, held, None).await? else { return Ok(()) };
     let deposing = async {
@@ -203,7 +203,8 @@ pub(super) async fn wait_in_vain(me: &Caller) -> Tried {
 
 /// Lets a caller wait behind two holders, until it gets its turn or its session ends.
 pub(super) async fn share(me: &Caller) -> Tried {
-    let (holder, waiter) = try_join!(Session::open(&me.own, 10), Session::open(&me.own, 10))?;
+    let (holder, waiter) =
+        try_join!(Session::start(&me.own, secs(10)), Session::start(&me.own, secs(10)))?;
     let [held, wanted] = pick(&[["permit"; 2], ["read", "write"]]);
     let take = || acquire(&holder, held, Some(AT_ONCE));
     let mut guards = [take().await?, take().await?];

@@ -61,7 +61,7 @@ pub(super) async fn take(me: &Caller) -> Tried {
 
 pub(super) async fn meet(me: &Caller) -> Tried {
     let barrier = Barrier::new(&me.own, "barrier");
-    let keeper = Session::open(&me.own, 10).await?;
+    let keeper = Session::start(&me.own, secs(10)).await?;
     barrier.hold_with(&keeper).await?;
     // How many callers have come to each of the two points.
     let arrivals = [Cell::new(0), Cell::new(0)];
@@ -70,7 +70,7 @@ pub(super) async fn meet(me: &Caller) -> Tried {
         arrivals[point].set(arrivals[point].get() + 1);
     };
     let meeting = async || {
-        let session = Session::open(&me.own, 10).await?;
+        let session = Session::start(&me.own, secs(10)).await?;
         barrier.wait().await?;
         ensure(keeper.is_lost(), "a barrier lets no caller pass early", &barrier);
         arrive(0).await;
@@ -94,7 +94,7 @@ pub(super) async fn meet(me: &Caller) -> Tried {
 
 /// Lets a second pair arrive at a double barrier while the first one is inside.
 pub(super) async fn meet_again(me: &Caller) -> Tried {
-    let session = Session::open(&me.own, 10).await?;
+    let session = Session::start(&me.own, secs(10)).await?;
     let barrier = DoubleBarrier::new(&session, "double", 2);
     let enter = async || try_join!(barrier.enter(), barrier.enter());
     let (one, other) = me.within(secs(1), "a barrier opens", enter()).await?;
@@ -114,7 +114,7 @@ pub(super) async fn meet_again(me: &Caller) -> Tried {
 /// Opens a barrier and closes it again while its waiter is not polled.
 pub(super) async fn close_again(me: &Caller) -> Tried {
     let barrier = Barrier::new(&me.own, "barrier");
-    let session = Session::open(&me.own, 10).await?;
+    let session = Session::start(&me.own, secs(10)).await?;
     let closed = [barrier.hold().await?, barrier.hold_with(&session).await?];
     session.close().await?;
     let is_open = barrier.wait_timeout(AT_ONCE).await?;
@@ -140,11 +140,12 @@ pub(super) async fn look_at_once(me: &Caller) -> Tried {
         return Ok(());
     }
     let other = other?.namespaced(format!("queues/{name}"));
-    let (session, rival) = try_join!(Session::open(&own, 60), Session::open(&other, 60))?;
+    let (session, rival) =
+        try_join!(Session::start(&own, secs(60)), Session::start(&other, secs(60)))?;
     let election = Election::new("election");
     for _ in 0..4 {
         Jobs::new(&other, "jobs").enqueue(&"job".into()).await?;
-        let job = Jobs::new(&own, "jobs").claim_timeout(AT_ONCE).await?;
+        let job = Jobs::new(&own, "jobs").claim_within(AT_ONCE).await?;
         Queue::new(&other, "queue").add("item").await?;
         let item = Queue::new(&own, "queue").try_take().await?;
         let leadership = election.campaign(&rival, "rival").await?;
@@ -269,7 +270,7 @@ async fn add_slowly(me: &Caller) -> Tried {
 /// Lets the start and the end of a round race with callers that give up or come next.
 pub(super) async fn meet_narrowly(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
-    let session = Session::open(&db, 60).await?;
+    let session = Session::start(&db, secs(60)).await?;
     let barrier = DoubleBarrier::new(&session, "double", 2);
     let arrive = async |wait: Duration| {
         let mut entering = barrier.enter_timeout(wait);

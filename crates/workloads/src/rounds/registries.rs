@@ -69,7 +69,7 @@ pub(super) async fn register(me: &Caller) -> Tried {
 pub(super) async fn discover(me: &Caller) -> Tried {
     let registry = ServiceRegistry::new("services");
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let session = Session::open(&db, 60).await?;
+    let session = Session::start(&db, secs(60)).await?;
     let steady = Instance::new("a", "steady");
     drop_in_outage(&backend, registry.register(&session, "other", &steady).await?);
     let steady = registry.register(&session, "other", &steady).await?;
@@ -119,7 +119,7 @@ pub(super) async fn crowd(me: &Caller) -> Tried {
     const PROMISE: &str = "a registry reports each change of an instance";
     let (db, stage) = WriteStage::open(me);
     let registry = ServiceRegistry::new("services");
-    let session = Session::open(&db, 60).await?;
+    let session = Session::start(&db, secs(60)).await?;
     let [old, new] = ["old", "new"].map(|address| Instance::new("a", address));
     for (service, name) in [("web/a", "b"), ("web", "a/b"), ("web", "")] {
         let result = registry.register(&session, service, &Instance::new(name, "")).await;

@@ -1,5 +1,7 @@
 //! Runners and groups of jobs, also through the shutdown of their replica.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 mod handlers;
 mod shutdowns;
 
@@ -123,7 +125,7 @@ pub(super) async fn take_turns(me: &Caller) -> Tried {
         );
     }
     for expected in [10, 20, 11, 21, 12] {
-        let job = jobs.claim_timeout(AT_ONCE).await?.ok_or(Error::TimedOut)?;
+        let job = jobs.claim_within(AT_ONCE).await?.ok_or(Error::TimedOut)?;
         ensure(*job.payload() == expected, "groups take turns", (job.payload(), expected));
         if chance(70) { job.acknowledge().await? } else { jobs.cancel(job.id()).await.map(drop)? }
     }
@@ -135,7 +137,7 @@ pub(super) async fn take_turns(me: &Caller) -> Tried {
 /// Lets the jobs of one group fail, time out and wait.
 pub(super) async fn keep_order(me: &Caller) -> Tried {
     let jobs = Jobs::<u8>::json(&me.own, "jobs")
-        .visibility_timeout(secs(3))
+        .claim_ttl(secs(3))
         .backoff(millis(200), secs(1))
         .attempts_max(1_000);
     let concurrency = pick(&[1, 1, 2]);
@@ -183,7 +185,7 @@ pub(super) async fn keep_order(me: &Caller) -> Tried {
 /// Fails the first renewal of a claim, and stops the runner meanwhile.
 pub(super) async fn outlast_a_cut(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let jobs = Jobs::<u8>::json(&db, "jobs").visibility_timeout(secs(8));
+    let jobs = Jobs::<u8>::json(&db, "jobs").claim_ttl(secs(8));
     let id = jobs.enqueue(&0).await?;
     let working = jobs.runner().until(db.after(secs(3))).run(async |_: &Job<u8>| {
         backend.cut(secs(3));
@@ -205,7 +207,7 @@ pub(super) async fn drop_at_work(me: &Caller) -> Tried {
     });
     let _dropped = timeout(up_to(pick(&[millis(100), secs(2)])), working).await;
     linger().await;
-    let job = jobs.claim_timeout(SLACK * 2).await?;
+    let job = jobs.claim_within(SLACK * 2).await?;
     me.expect(job.is_some() && starts.get() <= 1, "a dropped worker gives its job back", starts);
     Ok(())
 }

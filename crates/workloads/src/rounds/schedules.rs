@@ -1,5 +1,7 @@
 //! Schedules under each rule for missed ticks.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,8 +19,7 @@ use crate::unreliable::UnreliableBackend;
 pub(super) async fn step_by_step(me: &Caller) -> Tried {
     let rule =
         pick(&[MissedTicks::RunLatest, MissedTicks::RunAll, MissedTicks::SkipAfter(millis(500))]);
-    let schedule =
-        Schedule::every(&me.own, "schedule", INTERVAL).missed(rule).claim_timeout(secs(3));
+    let schedule = Schedule::every(&me.own, "schedule", INTERVAL).missed(rule).claim_ttl(secs(3));
     let mut completed = None;
     let mut former: Option<Tick> = None;
     for _ in 0..5 {
@@ -94,7 +95,7 @@ pub(super) async fn run_hindered(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
     let schedule = Schedule::every(&db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
     let ticks = RefCell::new(Vec::new());
-    let running = schedule.claim_timeout(secs(20)).run(async |tick| {
+    let running = schedule.claim_ttl(secs(20)).run(async |tick| {
         ticks.borrow_mut().push(seconds(tick));
         match (ticks.borrow().len(), random(0..3)) {
             (1, 0) => return Err(Error::NoLeader),
@@ -176,7 +177,7 @@ async fn back_off(me: &Caller, rule: MissedTicks) -> Tried {
     let schedule = Schedule::every(&db, unique().to_string(), INTERVAL).missed(rule);
     let calls = RefCell::new(Vec::new());
     let runs_all = rule == MissedTicks::RunAll;
-    let running = schedule.claim_timeout(secs(3)).runner().timeout(millis(500));
+    let running = schedule.claim_ttl(secs(3)).runner().timeout(millis(500));
     let running = running.run(async |tick: &Tick| {
         calls.borrow_mut().push((seconds(tick), now()));
         let count = calls.borrow().len();
@@ -231,7 +232,7 @@ async fn complete(db: &Client, tick: &Tick) -> Tried<bool> {
     }
     let done = db.transact(async |tx| {
         tx.complete(tick);
-        tx.add(count()).await
+        tx.read_and_add(count()).await
     });
     Ok(!is_refused(done.await, |it| {
         matches!(it, Error::Recipe(RecipeError::RequirementFailed { .. }))
@@ -240,7 +241,7 @@ async fn complete(db: &Client, tick: &Tick) -> Tried<bool> {
 
 pub(super) async fn contend(me: &Caller) -> Tried {
     let schedule = Schedule::every(&me.db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
-    let running = schedule.claim_timeout(secs(3)).run(async |tick| match random(0..8) {
+    let running = schedule.claim_ttl(secs(3)).run(async |tick| match random(0..8) {
         0 => Err(Error::NoLeader),
         1 => tick.completing().when(create_revision("absent").greater(0)).commit().await.map(drop),
         2 => me.db.put(format!("ran/{}", seconds(tick)), "").await.map(drop),

@@ -81,7 +81,7 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
         me.expect(!is_held(&me.own, shard).await?, "a former owner is fenced", shard);
     }
     let (db, backend) = UnreliableBackend::wrap(&me.own);
-    let third = Assignment::new(&db, "shards", COUNT).ttl_seconds(3).join("third").await?;
+    let third = Assignment::new(&db, "shards", COUNT).session_ttl(secs(3)).join("third").await?;
     let after = spread(me, &[&first, &second, &third], AT_ONCE).await?;
     me.expect(
         after[0].is_subset(&before[0]) && after[1].is_subset(&before[1]),
@@ -142,7 +142,7 @@ async fn leave_slowly(me: &Caller, shards: Shards) -> Tried {
 
 pub(super) async fn contend(me: &Caller) -> Tried {
     let shards = Assignment::new(&me.db, "shards", COUNT)
-        .ttl_seconds(pick(&[3, 10]))
+        .session_ttl(secs(pick(&[3, 10])))
         .join(platform().name())
         .await?;
     for _ in 0..15 {
@@ -203,7 +203,7 @@ async fn pass_singleton(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
     let join = |db: &Client, name, handover| {
         let assignment = Assignment::singleton(&db.with_timeout(secs(3)), "single");
-        assignment.ttl_seconds(3).handover_timeout(handover).join(name)
+        assignment.session_ttl(secs(3)).handover_timeout(handover).join(name)
     };
     let first = join(&db, "first", AT_ONCE).await?;
     let old = next_shard(me, &first).await?;

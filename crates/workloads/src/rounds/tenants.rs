@@ -1,5 +1,7 @@
 //! Permissions, limits and the history.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 mod repairs;
 
 use std::future::poll_fn;
@@ -29,7 +31,9 @@ pub(super) async fn restrict(me: &Caller) -> Tried {
     let is_denied = |result: Tried| is_refused(result, Error::is_permission_denied);
     for _ in 0..6 {
         user.put("a/key", "").await?;
-        let count = |db: &Client| db.transact(async |tx| tx.add(add("a/count", 1)).await.map(drop));
+        let count = |db: &Client| {
+            db.transact(async |tx| tx.read_and_add(add("a/count", 1)).await.map(drop))
+        };
         let (permitted, counted) = join!(count(&me.own), count(&reader));
         let results = [
             counted.map(drop),
@@ -81,7 +85,7 @@ pub(super) async fn limit(me: &Caller) -> Tried {
 /// Lets as many transactions contend as the rate of their prefix admits at once.
 pub(super) async fn count_calls(me: &Caller) -> Tried {
     me.own.set_limits("a/", PrefixLimits::default().writes_per_second(5)).await?;
-    let count = async || me.own.transact(async |tx| tx.add(add("a/count", 1)).await).await;
+    let count = async || me.own.transact(async |tx| tx.read_and_add(add("a/count", 1)).await).await;
     let counted = try_join!(count(), count(), count(), count(), count());
     let is_limited = |it: &Error| matches!(it, Error::Refused(KvError::LimitExceeded { .. }));
     let is_refused = is_refused(counted, is_limited)?;
@@ -186,7 +190,7 @@ pub(super) async fn go_back(me: &Caller) -> Tried {
     let changes = rest_of(|context| history.poll_next(context)).await?;
     let is_right = changes.iter().map(|it| it.revision).eq(expected);
     ensure(is_right, "a history has the changes of its period, in order", changes);
-    let session = Session::open(db, 10).await?;
+    let session = Session::start(db, secs(10)).await?;
     let _guard = Mutex::new(&session, "mutex").lock().await?;
     Barrier::new(db, "barrier").hold().await?;
     let done = db.restore(Keys::all(), first).await?;

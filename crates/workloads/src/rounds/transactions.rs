@@ -72,7 +72,7 @@ async fn change(db: &Client) -> Tried {
             1 => {
                 let refused: [fn() -> _; 2] =
                     [|| add("absent", -1).at_least(0), || add("absent", 2).at_most(1)];
-                tx.add(pick(&refused)()).await?;
+                tx.read_and_add(pick(&refused)()).await?;
             }
             _ => {}
         }
@@ -119,7 +119,7 @@ pub(super) async fn count_rows(me: &Caller) -> Tried {
         let counts = chance(50);
         let intrusions = Cell::new(random(0..3));
         let done = me.own.transact(async |tx| {
-            tx.add(add("calls", 1)).await?;
+            tx.read_and_add(add("calls", 1)).await?;
             let count = if counts { tx.read_prefix("rows/").await?.len() } else { 0 };
             if intrusions.replace(intrusions.get().saturating_sub(1)) == 1 {
                 drop(me.own.put(row(), ""));
@@ -208,7 +208,9 @@ async fn add_once(
     delta: i64,
 ) -> Tried<(i64, i64)> {
     if has_closure {
-        let done = db.transact_once(key, delta, async |tx| tx.add(add("sum", delta)).await).await?;
+        let done = db
+            .transact_once(key, delta, async |tx| tx.read_and_add(add("sum", delta)).await)
+            .await?;
         return Ok((done.value, done.revision));
     }
     let done = db.txn().then(add("total", delta)).run_once(key).await?;
@@ -252,7 +254,7 @@ pub(super) async fn take_the_last(me: &Caller) -> Tried {
             let (db, _) = UnreliableBackend::wrap(db);
             let taking = db.transact_once(IdempotencyKey::new(&item), 1, async |tx| {
                 sleep(pause).await;
-                tx.add(add(item.clone(), -1).at_least(0)).await
+                tx.read_and_add(add(item.clone(), -1).at_least(0)).await
             });
             taking.await.map(|it| it.revision)
         };
@@ -264,12 +266,12 @@ pub(super) async fn take_the_last(me: &Caller) -> Tried {
 
 /// Lets a closure stall in its turn, and a distant process contend with a busy one.
 pub(super) async fn take_turns(me: &Caller) -> Tried {
-    let count = |db: &Client| db.transact(async |tx| tx.add(add("hot", 1)).await);
+    let count = |db: &Client| db.transact(async |tx| tx.read_and_add(add("hot", 1)).await);
     let (far, _) = UnreliableBackend::at_distance(&me.own, millis(100));
     let attempts = Cell::new(0);
     let is_passed = Cell::new(false);
     let stalling = pick(&[&me.own, &far]).transact(async |tx| {
-        let sum = tx.add(add("hot", 1)).await?;
+        let sum = tx.read_and_add(add("hot", 1)).await?;
         if attempts.replace(attempts.get() + 1) < 2 {
             count(&me.own).await?;
         }
@@ -304,7 +306,7 @@ pub(super) async fn read_much(me: &Caller) -> Tried {
     let key = |number: u64| format!("{number:02}/{:01500}", 0);
     let busy = async |number| {
         loop {
-            me.own.transact(async |tx| tx.add(add(key(number), 1)).await).await?;
+            me.own.transact(async |tx| tx.read_and_add(add(key(number), 1)).await).await?;
             sleep(millis(60)).await;
         }
     };

@@ -25,7 +25,8 @@ use crate::unreliable::UnreliableBackend;
 pub(super) async fn wake(me: &Caller) -> Tried {
     let near = &me.own;
     let (far, _) = UnreliableBackend::at_distance(near, millis(200));
-    let (holder, waiter) = try_join!(Session::open(near, 60), Session::open(&far, 60))?;
+    let (holder, waiter) =
+        try_join!(Session::start(near, secs(60)), Session::start(&far, secs(60)))?;
     let election = Election::new("election");
     let barrier = Barrier::new(near, "barrier");
     let (lock, permit, leadership, _) = try_join!(
@@ -72,7 +73,7 @@ pub(super) async fn time_out(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
     let wait = secs(pick(&[3, 3, 9]));
     stage.set_gaps(wait == secs(3));
-    let (holder, waiter) = try_join!(Session::open(&db, 60), Session::open(&db, 60))?;
+    let (holder, waiter) = try_join!(Session::start(&db, secs(60)), Session::start(&db, secs(60)))?;
     let election = Election::new("election");
     let barrier = Barrier::new(&db, "barrier");
     let (guard, _leadership, _) = try_join!(
@@ -151,7 +152,7 @@ pub(super) async fn line_up(me: &Caller) -> Tried {
         let count = neighbours.len() + if shares_key { count.min(1) } else { count };
         Tried::Ok(db.list(Range::all()).await?.len() == count)
     };
-    let mut session = Session::open(&db, 60).await?;
+    let mut session = Session::start(&db, secs(60)).await?;
     let mut line = Vec::new();
     for step in 0..12 {
         let kind = pick(&kinds);
@@ -159,7 +160,7 @@ pub(super) async fn line_up(me: &Caller) -> Tried {
             drop(line.remove(position(line.len())));
         } else {
             if kind == "mutex" && !shares_key {
-                session = Session::open(&db, 60).await?;
+                session = Session::start(&db, secs(60)).await?;
             }
             if !is_due(&line, kind) && chance(40) {
                 let wait = millis(pick(&[0, 700]));
@@ -231,7 +232,7 @@ pub(super) async fn give_up(me: &Caller) -> Tried {
         leave_nothing(me, "Put", register, Registration::deregister),
     )?;
     let (db, stage) = WriteStage::open(me);
-    let grant = stage.catch("LeaseGrant", Session::open(&db, 60)).await?;
+    let grant = stage.catch("LeaseGrant", Session::start(&db, secs(60))).await?;
     let revocation = stage.next("LeaseRevoke");
     grant.pass().await?;
     revocation.await?.pass().await
@@ -244,7 +245,7 @@ async fn leave_nothing<T: Unpin>(
     release: fn(T) -> LazyRequest<()>,
 ) -> Tried {
     let (db, stage) = WriteStage::open(me);
-    let session = Session::open(&db, 10).await?;
+    let session = Session::start(&db, secs(10)).await?;
     let is_empty = async || Tried::Ok(db.list(Range::all()).await?.is_empty());
     let emptied = || {
         const PROMISE: &str = "locks that are given up leave no keys";
@@ -297,7 +298,7 @@ pub(super) async fn succeed(me: &Caller) -> Tried {
         me.expect(is_right, "an observer gets each proclamation", (value, seen));
         Tried::Ok(())
     };
-    let (first, second) = try_join!(Session::open(&db, 60), Session::open(&db, 60))?;
+    let (first, second) = try_join!(Session::start(&db, secs(60)), Session::start(&db, secs(60)))?;
     let _other = Election::new("elections").campaign(&second, "other").await?;
     let ((), old) = try_join!(observe("first"), election.campaign(&first, "first"))?;
     let mut waiting = election.campaign(&second, "second");
@@ -314,7 +315,7 @@ pub(super) async fn succeed(me: &Caller) -> Tried {
     observe("second").await?;
     let new = soon(me, "a free lock is granted", waiting).await?;
     // A restarted process goes on with the lease and the key of the former one.
-    let twins = [&first, &second].map(|it| Session::adopt(&db, it.lease(), 60));
+    let twins = [&first, &second].map(|it| Session::resume(&db, it.lease(), secs(60)));
     let heir = soon(me, "a free lock is granted", election.campaign(&twins[1], "heir")).await?;
     observe("heir").await?;
     heir.resign().await?;

@@ -54,13 +54,13 @@ fn in_each_part(check: impl Fn(&Client) -> Result<(), Error>) {
 
 /// Works on all jobs. The first one had a worker that has ended.
 pub(super) fn check_groups(db: &Client) -> Result<(), Error> {
-    let hooks = recipes::hooks(db).visibility_timeout(Duration::from_secs(600));
+    let hooks = recipes::hooks(db).claim_ttl(Duration::from_secs(600));
     let enqueue = |hook: &str| hooks.enqueue_with(&hook.to_owned(), &recipes::options(hook)).wait();
     assert!(!enqueue("a3")?.is_new, "the unique key is free");
     assert!(enqueue("b3")?.is_new);
     assert_eq!(hooks.counts().wait()?.blocked, 4);
     for expected in [[("a1", 2), ("b1", 1)], [("a2", 1), ("b2", 1)], [("a3", 1), ("b3", 1)]] {
-        let claim = || hooks.claim_timeout(WAIT_MAX).wait().map(|job| job.expect("a job is due"));
+        let claim = || hooks.claim_within(WAIT_MAX).wait().map(|job| job.expect("a job is due"));
         let mut jobs = [claim()?, claim()?];
         jobs.sort_by(|first, second| first.payload().cmp(second.payload()));
         assert_eq!(jobs.each_ref().map(|job| (job.payload().as_str(), job.attempt())), expected);

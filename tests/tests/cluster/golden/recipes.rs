@@ -18,7 +18,7 @@ pub(crate) const NUMBER_ENTRIES: &str = "n-by/text/";
 pub(crate) type Visits = Arc<Mutex<Vec<String>>>;
 
 pub(crate) fn hooks(db: &Client) -> Jobs<String> {
-    Jobs::json(db, "hooks").visibility_timeout(Duration::from_secs(2))
+    Jobs::json(db, "hooks").claim_ttl(Duration::from_secs(2))
 }
 
 /// Returns the options of a job such as "a1", whose letter names its group.

@@ -1,5 +1,7 @@
 //! Timers, jobs and results of idempotency keys, which a text of the content does not show.
 
+#![allow(deprecated, clippy::allow_attributes, reason = "releases compile this, too")]
+
 use std::time::Duration;
 
 use quorate::recipes::Jobs;
@@ -13,12 +15,13 @@ pub(crate) fn pay(db: &Client) -> Result<[Option<i64>; 2], Error> {
     let key = |name| IdempotencyKey::new(name).kept_for(Duration::from_secs(1_000_000));
     let job = jobs(db).enqueuing(&"payload".into(), Duration::ZERO)?;
     let first = db.txn().then(add("sum", 1).at_least(0)).then(job).run_once(key("txn")).wait()?;
-    let second = db.transact_once(key("closure"), 2, async |tx| tx.add(add("sum", 2)).await);
+    let second =
+        db.transact_once(key("closure"), 2, async |tx| tx.read_and_add(add("sum", 2)).await);
     Ok([first.number(0), Some(second.wait()?.value)])
 }
 
 pub(crate) fn jobs(db: &Client) -> Jobs {
-    Jobs::new(db, "jobs").visibility_timeout(Duration::from_secs(2))
+    Jobs::new(db, "jobs").claim_ttl(Duration::from_secs(2))
 }
 
 /// Returns a handle whose results lie outside of its namespace, from format 10 on.

@@ -1,5 +1,7 @@
 //! Replicas without volumes, with an archive in a folder.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::fs;
 use std::path::Path;
 use std::sync::mpsc;
@@ -77,7 +79,7 @@ fn revisions_jobs_and_results_outlast_all_replicas() {
     assert_eq!(db.put("k", "w").wait().unwrap().header.revision, last + 1);
     pay(&fleet, 5);
     assert_eq!(db.get("paid").wait().unwrap().unwrap().value, "5");
-    assert!(Jobs::<u32>::json(&db, "jobs").claim_timeout(WAIT_MAX).wait().unwrap().is_some());
+    assert!(Jobs::<u32>::json(&db, "jobs").claim_within(WAIT_MAX).wait().unwrap().is_some());
 
     // A quorum of the former cluster has no claim, and joins.
     (0..2).for_each(|pod| fleet.start(pod));

@@ -68,11 +68,7 @@ fn backups_that_fail_are_a_problem_until_one_succeeds() {
 #[test]
 fn the_metrics_forget_removed_members() {
     let config = Config::in_memory(&MemoryData::new()).over_tcp(Security::Insecure);
-    let address = format!("127.0.0.1:{}", free_port());
-    let node = Node::open(config.at(&address)).unwrap();
-    // The member publishes its address by a change of the members, which would conflict with ours.
-    let members = || node.members().wait().unwrap().members;
-    eventually(members, |members| members.iter().any(|own| own.peer_urls.contains(&address)));
+    let node = Node::open(config.at(format!("127.0.0.1:{}", free_port()))).unwrap();
     let names = |id: u64| node.metrics().render_prometheus().contains(&format!("{id:x}\""));
     let absent = format!("127.0.0.1:{}", free_port());
     let mut ids = Vec::new();

@@ -1,5 +1,7 @@
 //! The log in an archive: what the loss of all replicas leaves, and who goes on.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::fs;
 use std::path::Path;
 use std::sync::mpsc;

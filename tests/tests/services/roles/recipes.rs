@@ -1,5 +1,7 @@
 //! One use of each recipe. It holds its handles and waits for something while the roles change.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, try_join, try_join_all};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -37,7 +39,7 @@ pub(super) const ALL: [fn(&Trial) -> LocalBoxFuture<'_, Tried>; 16] = [
 
 impl Trial {
     async fn sessions(&self) -> Result<(Session, Session), Error> {
-        try_join(Session::open(&self.db, 10), Session::open(&self.db, 10)).await
+        try_join(Session::start(&self.db, secs(10)), Session::start(&self.db, secs(10))).await
     }
 
     /// Awaits `wait` through the change of roles, after which `cause` lets it end.
@@ -117,7 +119,7 @@ async fn queues(trial: &Trial) -> Tried {
 }
 
 async fn jobs(trial: &Trial) -> Tried {
-    let jobs = Jobs::new(&trial.db, "jobs").visibility_timeout(secs(10));
+    let jobs = Jobs::new(&trial.db, "jobs").claim_ttl(secs(10));
     jobs.enqueue(&Bytes::new()).await?;
     let work = jobs.work(async |job| {
         assert_eq!(job.attempt(), 1, "the claim was not renewed");
@@ -174,7 +176,7 @@ async fn rate_limit(trial: &Trial) -> Tried {
 }
 
 async fn registry(trial: &Trial) -> Tried {
-    let session = Session::open(&trial.db, 10).await?;
+    let session = Session::start(&trial.db, secs(10)).await?;
     let registry = ServiceRegistry::new("services");
     let instance = Instance::new("a", "host:80");
     let registration = registry.register(&session, "web", &instance).await?;
@@ -219,7 +221,7 @@ async fn watch(trial: &Trial) -> Tried {
 }
 
 async fn transactions(trial: &Trial) -> Tried {
-    let increment = |_| trial.db.transact(async |tx| tx.add(add("count", 1)).await);
+    let increment = |_| trial.db.transact(async |tx| tx.read_and_add(add("count", 1)).await);
     let contend = async || try_join_all((0..3).map(increment)).await.map(drop);
     let rounds = trial.throughout(contend).await?;
     assert_eq!(trial.db.add("count", 0).await?, 3 * rounds);

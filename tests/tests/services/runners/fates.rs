@@ -99,7 +99,7 @@ fn a_job_that_dies_of_a_lower_maximum_keeps_its_error() {
         let jobs = Jobs::<u64>::json(&db, "jobs");
         let id = jobs.enqueue(&0).await?;
         jobs.claim().await?.fail("the carrier is down").await?;
-        assert!(jobs.clone().attempts_max(1).claim_timeout(secs(5)).await?.is_none());
+        assert!(jobs.clone().attempts_max(1).claim_within(secs(5)).await?.is_none());
         assert_eq!(state(&jobs, &id).await, Some((JobState::Dead, 1)));
         assert_eq!(jobs.dead("", 0).await?[0].reason, "the carrier is down");
         Ok(())

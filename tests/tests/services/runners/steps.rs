@@ -183,9 +183,8 @@ fn jobs_are_listed_in_pages_and_enqueued_for_a_time() {
     check(async |db| {
         let (jobs, job) = claimed(&db).await?;
         store(&job, "charge", 1).await?;
-        let now = db.time_of_day().await?;
-        let later = jobs.enqueue_at(&1, now + secs(20)).await?;
-        jobs.enqueue_at(&2, now - secs(20)).await?;
+        let later = jobs.enqueue_with(&1, &JobOptions::default().delay(secs(20))).await?.id;
+        jobs.enqueue(&2).await?;
         let first = jobs.list("", 2).await?;
         let second = jobs.list(&first[1].id, 2).await?;
         let states = Vec::from_iter(first.iter().chain(&second).map(|job| job.status.state));
@@ -306,7 +305,7 @@ fn a_refused_result_lets_other_jobs_pass_and_is_stored_once_there_is_room() {
 #[test]
 fn first_steps_leave_room_for_those_of_jobs_that_have_begun() {
     check(async |db| {
-        let jobs = Jobs::<u64>::json(&db, "jobs").visibility_timeout(secs(600));
+        let jobs = Jobs::<u64>::json(&db, "jobs").claim_ttl(secs(600));
         for payload in 0..40 {
             jobs.enqueue(&payload).await?;
         }

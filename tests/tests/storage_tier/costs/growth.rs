@@ -183,10 +183,10 @@ impl Filled {
         self.note("dead jobs", 0, |_| Ok(jobs.dead("", 20).wait()?.len()));
         self.note("a job from enqueue to acknowledge", 1, |_| {
             jobs.enqueue(&0).wait()?;
-            let job = jobs.claim_timeout(Duration::ZERO).wait()?.expect("jobs are ready");
+            let job = jobs.claim_within(Duration::ZERO).wait()?.expect("jobs are ready");
             job.acknowledge().wait().map(|_| 1)
         });
-        let session = Session::open(&self.db, 600).wait().expect(WORKS);
+        let session = Session::start(&self.db, Duration::from_secs(600)).wait().expect(WORKS);
         self.note("a free lock", 1, |_| {
             Mutex::new(&session, "locks/own").lock().wait()?.unlock().wait().map(|_| 1)
         });

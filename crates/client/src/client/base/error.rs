@@ -11,7 +11,8 @@ use thiserror::Error;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::remote_error::RemoteError;
 
-/// The reason why a request failed.
+/// The reason why a request failed. [`Self::kind`] says what the caller should do, and
+/// [`Self::http_status`] what a service should respond.
 ///
 /// ```
 /// # let folder = tempfile::tempdir().unwrap();
@@ -152,11 +153,10 @@ impl Error {
             | Self::NotTransferred { .. }
             | Self::NoLeader
             | Self::UnsafeChange { .. }
-            | Self::NotCaughtUp { .. }
-            | Self::Recipe(RecipeError::IndexNotReady { .. }) => true,
+            | Self::NotCaughtUp { .. } => true,
             Self::Refused(cause) => cause.is_retryable(),
+            Self::Recipe(cause) => cause.is_retryable(),
             Self::Stopped(_)
-            | Self::Recipe(_)
             | Self::NoSuchMember { .. }
             | Self::StepFailed { .. }
             | Self::Malformed { .. } => false,

@@ -8,18 +8,22 @@ use crate::client::base::recipe_error::RecipeError;
 impl Error {
     /// Returns the HTTP status with which a service reports the error.
     ///
-    /// | status | causes |
-    /// |---|---|
-    /// | 400 | an empty key; an invalid name, time to live, revision or cursor |
-    /// | 403 | a missing permission |
-    /// | 409 | a duplicate term, a bound of a number, a failed requirement or undo |
-    /// | 410 | a compacted revision |
-    /// | 413 | too many bytes or operations |
-    /// | 422 | a reused idempotency key; a value that cannot be stored |
-    /// | 429 | the rate or the watches of a prefix |
-    /// | 503 | all else that may pass; the caller repeats with the same idempotency key |
-    /// | 507 | the quota, or the space of a prefix |
-    /// | 500 | the rest, such as a stored value that cannot be decoded |
+    /// | status | [kind](Self::kind) | causes |
+    /// |---|---|---|
+    /// | 400 | `FixRequest` | an empty key; an invalid name, time to live, revision or cursor |
+    /// | 403 | `GetPermission` | a missing permission |
+    /// | 409 | `ReadAgain` | a duplicate term, a bound of a number, a failed requirement or undo |
+    /// | 410 | `ReadAgain` | a compacted revision |
+    /// | 413 | `FixRequest` | too many bytes or operations |
+    /// | 422 | `FixRequest` | a reused idempotency key; a value that cannot be stored |
+    /// | 429 | `Retry` | the rate or the watches of a prefix |
+    /// | 503 | `Retry`, `RetryIfIdempotent` | all else that may pass |
+    /// | 503 | `Restart`, `StopWork` | a stopped member; a lost session or leadership |
+    /// | 507 | `FreeSpace` | the quota, or the space of a prefix |
+    /// | 500 | `Investigate` | a stored value that cannot be decoded, and the like |
+    /// | 500 | any other | the rest, for which the caller of the service is not to blame |
+    ///
+    /// After 503, the caller repeats its request with the same idempotency key.
     ///
     /// ```
     /// assert_eq!(quorate::Error::TimedOut.http_status(), 503);

@@ -26,7 +26,7 @@ use crate::client::base::pending::{Pending, Wait};
 /// ```
 /// use quorate::recipes::{Mutex, Session};
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let lock = Mutex::new(&session, "report").lock(); // nothing was sent yet
 /// let guard = lock.wait()?;
 /// # guard.unlock().wait()?;
@@ -46,7 +46,7 @@ impl<T> LazyRequest<T> {
     /// ```
     /// # use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let opening = Session::open(&node, 60);
+    /// let opening = Session::start(&node, std::time::Duration::from_secs(60));
     /// assert!(node.leases().wait()?.leases.is_empty());
     /// let session = opening.wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -70,7 +70,7 @@ impl<T> LazyRequest<T> {
     /// use std::time::Duration;
     /// use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let mut opening = Session::open(&node, 5);
+    /// let mut opening = Session::start(&node, std::time::Duration::from_secs(5));
     /// let session = loop {
     ///     if let Some(result) = opening.wait_timeout(Duration::from_millis(100)) {
     ///         break result?;

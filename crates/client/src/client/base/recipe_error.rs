@@ -144,6 +144,17 @@ pub enum RecipeError {
 }
 
 impl RecipeError {
+    /// Returns whether the same call may succeed later; see
+    /// [`Error::is_retryable`](crate::Error::is_retryable).
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::IndexNotReady { .. })
+    }
+
+    /// Returns whether the call may have taken effect: always `false`.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+
     /// Returns the error for a transaction with an insert that is used as an operation.
     pub(crate) fn nested_insert() -> crate::Error {
         Self::invalid("transaction", "one with an insert cannot be nested in another one")

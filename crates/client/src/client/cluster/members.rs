@@ -208,7 +208,7 @@ impl Client {
     /// - [`Error::NoLeader`] if there is no leader for three seconds: no change is possible without
     ///   a quorum.
     /// - [`Error::NotCaughtUp`] if a learner that is to become a voter has not caught up.
-    /// - [`KvError::MembersChanged`] if another client changed the members at the same time.
+    /// - [`KvError::MembersChanged`] if members or their roles have changed at the same time.
     /// - [`KvError::MemberNotFound`], [`KvError::PeerAddressExists`], [`KvError::NotLearner`],
     ///   [`KvError::NoVoterLeft`], [`KvError::TooManyMembers`], [`KvError::InvalidMember`].
     /// - [`KvError::MembersNotKept`] if the cluster has not recorded its membership yet, because a
@@ -278,16 +278,29 @@ impl Client {
         LazyRequest::new(self.runtime(), async move {
             let asked = client.now();
             let deadline = asked + client.timeout();
-            let known = client.members_to_change().await?;
+            let mut known = client.members_to_change().await?;
             if known.members.is_empty() {
                 return Err(KvError::MembersNotKept.into());
             }
-            client.check_change(known.members, &changes, (asked, deadline)).await?;
-            let changes = changes.into_iter().map(Into::into).collect();
-            let request = MembersChangeRequest { after: known.changed, changes };
-            let response: MembersResponse = client.write(request).await?;
-            client.settled(&response, deadline).await?;
-            Ok(response)
+            let first_roles = roles_of(&known.members);
+            loop {
+                client.check_change(known.members, &changes, (asked, deadline)).await?;
+                let steps = changes.iter().cloned().map(Into::into).collect();
+                let request = MembersChangeRequest { after: known.changed, changes: steps };
+                match client.write(request).await {
+                    Ok(response) => {
+                        client.settled(&response, deadline).await?;
+                        return Ok(response);
+                    }
+                    Err(Error::Refused(KvError::MembersChanged)) => {}
+                    Err(error) => return Err(error),
+                }
+                // A member publishes its address by a change, which must not refuse this one.
+                known = client.members_to_change().await?;
+                if roles_of(&known.members) != first_roles || client.now() >= deadline {
+                    return Err(KvError::MembersChanged.into());
+                }
+            }
         })
     }
 
@@ -374,6 +387,11 @@ impl Client {
         }
         Ok(())
     }
+}
+
+/// Returns the ids of the members, and whether each is a learner.
+fn roles_of(members: &[Member]) -> Vec<(u64, bool)> {
+    members.iter().map(|member| (member.id, member.is_learner)).collect()
 }
 
 /// How often the leader is asked for a health report. The response takes a round trip.

@@ -27,34 +27,18 @@ use crate::client::base::remote_error::RemoteError;
 use crate::client::base::wait_line::WaitLine;
 
 impl Client {
-    /// Grants a lease that expires `ttl_seconds` after it was granted or last renewed: never
-    /// earlier, and about half a second later at most. The first change of leader after that
-    /// restarts this time and adds an election timeout; further changes add nothing.
-    /// A value below [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min) is raised to
-    /// that minimum; the response has the actual time to live. When the lease ends, all keys
-    /// attached to it are deleted in one revision. [`Self::lease`] returns a handle with methods
-    /// instead of an id.
-    ///
-    /// ```
-    /// use quorate::put;
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(10).wait()?.id;
-    /// node.put_with(put("hosts/a", "10.0.0.1").lease(lease)).wait()?;
-    /// assert_eq!(node.get("hosts/a").wait()?.unwrap().lease, lease);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// Grants a lease with etcd's seconds and response. Applications use [`Self::lease`].
     ///
     /// # Errors
     ///
-    /// [`KvError::LeaseTtlTooLarge`](crate::error::KvError::LeaseTtlTooLarge), and the [errors of
-    /// every request](crate::Client#errors). After [`Error::OutcomeUnknown`], there may be a lease
-    /// with an unknown id; it expires.
+    /// As [`Self::lease`].
+    #[doc(hidden)]
     pub fn lease_grant(&self, ttl_seconds: i64) -> Pending<LeaseGrantResponse> {
         self.lease_grant_with(LeaseGrantRequest { ttl: ttl_seconds, id: 0 })
     }
 
-    /// Grants a lease as [`Self::lease_grant`] does, with an id that the caller chooses; 0 lets the
-    /// cluster choose.
+    /// Grants a lease as [`Self::lease`] does, with etcd's request: the caller chooses the id, or 0
+    /// lets the cluster choose.
     ///
     /// ```
     /// use quorate::api::LeaseGrantRequest;
@@ -66,7 +50,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::lease_grant`], and [`KvError::LeaseExists`](crate::error::KvError::LeaseExists)
+    /// As [`Self::lease`], and [`KvError::LeaseExists`](crate::error::KvError::LeaseExists)
     /// if there is a lease with that id.
     pub fn lease_grant_with(&self, mut request: LeaseGrantRequest) -> Pending<LeaseGrantResponse> {
         request.ttl = request.ttl.max(self.backend.limits().lease_ttl_min);
@@ -77,7 +61,7 @@ impl Client {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(10).wait()?.id;
+    /// let lease = node.lease(std::time::Duration::from_secs(10)).wait()?.id();
     /// node.lease_revoke(lease).wait()?;
     /// assert!(node.lease_revoke(lease).wait().is_err());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -92,13 +76,13 @@ impl Client {
     }
 
     /// Renews a lease once, for its full time to live. [`LeaseKeepAliveResponse::ttl`] is 0 if the
-    /// lease does not exist or has expired. [`Self::lease_keeper`] renews a lease in the
+    /// lease does not exist or has expired. [`Lease::keep`] renews a lease in the
     /// background. A renewal does not wait for long commands, so the revision in its header may be
     /// outdated.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(10).wait()?.id;
+    /// let lease = node.lease(std::time::Duration::from_secs(10)).wait()?.id();
     /// assert_eq!(node.lease_keep_alive(lease).wait()?.ttl, 10);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -110,24 +94,14 @@ impl Client {
         self.write(LeaseKeepAliveRequest { id: lease })
     }
 
-    /// Renews a lease in the background until the keeper is dropped or the lease is lost. The first
-    /// renewal is sent immediately, and further ones at intervals of a third of the time to live.
-    /// Pass the lease's time to live as `ttl_seconds`: the keeper assumes that this much time is
-    /// left when it starts. The argument does not change the lease.
-    ///
-    /// ```
-    /// use quorate::{Config, MemoryData, Node};
-    /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-    /// let lease = node.lease_grant(5).wait()?.id;
-    /// let keeper = node.lease_keeper(lease, 5);
-    /// assert!(!keeper.is_lost());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// Renews the lease with this id, which has `ttl_seconds` left. Applications use
+    /// [`Lease::keep`], or [`Session::resume`](crate::recipes::Session::resume) for an id.
     ///
     /// # Errors
     ///
     /// None. If the lease does not exist or cannot be renewed in time, [`LeaseKeeper::is_lost`]
     /// returns `true`.
+    #[doc(hidden)]
     pub fn lease_keeper(&self, lease: i64, ttl_seconds: i64) -> LeaseKeeper {
         self.lease_keeper_since(lease, ttl_seconds, self.now())
     }
@@ -164,7 +138,7 @@ impl Client {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(10).wait()?.id;
+    /// let lease = node.lease(std::time::Duration::from_secs(10)).wait()?.id();
     /// assert!(node.lease_time_to_live(lease, false).wait()?.ttl <= 10);
     /// assert_eq!(node.lease_time_to_live(lease + 1, false).wait()?.ttl, -1);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -185,7 +159,7 @@ impl Client {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(10).wait()?.id;
+    /// let lease = node.lease(std::time::Duration::from_secs(10)).wait()?.id();
     /// assert_eq!(node.leases().wait()?.leases[0].id, lease);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -201,7 +175,13 @@ impl Client {
     }
 }
 
-/// Renews a lease in the background; see [`Client::lease_keeper`]. Dropping the keeper stops the
+/// Converts a time to live into the seconds of a lease, and rounds it up.
+pub(crate) fn whole_seconds(ttl: Duration) -> i64 {
+    let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
+    i64::try_from(seconds).unwrap_or(i64::MAX)
+}
+
+/// Renews a lease in the background; see [`Lease::keep`]. Dropping the keeper stops the
 /// renewals and does not revoke the lease.
 ///
 /// ```
@@ -261,7 +241,7 @@ impl LeaseKeeper {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let keeper = node.lease_keeper(node.lease_grant(60).wait()?.id, 60);
+    /// let keeper = node.lease(std::time::Duration::from_secs(60)).wait()?.keep();
     /// node.lease_revoke(keeper.lease()).wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -276,7 +256,7 @@ impl LeaseKeeper {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let keeper = node.lease_keeper(node.lease_grant(60).wait()?.id, 60);
+    /// let keeper = node.lease(std::time::Duration::from_secs(60)).wait()?.keep();
     /// assert!(!keeper.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -294,7 +274,9 @@ impl LeaseKeeper {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let unknown = node.lease_keeper(7, 60);
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// node.lease_revoke(lease.id()).wait()?;
+    /// let unknown = lease.keep();
     /// unknown.lost().wait()?;
     /// assert!(unknown.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

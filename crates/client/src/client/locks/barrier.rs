@@ -76,9 +76,10 @@ impl Barrier {
     /// session ends.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{Barrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// assert!(Barrier::new(&node, "barriers/migration").hold_with(&session).wait()?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```

@@ -42,7 +42,7 @@ use crate::client::keys::watch::Watch;
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let round = DoubleBarrier::new(&session, "barriers/round", 2);
 /// let other = std::thread::spawn({
 ///     let round = round.clone();
@@ -64,9 +64,10 @@ impl DoubleBarrier {
     /// Creates a double barrier with this name. Nothing is sent yet.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let of_three_workers = DoubleBarrier::new(&session, "round", 3);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -78,9 +79,10 @@ impl DoubleBarrier {
     /// necessary. Dropping the handle halfway withdraws the participant.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
     /// participation.leave().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -106,7 +108,7 @@ impl DoubleBarrier {
     /// use std::time::Duration;
     /// use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let round = DoubleBarrier::new(&Session::open(&node, 5).wait()?, "barriers/round", 2);
+    /// let round = DoubleBarrier::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "barriers/round", 2);
     /// assert!(round.enter_timeout(Duration::from_millis(1)).wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -344,7 +346,7 @@ impl Participation {
     /// use std::time::Duration;
     /// use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let barrier = DoubleBarrier::new(&Session::open(&node, 5).wait()?, "barriers/round", 1);
+    /// let barrier = DoubleBarrier::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "barriers/round", 1);
     /// let first = barrier.enter().wait()?;
     /// assert!(!first.is_lost() && first.lost().wait_timeout(Duration::ZERO).is_none());
     /// let round = first.round();
@@ -360,9 +362,10 @@ impl Participation {
     /// [`Guard::is_lost`](crate::recipes::Guard::is_lost).
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
     /// assert!(!participation.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -386,9 +389,10 @@ impl Participation {
     /// Returns a future that completes when the participation [is lost](Self::is_lost).
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
     /// session.close().wait()?;
     /// participation.lost().wait()?;
@@ -406,9 +410,10 @@ impl Participation {
     /// caller has left even if the call fails or the handle is dropped halfway.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let participation = DoubleBarrier::new(&session, "round", 1).enter().wait()?;
     /// participation.leave().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())

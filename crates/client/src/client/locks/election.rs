@@ -28,7 +28,7 @@ use crate::client::keys::watch::{Watch, WatchResponse, Watcher};
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let election = Election::new("scheduler");
 /// let leads = election.campaign(&session, "host-a").wait()?;
 /// let leader = election.leader(&node).wait()?.expect("there is a leader");
@@ -58,9 +58,10 @@ impl Election {
     /// halfway withdraws the candidacy.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// assert!(!leadership.is_lost());
@@ -87,7 +88,7 @@ impl Election {
     /// use std::time::Duration;
     /// use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+    /// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
     /// let elected = election.campaign_timeout(&session, "host-a", Duration::from_secs(1)).wait()?;
     /// assert!(elected.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -125,9 +126,10 @@ impl Election {
     /// is no leader.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// assert_eq!(election.leader(&node).wait()?.unwrap().value, "host-a");
@@ -145,9 +147,10 @@ impl Election {
     /// [`Observer`].
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// assert_eq!(election.observe(&node).next().unwrap()?.value, "host-a");
@@ -177,9 +180,10 @@ impl Leadership {
     /// Returns the fencing token. Every later leader has a greater one.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// let first = leadership.token();
@@ -194,9 +198,10 @@ impl Leadership {
     /// Returns the key of the leader.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// assert!(leadership.key().starts_with("scheduler/"));
@@ -209,10 +214,11 @@ impl Leadership {
     /// Returns a comparison for a transaction: this candidate is still the leader.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::put;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// let write = node.txn().when(leadership.held()).then(put("plan", "new"));
@@ -227,9 +233,10 @@ impl Leadership {
     /// [`Guard::is_lost`](crate::recipes::Guard::is_lost).
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// assert!(!leadership.is_lost());
@@ -258,7 +265,7 @@ impl Leadership {
     /// use quorate::put;
     /// use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let leads = Election::new("scheduler").campaign(&session, "host-a").wait()?;
     /// assert!(!leads.is_lost() && leads.lost().wait_timeout(Duration::ZERO).is_none());
     /// let txn = node.txn().when(leads.held()).then(put("written/by", leads.key().to_owned()));
@@ -276,9 +283,10 @@ impl Leadership {
     /// Changes the proclaimed value, which observers receive.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+    /// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
     /// let leads = election.campaign(&session, "starting").wait()?;
     /// leads.proclaim("ready").wait()?;
     /// assert_eq!(&election.leader(&node).wait()?.unwrap().value[..], b"ready");
@@ -300,9 +308,10 @@ impl Leadership {
     /// dropped, the deletion is retried in the background until the session ends.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// leadership.resign().wait()?;
@@ -331,9 +340,10 @@ impl std::fmt::Debug for Leadership {
 /// are delivered completely. The iterator ends with its first error.
 ///
 /// ```
+/// # use std::time::Duration;
 /// use quorate::recipes::{Election, Session};
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let (election, session) = (Election::new("scheduler"), Session::open(&node, 5).wait()?);
+/// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
 /// let mut observer = election.observe(&node);
 /// let _leads = election.campaign(&session, "host-a").wait()?;
 /// assert_eq!(&observer.next().expect("it goes on")?.value[..], b"host-a");
@@ -430,9 +440,10 @@ impl Observer {
     /// Looks for the next item without blocking, as [`Stream::poll_next`] does.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
     /// let mut leaders = election.observe(&node);

@@ -23,9 +23,10 @@ impl Guard {
     /// it.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
     /// let first = guard.token();
@@ -40,9 +41,10 @@ impl Guard {
     /// Returns the key that represents the lock or permit.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
     /// assert!(guard.key().starts_with("report/"));
@@ -55,10 +57,11 @@ impl Guard {
     /// Returns a comparison for a transaction: the lock or permit is still held.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::put;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
     /// let write = node.txn().when(guard.held()).then(put("total", "7"));
@@ -72,9 +75,10 @@ impl Guard {
     /// Returns the session that holds it.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
     /// assert_eq!(guard.session().lease(), session.lease());
@@ -89,9 +93,10 @@ impl Guard {
     /// a round trip for a remote client.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
     /// assert!(!guard.is_lost());
@@ -120,7 +125,7 @@ impl Guard {
     /// use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
     /// assert_eq!(guard.session().lease(), session.lease());
     /// assert!(guard.lost().wait_timeout(Duration::ZERO).is_none());
@@ -138,9 +143,10 @@ impl Guard {
     /// release is retried in the background until the session ends.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
     /// assert!(!guard.is_lost() && guard.key().starts_with("locks/report/"));
     /// println!("holding lock {} with token {}", guard.key(), guard.token());

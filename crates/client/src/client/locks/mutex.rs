@@ -20,7 +20,7 @@ use crate::client::base::lazy_request::{BlockedThread, LazyRequest};
 /// use quorate::{Config, MemoryData, Node, put};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
 /// // Written only if the lock is still held:
 /// let written = node.txn().when(guard.held()).then(put("report", "done")).commit().wait()?;
@@ -38,9 +38,10 @@ impl Mutex {
     /// Creates a lock with this name. Nothing is sent yet.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "locks/report");
     /// assert!(mutex.try_lock().wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -53,9 +54,10 @@ impl Mutex {
     /// no keys behind.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
     /// guard.unlock().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -83,7 +85,7 @@ impl Mutex {
     /// use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let mutex = Mutex::new(&Session::open(&node, 5).wait()?, "locks/report");
+    /// let mutex = Mutex::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/report");
     /// assert!(mutex.lock_timeout(Duration::from_secs(1)).wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -98,9 +100,10 @@ impl Mutex {
     /// Acquires the lock if no session holds it or waits for it; otherwise returns `None`.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (one, other) = (Session::open(&node, 5).wait()?, Session::open(&node, 5).wait()?);
+    /// let (one, other) = (Session::start(&node, Duration::from_secs(5)).wait()?, Session::start(&node, Duration::from_secs(5)).wait()?);
     /// let _guard = Mutex::new(&one, "locks/report").lock().wait()?;
     /// assert!(Mutex::new(&other, "locks/report").try_lock().wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

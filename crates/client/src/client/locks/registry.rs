@@ -33,7 +33,7 @@ pub use instances::{InstanceChange, Instances};
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let services = ServiceRegistry::new("services");
 /// let mut changes = services.watch(&node, "search")?;
 /// let instance = Instance::new("a", "10.0.0.1:80").with("zone", "north");
@@ -68,9 +68,10 @@ impl ServiceRegistry {
     /// new session.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "10.0.0.1:80");
     /// let registration = services.register(&session, "search", &instance).wait()?;
@@ -159,9 +160,10 @@ impl ServiceRegistry {
     /// first polled, then every change.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Instance, InstanceChange, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "10.0.0.1:80");
     /// let mut changes = services.watch(&node, "search")?;
@@ -214,9 +216,10 @@ impl Registration {
     /// Returns the key of the instance.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "10.0.0.1:80");
     /// let registration = services.register(&session, "search", &instance).wait()?;
@@ -231,9 +234,10 @@ impl Registration {
     /// [`Session::is_lost`].
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "10.0.0.1:80");
     /// let registration = services.register(&session, "search", &instance).wait()?;
@@ -262,7 +266,7 @@ impl Registration {
     /// use std::time::Duration;
     /// use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let instance = Instance::new("a", "host:80");
     /// let registered = ServiceRegistry::new("services").register(&session, "search", &instance);
     /// let registered = registered.wait()?;
@@ -285,9 +289,10 @@ impl Registration {
     /// Changes the address or the metadata of the instance. The name must stay the same.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "host:80");
     /// let registration = services.register(&session, "search", &instance).wait()?;
@@ -324,9 +329,10 @@ impl Registration {
     /// dropped, the removal is retried in the background until the session ends.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Instance, ServiceRegistry, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let services = ServiceRegistry::new("services");
     /// let instance = Instance::new("a", "10.0.0.1:80");
     /// let registration = services.register(&session, "search", &instance).wait()?;

@@ -17,11 +17,12 @@ use crate::client::base::lazy_request::LazyRequest;
 /// several times for reading, and a writer also waits for the readers of its own session.
 ///
 /// ```
+/// # use std::time::Duration;
 /// use quorate::recipes::{RwLock, Session};
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+/// let lock = RwLock::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/catalog");
 /// let (one, other) = (lock.read().wait()?, lock.read().wait()?);
 /// assert!(lock.try_write().wait()?.is_none());
 /// one.unlock().wait()?;
@@ -39,9 +40,10 @@ impl RwLock {
     /// Creates a lock with this name. Nothing is sent yet.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let lock = RwLock::new(&session, "index");
     /// let reader = lock.read().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -54,11 +56,12 @@ impl RwLock {
     /// halfway leaves no keys behind.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let lock = RwLock::new(&session, "index");
-    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let other = RwLock::new(&Session::start(&node, Duration::from_secs(60)).wait()?, "index");
     /// let reader = lock.read().wait()?;
     /// let second_reader = other.read().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -76,9 +79,10 @@ impl RwLock {
     /// Acquires the lock for writing, and waits for it as long as necessary.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+    /// let lock = RwLock::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/catalog");
     /// let guard = lock.write().wait()?;
     /// assert!(lock.try_read().wait()?.is_none());
     /// guard.unlock().wait()?;
@@ -100,7 +104,7 @@ impl RwLock {
     /// use std::time::Duration;
     /// use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lock = RwLock::new(&Session::open(&node, 5).wait()?, "locks/catalog");
+    /// let lock = RwLock::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/catalog");
     /// let _reader = lock.read_timeout(Duration::from_secs(1)).wait()?.expect("it is free");
     /// assert!(lock.write_timeout(Duration::from_millis(1)).wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -120,9 +124,9 @@ impl RwLock {
     /// # use std::time::Duration;
     /// # use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let lock = RwLock::new(&session, "index");
-    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let other = RwLock::new(&Session::start(&node, Duration::from_secs(60)).wait()?, "index");
     /// let reader = other.read().wait()?;
     /// assert!(lock.write_timeout(Duration::from_millis(10)).wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -139,11 +143,12 @@ impl RwLock {
     /// `None`.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let lock = RwLock::new(&session, "index");
-    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let other = RwLock::new(&Session::start(&node, Duration::from_secs(60)).wait()?, "index");
     /// let writer = other.write().wait()?;
     /// assert!(lock.try_read().wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -159,11 +164,12 @@ impl RwLock {
     /// Acquires the lock for writing if it is free and has no waiters; otherwise returns `None`.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let lock = RwLock::new(&session, "index");
-    /// let other = RwLock::new(&Session::open(&node, 60).wait()?, "index");
+    /// let other = RwLock::new(&Session::start(&node, Duration::from_secs(60)).wait()?, "index");
     /// let reader = other.read().wait()?;
     /// assert!(lock.try_write().wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

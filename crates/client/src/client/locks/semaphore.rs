@@ -22,11 +22,12 @@ use crate::client::base::recipe_error::RecipeError;
 /// waiter sends requests.
 ///
 /// ```
+/// # use std::time::Duration;
 /// use quorate::recipes::{Semaphore, Session};
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let uploads = Semaphore::new(&Session::open(&node, 5).wait()?, "uploads", 2);
+/// let uploads = Semaphore::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "uploads", 2);
 /// let (_one, _other) = (uploads.acquire().wait()?, uploads.acquire().wait()?);
 /// assert!(uploads.try_acquire().wait()?.is_none());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -42,9 +43,10 @@ impl Semaphore {
     /// Creates a semaphore with this name. Nothing is sent yet.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Semaphore, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let uploads = Semaphore::new(&session, "uploads", 3);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -56,9 +58,10 @@ impl Semaphore {
     /// no keys behind.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Semaphore, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let uploads = Semaphore::new(&session, "uploads", 3);
     /// let permit = uploads.acquire().wait()?;
     /// permit.unlock().wait()?;
@@ -85,7 +88,7 @@ impl Semaphore {
     /// use std::time::Duration;
     /// use quorate::recipes::{Semaphore, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let uploads = Semaphore::new(&Session::open(&node, 5).wait()?, "uploads", 2);
+    /// let uploads = Semaphore::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "uploads", 2);
     /// assert!(uploads.acquire_timeout(Duration::from_secs(1)).wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -100,9 +103,10 @@ impl Semaphore {
     /// Acquires a permit if one is free and has no waiters; otherwise returns `None`.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Semaphore, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let uploads = Semaphore::new(&session, "uploads", 3);
     /// assert!(uploads.try_acquire().wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

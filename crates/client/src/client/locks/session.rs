@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::room::SessionGrantRequest;
@@ -20,7 +21,7 @@ use crate::client::base::local::WeakTable;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::wait_line::WaitLine;
-use crate::client::keys::lease::LeaseKeeper;
+use crate::client::keys::lease::{LeaseKeeper, whole_seconds};
 
 /// A lease that is renewed in the background. Everything that is held with it is released when the
 /// last clone of the session is dropped. If the process crashes, it is released when the time to
@@ -31,7 +32,7 @@ use crate::client::keys::lease::LeaseKeeper;
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let session = Session::open(&node, 5).wait()?;
+/// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// assert!(!session.is_lost());
 /// session.close().wait()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -55,29 +56,32 @@ struct OpenSession {
 }
 
 impl Session {
-    /// Grants a lease of `ttl_seconds` and keeps it alive. Short times are raised to a minimum, see
-    /// [`Client::lease_grant`]. If the handle is dropped halfway, the lease is revoked in the
-    /// background.
+    /// Grants a lease of `ttl` and keeps it alive. The time is rounded up, as [`Client::lease`]
+    /// describes; 10 s suits most uses. If the handle is dropped halfway, the lease is revoked in
+    /// the background.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// As [`Client::lease_grant`].
-    pub fn open(client: &Client, ttl_seconds: i64) -> LazyRequest<Self> {
+    /// As [`Client::lease`].
+    #[doc(alias = "open")]
+    pub fn start(client: &Client, ttl: Duration) -> LazyRequest<Self> {
+        let ttl_seconds = whole_seconds(ttl);
         let client = client.clone();
         LazyRequest::new(client.runtime(), async move {
             let mut asked = client.now();
             let granted = Self::grant(&client, ttl_seconds).await?;
             // Behind a long command, a grant takes so long that it proves little time to live.
             let now = client.now();
-            if now - asked > std::time::Duration::from_secs(granted.ttl.unsigned_abs()) / 2
+            if now - asked > Duration::from_secs(granted.ttl.unsigned_abs()) / 2
                 && client.lease_keep_alive(granted.id).await.is_ok_and(|renewed| renewed.ttl > 0)
             {
                 asked = now;
@@ -113,22 +117,23 @@ impl Session {
         Self::of(client, keeper, true)
     }
 
-    /// Keeps an existing lease alive. The lease is not revoked at the end of the session.
+    /// Keeps an existing lease alive, whose time to live is `ttl`. The lease is not revoked at the
+    /// end of the session.
     ///
     /// ```
     /// use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease_grant(5).wait()?.id;
-    /// let session = Session::adopt(&node, lease, 5);
-    /// assert_eq!(session.lease(), lease);
+    /// let lease = node.lease(std::time::Duration::from_secs(60)).wait()?;
+    /// let session = Session::resume(&node, lease.id(), lease.ttl());
+    /// assert_eq!(session.lease(), lease.id());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
     /// # Errors
     ///
     /// None. If the lease does not exist, [`Self::is_lost`] returns `true` shortly afterwards.
-    pub fn adopt(client: &Client, lease: i64, ttl_seconds: i64) -> Self {
-        Self::of(client.clone(), client.lease_keeper(lease, ttl_seconds), false)
+    pub fn resume(client: &Client, lease: i64, ttl: Duration) -> Self {
+        Self::of(client.clone(), client.lease_keeper(lease, whole_seconds(ttl)), false)
     }
 
     fn of(client: Client, keeper: LeaseKeeper, revokes: bool) -> Self {
@@ -141,9 +146,10 @@ impl Session {
     /// Returns the handle with which the session sends its requests.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// session.client().put("k", "v").wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -154,10 +160,11 @@ impl Session {
     /// Returns the id of the lease.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::put;
     /// # use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// node.put_with(put("online/a", "").lease(session.lease())).wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -169,9 +176,10 @@ impl Session {
     /// [`LeaseKeeper::is_lost`].
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// assert!(!session.is_lost());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -185,7 +193,7 @@ impl Session {
     /// use std::time::Duration;
     /// use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 5).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// assert!(session.lost().wait_timeout(Duration::ZERO).is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -202,10 +210,11 @@ impl Session {
     /// dropped, the revocation is retried in the background until the lease has expired.
     ///
     /// ```
+    /// # use std::time::Duration;
     /// # use quorate::put;
     /// # use quorate::recipes::Session;
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let session = Session::open(&node, 60).wait()?;
+    /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// node.put_with(put("online/a", "").lease(session.lease())).wait()?;
     /// session.close().wait()?;
     /// assert!(node.get("online/a").wait()?.is_none());

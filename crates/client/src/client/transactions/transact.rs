@@ -24,6 +24,7 @@ mod request;
 mod result_slot;
 mod sequence;
 
+#[expect(deprecated, reason = "the released names")]
 pub use self::blocking::{Transaction, transact, transact_up_to};
 use self::boxed::BoxedTransaction;
 #[cfg(feature = "serde")]

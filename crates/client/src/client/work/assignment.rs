@@ -37,7 +37,7 @@ pub struct Assignment {
     client: Client,
     name: String,
     count: u32,
-    ttl_seconds: i64,
+    session_ttl: Duration,
     handover_timeout: Duration,
 }
 
@@ -61,7 +61,8 @@ impl Assignment {
     /// Creates an assignment of 1 to 4,096 shards. All replicas must use the same count.
     pub fn new(client: &Client, name: impl Into<String>, count: u32) -> Self {
         let handover_timeout = Duration::from_secs(5);
-        Self { client: client.clone(), name: name.into(), count, ttl_seconds: 10, handover_timeout }
+        let session_ttl = Duration::from_secs(10);
+        Self { client: client.clone(), name: name.into(), count, session_ttl, handover_timeout }
     }
 
     /// Creates an assignment of one shard, which stays with the replica that has joined first.
@@ -69,12 +70,12 @@ impl Assignment {
         Self::new(client, name, 1)
     }
 
-    /// Sets the time to live of the replica's [`Session`](crate::recipes::Session). Default 10. The
-    /// shards of a dead replica move after that time, and so do those of one that is cut off as
-    /// long.
+    /// Sets the time to live of the replica's [session](crate::recipes::Session::start). Default
+    /// 10 s. The shards of a dead replica move after that time, and so do those of one that is cut
+    /// off as long.
     #[must_use]
-    pub fn ttl_seconds(self, ttl_seconds: i64) -> Self {
-        Self { ttl_seconds, ..self }
+    pub fn session_ttl(self, ttl: Duration) -> Self {
+        Self { session_ttl: ttl, ..self }
     }
 
     /// Sets how long a revoked [`Shard`] may be kept before it moves nevertheless. Default 5 s.

@@ -1,29 +1,29 @@
 //! Delivery of every change of a prefix to a handler.
 
-mod consumer;
+pub(crate) mod consumer;
 mod monitor;
 mod records;
+mod runner;
 mod turn;
 mod version_5;
 
-use std::fmt::Display;
-use std::future::{Future, poll_fn, ready};
+use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::KvError;
 use quorate_kv_api::delivery::{
     self, CONSUMER, DeliveryRequest, DeliveryState, DeliveryStep, FAILED, POSITION, Position,
     is_delivered,
 };
 use quorate_kv_api::generation::may_be_lost;
 use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
-use quorate_kv_api::{Event, KvError};
 use quorate_types::Backoff;
 
-use self::consumer::{Consumer, EventHandler};
 pub use self::records::{FailedChange, Lag};
+pub use self::runner::DeliveryRunner;
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::features::Feature;
@@ -31,16 +31,17 @@ use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::{Range, delete, delete_prefix};
+use crate::client::work::stop::WorkStop;
 
 /// Hands every change of a prefix to a handler: at least once, in order, and to one consumer of the
 /// cluster at a time. Use it to feed webhooks, brokers and caches.
 ///
-/// Any number of processes may [run](Self::run) a delivery with the same name and prefix. One of
+/// Any number of processes may [run](Self::runner) a delivery with the same name and prefix. One of
 /// them is the consumer, and another one takes over when it fails. The position is stored in the
 /// cluster after each batch of changes and at least every second, so the next consumer repeats at
 /// most those. Make the handler idempotent; key and revision identify a change.
 ///
-/// A consumer that is suspended for longer than its [session](Self::session_seconds) may finish one
+/// A consumer that is suspended for longer than its [session](Self::session_ttl) may finish one
 /// call of the handler after another has taken over. It cannot move the position.
 ///
 /// Storing the position makes no revision and takes no space, so it works at the quota and at the
@@ -54,14 +55,13 @@ use crate::client::keys::request::{Range, delete, delete_prefix};
 /// delivery.create().wait()?;
 /// node.put("orders/17", "paid").wait()?;
 ///
-/// let control = delivery.clone();
-/// let handler = move |event: &quorate::Event| {
+/// // Every replica runs this code. It ends with the replica, or here at a signal.
+/// let signal = node.after(std::time::Duration::from_millis(100));
+/// let running = delivery.runner().until(signal).run(async |event| {
 ///     println!("{:?} is {:?}", event.kv.key, event.kv.value);
-///     control.stop();
 ///     Ok::<(), std::io::Error>(())
-/// };
-/// delivery.run(handler).wait()?;
-/// assert_eq!(delivery.lag().wait()?.changes, 0);
+/// });
+/// running.wait()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -73,9 +73,12 @@ pub struct Delivery {
     attempts_max: u32,
     backoff: Backoff,
     held_revisions_max: u64,
-    session_seconds: i64,
-    timeout: Option<Duration>,
-    is_stopped: Arc<AtomicBool>,
+    session_ttl: Duration,
+    pub(crate) timeout: Option<Duration>,
+    /// The released `stop` sets it, for this handle and its clones.
+    pub(crate) is_stopped: Arc<AtomicBool>,
+    /// Each runner has its own.
+    stop: WorkStop,
 }
 
 impl Delivery {
@@ -88,9 +91,10 @@ impl Delivery {
             attempts_max: 20,
             backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
             held_revisions_max: 1_000_000,
-            session_seconds: 10,
+            session_ttl: Duration::from_secs(10),
             timeout: None,
             is_stopped: Arc::default(),
+            stop: WorkStop::new(client),
         }
     }
 
@@ -121,22 +125,24 @@ impl Delivery {
         Self { held_revisions_max, ..self }
     }
 
-    /// Sets the time to live of the consumer's [session](crate::recipes::Session), after which
-    /// another one takes over from a crashed consumer. Default 10.
+    /// Sets the time to live of the consumer's [session](crate::recipes::Session::start), after
+    /// which another one takes over from a crashed consumer. Default 10 s.
     #[must_use]
-    pub fn session_seconds(self, session_seconds: i64) -> Self {
-        Self { session_seconds, ..self }
-    }
-
-    /// Sets the time after which the future of [`Self::run_async`]'s handler is dropped, and its
-    /// call has failed. Default: none. It must not be zero.
-    #[must_use]
-    pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout: Some(timeout), ..self }
+    pub fn session_ttl(self, ttl: Duration) -> Self {
+        Self { session_ttl: ttl, ..self }
     }
 
     /// Stores the position, unless the delivery has one: it receives all changes from now on,
-    /// whenever a consumer runs. [`Self::run`] does this, too.
+    /// whenever a consumer runs. A [runner](Self::runner) does this, too.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// // Before the service takes its first order, so that the delivery misses none.
+    /// Delivery::new(db, "deliveries/broker", "orders/").create().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -157,6 +163,15 @@ impl Delivery {
     /// Moves the position, so that the next changes are those after `revision`. Use it to start in
     /// the past, to repeat changes, or to go on after a compaction has overtaken the delivery. A
     /// running consumer follows within a second.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(delivery: &Delivery, last_received: i64) -> Result<(), Error> {
+    /// // The receiver has lost what came after this revision, and gets that again.
+    /// delivery.seek(last_received).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -186,29 +201,7 @@ impl Delivery {
         })
     }
 
-    /// Waits to become the consumer, and then calls `handler` for each change, until
-    /// [`Self::stop`]. The handler runs on the thread that waits for the result. Events have the
-    /// previous value of their key. Dropping the result ends the consumer like a crash. A panic
-    /// of the handler counts as a failed call.
-    ///
-    /// It outlasts changes of the leader, lost quorums and lost sessions. At the shutdown of its
-    /// replica it hands over as after [`Self::stop`], and then ends with the member.
-    ///
-    /// # Errors
-    ///
-    /// - [`KvError::Compacted`] if a compaction has overtaken the position; see [`Self::seek`].
-    /// - [`RecipeError::NoDelivery`] if the delivery was removed.
-    /// - [`Error::Stopped`], a missing permission, and the errors of [`Self::create`].
-    pub fn run<E: Display>(
-        &self,
-        mut handler: impl FnMut(&Event) -> Result<(), E> + Send + 'static,
-    ) -> LazyRequest<()> {
-        self.run_async(move |event| ready(handler(&event).map_err(|error| format!("{error:#}"))))
-    }
-
-    /// Does the same as [`Self::run`] with a handler that returns a future. That is dropped when
-    /// the session is lost, and at the end of the replica's grace period. The next consumer then
-    /// gets the same change.
+    /// Returns a runner, which offers to be the consumer until its replica shuts down.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -217,31 +210,13 @@ impl Delivery {
     /// # async fn example(db: &Client) -> Result<(), Error> {
     /// # async fn publish(_: &[u8], _: i64) -> std::io::Result<()> { Ok(()) }
     /// // A change may arrive twice. The receiver recognizes it by its key and revision.
-    /// Delivery::new(db, "deliveries/broker", "orders/")
-    ///     .timeout(Duration::from_secs(10))
-    ///     .run_async(|event| async move { publish(&event.kv.key, event.kv.mod_revision).await })
-    ///     .await?;
+    /// let delivery = Delivery::new(db, "deliveries/broker", "orders/");
+    /// let runner = delivery.runner().timeout(Duration::from_secs(10));
+    /// runner.run(async |event| publish(&event.kv.key, event.kv.mod_revision).await).await?;
     /// # Ok(()) }
     /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::run`].
-    pub fn run_async<E: Display, F: Future<Output = Result<(), E>> + Send + 'static>(
-        &self,
-        mut handler: impl FnMut(Event) -> F + Send + 'static,
-    ) -> LazyRequest<()> {
-        let handler: EventHandler = Box::new(move |event| {
-            let handled = handler(event);
-            Box::pin(async move { handled.await.map_err(|error| format!("{error:#}")) })
-        });
-        Consumer::request(self, handler)
-    }
-
-    /// Ends [`Self::run`] of this handle and its clones for good. The consumer finishes its call of
-    /// the handler, stores its position, and lets another one take over.
-    pub fn stop(&self) {
-        self.is_stopped.store(true, Ordering::Relaxed);
+    pub fn runner(&self) -> DeliveryRunner {
+        DeliveryRunner::new(Self { stop: WorkStop::new(&self.client), ..self.clone() })
     }
 
     /// Returns how far the stored position is behind the store. Any member can ask.
@@ -325,6 +300,15 @@ impl Delivery {
 
     /// Deletes the position and the failed changes, and releases the history. Stop the consumers
     /// first: one that starts afterwards creates the delivery again.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// // No version that still runs has a runner for it.
+    /// Delivery::new(db, "deliveries/old-broker", "orders/").remove().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

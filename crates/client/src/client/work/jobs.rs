@@ -79,7 +79,7 @@ struct JobQueue {
     client: Client,
     folder: Bytes,
     pool: Arc<WorkerPool>,
-    visibility_timeout: Duration,
+    claim_ttl: Duration,
     attempts_max: u32,
     backoff: Backoff,
     decode_timeout: Duration,
@@ -126,11 +126,13 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Jobs<T> {
 }
 
 impl<T> Jobs<T> {
-    /// Sets how long a claim lasts unless it is extended. Default 30 s, from 1 ms to 285 years.
-    /// With a shorter one the jobs of dead workers return sooner, and so do those of slow ones.
+    /// Sets how long a claim lasts unless it is renewed, as a runner does. Default 30 s, from 1 ms
+    /// to 285 years. With a shorter one the jobs of dead workers return sooner, and so do those of
+    /// slow ones.
     #[must_use]
-    pub fn visibility_timeout(mut self, timeout: Duration) -> Self {
-        self.queue.visibility_timeout = timeout;
+    #[doc(alias = "visibility_timeout")]
+    pub fn claim_ttl(mut self, ttl: Duration) -> Self {
+        self.queue.claim_ttl = ttl;
         self
     }
 
@@ -206,7 +208,7 @@ impl JobQueue {
             client: client.clone(),
             pool: client.local.shared(ScopedKey::new(client, folder.clone())),
             folder,
-            visibility_timeout: Duration::from_secs(30),
+            claim_ttl: Duration::from_secs(30),
             attempts_max: 10,
             backoff: Backoff::new(Duration::from_secs(1), Duration::from_secs(600)),
             decode_timeout: Duration::from_secs(3_600),

@@ -25,7 +25,8 @@ use crate::client::base::pending::Pending;
 use crate::client::base::work_report::WorkEntry;
 
 /// Runs a handler for each [`Job`](crate::recipes::Job) of a queue, or for each
-/// [`Tick`](crate::recipes::Tick) of a schedule, and stops in order.
+/// [`Tick`](crate::recipes::Tick) of a schedule, and stops in order. A delivery has a
+/// [`DeliveryRunner`](crate::recipes::DeliveryRunner) with the same methods.
 ///
 /// It stops with the shutdown of its replica or member, or with the future of [`Self::until`]. It
 /// then claims no more, and lets its handlers finish within the grace period. It drops the others,
@@ -169,7 +170,7 @@ impl<I: Send + Unpin + 'static> Runner<I> {
     }
 
     /// Runs until the member stops, and drops no handler.
-    pub(super) fn run_for_good<E, F>(
+    pub(crate) fn run_for_good<E, F>(
         mut self,
         handler: F,
     ) -> LazyCall<impl Future<Output = Error> + use<I, E, F>>

@@ -14,8 +14,8 @@ use self::cadence::Cadence;
 pub use self::tick::Tick;
 use super::runner::Runner;
 use crate::client::Client;
+#[cfg(feature = "cron")]
 use crate::client::base::error::Error;
-use crate::client::base::lazy_call::LazyCall;
 use crate::client::base::lazy_request::LazyRequest;
 #[cfg(doc)]
 use crate::client::base::recipe_error::RecipeError;
@@ -41,7 +41,7 @@ pub struct Schedule {
     name: String,
     cadence: Cadence,
     missed: MissedTicks,
-    claim_timeout: Duration,
+    claim_ttl: Duration,
     /// The time of day at the first use of this handle or a clone.
     first_look_ms: Arc<AtomicU64>,
     /// The tick for whose time this handle or a clone has waited last.
@@ -101,13 +101,13 @@ impl Schedule {
     }
 
     fn new(client: &Client, name: String, cadence: Cadence) -> Self {
-        let claim_timeout = Duration::from_secs(10);
+        let claim_ttl = Duration::from_secs(10);
         Self {
             client: client.clone(),
             name,
             cadence,
             missed: Default::default(),
-            claim_timeout,
+            claim_ttl,
             first_look_ms: Arc::new(u64::MAX.into()),
             awaited_ms: Arc::default(),
         }
@@ -122,8 +122,8 @@ impl Schedule {
     /// Sets how long a claim outlasts a dead replica, and the first backoff. Default 10 s, from
     /// 1 ms to 285 years. With a shorter one, a replica that is only slow loses its claim sooner.
     #[must_use]
-    pub fn claim_timeout(self, claim_timeout: Duration) -> Self {
-        Self { claim_timeout, ..self }
+    pub fn claim_ttl(self, ttl: Duration) -> Self {
+        Self { claim_ttl: ttl, ..self }
     }
 
     /// Waits until this caller has claimed a tick.
@@ -145,7 +145,7 @@ impl Schedule {
 
     /// Returns a runner, which offers to run each tick until its replica shuts down.
     ///
-    /// A tick that has failed runs again after the [claim timeout](Self::claim_timeout). That wait
+    /// A tick that has failed runs again after the [time of a claim](Self::claim_ttl). That wait
     /// doubles up to an hour. It does not delay the next tick, except with [`MissedTicks::RunAll`].
     ///
     /// ```
@@ -161,19 +161,5 @@ impl Schedule {
     /// ```
     pub fn runner(&self) -> Runner<Tick> {
         Runner::new(&self.client, Arc::new(self.clone()))
-    }
-
-    /// Runs each tick that this caller claims as a [runner](Self::runner) does, but never drops a
-    /// task. If one still runs a claim timeout after it has lost its claim, the next one starts
-    /// beside it.
-    ///
-    /// It returns only an error that does not end by itself, as
-    /// [`Jobs::work`](crate::recipes::Jobs::work).
-    pub fn run<E, F>(&self, task: F) -> LazyCall<impl Future<Output = Error> + use<E, F>>
-    where
-        E: Into<Box<dyn std::error::Error + Send + Sync>>,
-        F: AsyncFnOnce(&Tick) -> Result<(), E> + Clone,
-    {
-        self.runner().run_for_good(task)
     }
 }

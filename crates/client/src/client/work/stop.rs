@@ -60,10 +60,6 @@ impl Client {
         end.err().unwrap_or(Error::Stopped(StopCause::Closed))
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.process_work().deadline.lock().is_some()
-    }
-
     fn set_deadline(&self, slot: &Mutex<Option<Instant>>, deadline: Instant) {
         let mut slot = slot.lock();
         if slot.is_none_or(|known| deadline < known) {
@@ -90,6 +86,11 @@ impl WorkStop {
 
     pub(crate) fn has_begun(&self) -> bool {
         self.deadline().is_some()
+    }
+
+    /// Returns whether this runner alone was stopped.
+    pub(crate) fn has_begun_alone(&self) -> bool {
+        self.deadline.lock().is_some()
     }
 
     pub(crate) async fn begun(&self) {
@@ -122,6 +123,12 @@ impl WorkStop {
     }
 }
 
+impl std::fmt::Debug for WorkStop {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("WorkStop").field(&self.deadline()).finish()
+    }
+}
+
 impl WorkGuard {
     pub(crate) fn new(client: &Client) -> Self {
         client.process_work().guards.fetch_add(1, Ordering::SeqCst);
@@ -134,6 +141,9 @@ impl Drop for WorkGuard {
         self.0.guards.fetch_sub(1, Ordering::SeqCst);
     }
 }
+
+/// The default time of handlers after a signal. It ends before that of Kubernetes.
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
 /// The time after the deadline in which claims are given back. Without a quorum they expire.
 pub(crate) const RETURN_TIME: Duration = Duration::from_millis(1_500);

@@ -1,5 +1,7 @@
 //! Shards and schedules.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -106,9 +108,9 @@ fn missed_ticks_follow_their_rule() {
 fn a_tick_that_was_dropped_or_has_failed_runs_again() {
     let node = open();
     let schedule = Schedule::every(&node, "task", BRIEF).missed(MissedTicks::RunAll);
-    let first = schedule.clone().claim_timeout(BRIEF).next().wait().unwrap().time();
+    let first = schedule.clone().claim_ttl(BRIEF).next().wait().unwrap().time();
     let times = RefCell::new(Vec::new());
-    let task = schedule.claim_timeout(HOUR).run(async |tick| {
+    let task = schedule.claim_ttl(HOUR).run(async |tick| {
         times.borrow_mut().push(tick.time());
         if times.borrow().len() == 1 { Err("not yet") } else { Ok(()) }
     });
@@ -119,7 +121,7 @@ fn a_tick_that_was_dropped_or_has_failed_runs_again() {
 #[test]
 fn a_replica_that_is_cut_off_is_woken_by_the_revocation() {
     let (network, nodes) = super::open_three();
-    let assignment = Assignment::singleton(&nodes[0], "cut").ttl_seconds(2);
+    let assignment = Assignment::singleton(&nodes[0], "cut").session_ttl(Duration::from_secs(2));
     let shards = eventually(|| assignment.join("a").wait().ok());
     let shard = shards.next().wait().unwrap().unwrap();
     network.isolate(nodes[0].member_id());

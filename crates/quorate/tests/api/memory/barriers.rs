@@ -52,7 +52,7 @@ fn reclosed_barrier_releases_earlier_waiters() {
 #[test]
 fn barrier_opens_when_its_session_ends() {
     let node = open();
-    let session = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let barrier = Barrier::new(&node, "gate");
     assert!(barrier.hold_with(&session).wait().unwrap());
     let mut waiting = barrier.wait();
@@ -64,8 +64,13 @@ fn barrier_opens_when_its_session_ends() {
 #[test]
 fn participants_enter_and_leave_together() {
     let node = open();
-    let [first, second] =
-        [0; 2].map(|_| DoubleBarrier::new(&Session::open(&node, 10).wait().unwrap(), "round", 2));
+    let [first, second] = [0; 2].map(|_| {
+        DoubleBarrier::new(
+            &Session::start(&node, Duration::from_secs(10)).wait().unwrap(),
+            "round",
+            2,
+        )
+    });
     let mut entering = first.enter();
     assert!(entering.wait_timeout(SHORT).is_none());
     let other = second.enter().wait().unwrap();
@@ -87,7 +92,7 @@ fn participants_enter_and_leave_together() {
 #[test]
 fn participant_lost_before_a_round_is_not_counted() {
     let node = open();
-    let sessions = [0; 3].map(|_| Session::open(&node, 10).wait().unwrap());
+    let sessions = [0; 3].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let of = |i: usize| DoubleBarrier::new(&sessions[i], "round", 2);
     let mut dying = of(0).enter();
     assert!(dying.wait_timeout(SHORT).is_none());
@@ -104,7 +109,7 @@ fn participant_lost_before_a_round_is_not_counted() {
 #[test]
 fn participant_lost_during_a_round_does_not_block_the_others() {
     let node = open();
-    let sessions = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let sessions = [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let [first, second] = [0, 1].map(|i: usize| DoubleBarrier::new(&sessions[i], "round", 2));
     let mut entering = first.enter();
     assert!(entering.wait_timeout(SHORT).is_none());
@@ -122,7 +127,7 @@ fn participant_lost_during_a_round_does_not_block_the_others() {
 #[test]
 fn round_ends_when_all_its_participants_are_lost() {
     let node = open();
-    let sessions = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let sessions = [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let one = DoubleBarrier::new(&sessions[0], "round", 1).enter().wait().unwrap();
     let mut waiting = DoubleBarrier::new(&sessions[1], "round", 1).enter();
     assert!(waiting.wait_timeout(SHORT).is_none(), "a round is on");
@@ -136,7 +141,7 @@ fn round_ends_when_all_its_participants_are_lost() {
 #[test]
 fn participants_must_agree() {
     let node = open();
-    let session = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let of = |count| DoubleBarrier::new(&session, "round", count);
     let mut waiting = of(2).enter();
     assert!(waiting.wait_timeout(SHORT).is_none());
@@ -155,7 +160,7 @@ fn participants_of_several_members_share_rounds() {
     // first.
     let threads: Vec<_> = (0..6)
         .map(|i| {
-            let session = Session::open(&nodes[i % 3], 10).wait().unwrap();
+            let session = Session::start(&nodes[i % 3], Duration::from_secs(10)).wait().unwrap();
             let barrier = DoubleBarrier::new(&session, "round", 3);
             let turns = Arc::clone(&turns);
             std::thread::spawn(move || {

@@ -87,7 +87,7 @@ fn a_wrapper_sees_the_requests_of_a_client_and_its_recipes() {
     assert!(client.known_members().wait().unwrap().is_current);
     client.after(Duration::from_millis(1)).wait().unwrap();
 
-    let session = Session::open(&client, 600).wait().unwrap();
+    let session = Session::start(&client, Duration::from_secs(600)).wait().unwrap();
     Mutex::new(&session, "lock").lock().wait().unwrap().unlock().wait().unwrap();
     let commands = seam.commands.lock().clone();
     assert_eq!(commands[..2], ["Put", "LeaseGrant"]);

@@ -187,7 +187,8 @@ fn a_quorum_of_a_new_cluster_serves_them() {
     });
     nodes[0].put_with_ttl("brief", "", BRIEF).wait().unwrap();
     // This cluster knows no groups yet.
-    let count = async |_| nodes[1].transact(async |tx| tx.add(add("n", 1)).await).await.unwrap();
+    let count =
+        async |_| nodes[1].transact(async |tx| tx.read_and_add(add("n", 1)).await).await.unwrap();
     super::contention::join_all((0..20).map(count));
     assert_eq!(nodes[0].get("n").wait().unwrap().unwrap().version, 20);
     await_expiry(&nodes[0], "brief");

@@ -36,7 +36,7 @@ async fn count(
 ) -> Result<Transacted<i64>, Error> {
     let is_first = AtomicBool::new(true);
     let counted = db.transact(async |tx| {
-        let number = tx.add(add("a/count", 1)).await?;
+        let number = tx.read_and_add(add("a/count", 1)).await?;
         if is_first.swap(false, Ordering::Relaxed) {
             db.after(Duration::from_millis(1)).await?;
         }
@@ -93,13 +93,15 @@ fn transfers_between_many_contended_keys_share_commands() {
     let transfers = join_all((0..600).map(async |index| {
         let is_first = Cell::new(true);
         let transfer = node.transact(async |tx| {
-            tx.add(add(format!("{}", index % 20), 1)).await?;
+            tx.read_and_add(add(format!("{}", index % 20), 1)).await?;
             // They conflict only if all have read before the first one commits.
             readers.set(readers.get() + u32::from(is_first.replace(false)));
             while readers.get() < 600 {
                 node.after(Duration::from_millis(100)).await?;
             }
-            tx.add(add(format!("{}", index / 30), -1)).await.map(|_| applied_revision(&node))
+            tx.read_and_add(add(format!("{}", index / 30), -1))
+                .await
+                .map(|_| applied_revision(&node))
         });
         transfer.await.map(|it| (it.revision, it.value)).unwrap()
     }));
@@ -180,7 +182,10 @@ fn a_slow_process_commits_beside_a_busy_one() {
     let slow = std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
-                nodes[0].transact(async |tx| tx.add(add("a/count", 1)).await).wait().unwrap();
+                nodes[0]
+                    .transact(async |tx| tx.read_and_add(add("a/count", 1)).await)
+                    .wait()
+                    .unwrap();
             }
         });
         let slow =
@@ -194,7 +199,7 @@ fn a_slow_process_commits_beside_a_busy_one() {
 #[test]
 fn tasks_of_one_session_get_a_mutex_in_their_order() {
     let node = open();
-    let session = Session::open(&node, 60).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
     let mutex = Mutex::new(&session, "lock");
     let numbers = join_all((0..20).map(async |index| {
         let guard = mutex.lock().await?;

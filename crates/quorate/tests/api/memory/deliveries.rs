@@ -1,5 +1,7 @@
 //! Delivery of changes to a handler.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 

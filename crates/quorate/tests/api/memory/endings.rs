@@ -1,5 +1,7 @@
 //! Shutdown of members, and its effect on pending calls.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -213,7 +215,7 @@ fn a_watch_can_be_awaited_and_ends_with_its_member() {
 fn a_watch_of_services_ends_with_its_member() {
     let node = open();
     let mut changes = ServiceRegistry::new("s").watch(&node, "web").unwrap();
-    let session = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let first = ServiceRegistry::new("s").register(&session, "web", &Instance::new("a", "1"));
     let first = first.wait().unwrap();
     drop(session);

@@ -18,7 +18,8 @@ const SHORT: Duration = Duration::from_millis(50);
 #[test]
 fn timed_out_waits_leave_nothing_behind() {
     let node = open();
-    let [holder, other, third] = [0; 3].map(|_| Session::open(&node, 30).wait().unwrap());
+    let [holder, other, third] =
+        [0; 3].map(|_| Session::start(&node, Duration::from_secs(30)).wait().unwrap());
     for timeout in [Duration::ZERO, Duration::from_micros(100), Duration::from_millis(5)] {
         let guard = Mutex::new(&holder, "lock").lock().wait().unwrap();
         assert!(Mutex::new(&other, "lock").lock_timeout(timeout).wait().unwrap().is_none());
@@ -55,7 +56,7 @@ fn timed_out_waits_leave_nothing_behind() {
 #[test]
 fn free_objects_are_acquired_without_waiting() {
     let node = open();
-    let session = Session::open(&node, 30).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(30)).wait().unwrap();
     assert!(Mutex::new(&session, "lock").lock_timeout(Duration::ZERO).wait().unwrap().is_some());
     assert!(Barrier::new(&node, "open").wait_timeout(Duration::ZERO).wait().unwrap());
     let alone = DoubleBarrier::new(&session, "alone", 1).enter_timeout(Duration::ZERO);
@@ -65,7 +66,8 @@ fn free_objects_are_acquired_without_waiting() {
 #[test]
 fn holder_learns_first_that_its_session_is_closed() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 30).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(30)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let lost = guard.lost();
     let waits = std::thread::spawn(move || Mutex::new(&second, "lock").lock().wait());
@@ -90,8 +92,8 @@ fn keys_dropped_during_a_partition_are_deleted_later() {
     nodes[0].put("k", "v").wait().expect("there is a leader");
     let limit = Duration::from_millis(500);
     let cut_off = nodes[0].client().with_timeout(limit);
-    let session = in_time(|| Session::open(&cut_off, 300).wait());
-    let closed = in_time(|| Session::open(&cut_off, 300).wait());
+    let session = in_time(|| Session::start(&cut_off, Duration::from_secs(300)).wait());
+    let closed = in_time(|| Session::start(&cut_off, Duration::from_secs(300)).wait());
     let registry = ServiceRegistry::new("services");
     let register = |name| {
         in_time(|| registry.register(&session, "search", &Instance::new(name, "host:1")).wait())
@@ -140,7 +142,7 @@ fn read_options_apply_in_transactions() {
 #[test]
 fn slow_parser_does_not_block_other_tasks() {
     let node = open();
-    let session = Session::open(&node, 15).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(15)).wait().unwrap();
     let (entered, is_in) = std::sync::mpsc::channel();
     let gate = std::sync::Arc::new(std::sync::Mutex::new(()));
     let parser_gate = gate.clone();

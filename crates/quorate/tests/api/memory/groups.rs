@@ -1,5 +1,7 @@
 //! Contended transactions have the effects of the same calls one after the other.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use super::{RESPONDS, open};
 async fn call(db: &Client, lease: i64) -> Result<Transacted<Vec<(Bytes, Bytes)>>, Error> {
     let is_first = Cell::new(true);
     let called = db.transact(async |tx| {
-        let number = tx.add(add("count", 1)).await?;
+        let number = tx.read_and_add(add("count", 1)).await?;
         if is_first.replace(false) {
             db.after(Duration::from_millis(1)).await?;
         }
@@ -29,7 +31,7 @@ async fn call(db: &Client, lease: i64) -> Result<Transacted<Vec<(Bytes, Bytes)>>
         match number % 7 {
             0 => tx.write(delete("o/owner")),
             1 => tx.write(put("o/owner", "1").lease(lease)),
-            2 => _ = tx.add(add("o/owner", 1)).await?,
+            2 => _ = tx.read_and_add(add("o/owner", 1)).await?,
             3 => tx.write(put("o/owner", "5")),
             4 => tx.write(add("o/sum", number)),
             5 => tx.write(put(format!("o/{number}"), "")),
@@ -65,7 +67,7 @@ fn each_run_sees_what_its_caller_has_written_before() {
             node.after(Duration::from_millis(caller)).await.unwrap();
             node.put(key.clone(), "").await.unwrap();
             let checked = node.transact(async |tx| {
-                tx.add(add("invoice", 1)).await?;
+                tx.read_and_add(add("invoice", 1)).await?;
                 assert!(tx.read(&key).await?.is_some(), "{key} is missing");
                 node.after(Duration::from_millis(1)).await
             });
@@ -80,7 +82,7 @@ fn limits_count_each_transaction() {
     let fill = |node: &Node| {
         let counted = join_all((0..60).map(async |_| {
             let counted = node.transact(async |tx| {
-                let number = tx.add(add("count", 1)).await?;
+                let number = tx.read_and_add(add("count", 1)).await?;
                 tx.write(put(format!("limited/{number}"), ""));
                 node.after(Duration::from_millis(1)).await
             });

@@ -23,7 +23,7 @@ fn user(node: &Node, name: &str, prefix: &'static str, access: Access) -> Client
 fn pay(db: &Client) -> Result<[i64; 2], Error> {
     let first = db.txn().then(add("/n/first", 1)).run_once("first").wait()?;
     let second = db.transact_once("second", (), async |tx| {
-        Ok::<_, Error>((tx.add(add("/n/second", 1)).await?, "private".to_owned()))
+        Ok::<_, Error>((tx.read_and_add(add("/n/second", 1)).await?, "private".to_owned()))
     });
     Ok([first.number(0).expect(RESPONDS), second.wait()?.value.0])
 }
@@ -82,7 +82,7 @@ fn repetitions_at_once_all_get_the_first_result() {
     let taken = join_all((0..40).map(async |index| {
         let take = db.transact_once((index % 10).to_string(), (), async |tx| {
             db.after(std::time::Duration::from_millis(index)).await?;
-            tx.add(add("stock", -1).at_least(0)).await
+            tx.read_and_add(add("stock", -1).at_least(0)).await
         });
         take.await.unwrap()
     }));

@@ -94,7 +94,7 @@ fn a_removal_in_a_full_store_never_costs_the_unique_form() {
         }
         node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
         // Sessions use up the reserve, of which the flags of a removal need a part.
-        let open_session = || Session::open(&node, 300).wait().ok();
+        let open_session = || Session::start(&node, Duration::from_secs(300)).wait().ok();
         let sessions: Vec<Session> = std::iter::from_fn(open_session).collect();
         if !has_record {
             assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);

@@ -24,7 +24,7 @@ fn enqueue(jobs: &Jobs, names: &'static str, concurrency: u32) -> Vec<String> {
 /// Claims all jobs that may start.
 #[track_caller]
 fn claim(jobs: &Jobs, expected: &str) -> Vec<Job> {
-    let next = || jobs.claim_timeout(Duration::ZERO).wait().expect("it serves");
+    let next = || jobs.claim_within(Duration::ZERO).wait().expect("it serves");
     let all = Vec::from_iter(std::iter::from_fn(next));
     let names = Vec::from_iter(all.iter().map(|job| String::from_utf8_lossy(job.payload())));
     assert_eq!(names.join(" "), expected);
@@ -34,7 +34,7 @@ fn claim(jobs: &Jobs, expected: &str) -> Vec<Job> {
 #[test]
 fn groups_take_turns_up_to_their_concurrency_also_at_the_limits() {
     let node = open();
-    let jobs = Jobs::new(&node.namespaced("t/"), "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node.namespaced("t/"), "jobs").claim_ttl(HOUR);
     enqueue(&jobs, "a1 a2 a3 a4 b1 b2 c1", 3);
     node.set_limits("t/", PrefixLimits::default().keys(0).bytes(0)).wait().unwrap();
     node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
@@ -47,7 +47,7 @@ fn groups_take_turns_up_to_their_concurrency_also_at_the_limits() {
 #[test]
 fn only_an_ordered_group_waits_for_a_retry_and_none_for_a_dead_job() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR).backoff(HOUR, HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR).backoff(HOUR, HOUR);
     let ids = enqueue(&jobs, "a1 a2 a3 a4", 1);
     enqueue(&jobs, "b1 b2 b3", 2);
     claim(&jobs, "a1 b1 b2")[..2].iter().for_each(|job| job.fail("why").wait().unwrap());
@@ -73,7 +73,7 @@ fn only_an_ordered_group_waits_for_a_retry_and_none_for_a_dead_job() {
 #[test]
 fn a_group_goes_on_after_an_undo_a_restore_and_a_deletion_by_hand() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR);
     let now = || node.revision_at(At::Now).wait().unwrap();
     let ids = enqueue(&jobs, "a1 a2 a3", 1);
     let full = now();
@@ -88,7 +88,7 @@ fn a_group_goes_on_after_an_undo_a_restore_and_a_deletion_by_hand() {
 #[test]
 fn a_unique_key_is_free_once_its_job_has_ended() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR);
     let options = JobOptions::default().unique("job/");
     let enqueue = || jobs.enqueue_with(&"a".into(), &options).wait().unwrap();
     for end in [Job::acknowledge, |job: &Job| job.bury("")] {
@@ -103,12 +103,13 @@ fn a_unique_key_is_free_once_its_job_has_ended() {
 #[test]
 fn a_transaction_learns_the_ids_of_its_jobs_and_passes_a_unique_key_on() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR);
     let options = JobOptions::default().unique("chain").group("g", 1);
     let txn = node
         .txn()
         .then(put_next("log/", ""))
-        .then(jobs.enqueuing_with(&"a".into(), &options).unwrap());
+        .then_enqueue_with(&jobs, &"a".into(), &options)
+        .unwrap();
     let id = EnqueuedJob::of(&txn.commit().wait().unwrap(), 1).unwrap().id;
     let job = claim(&jobs, "a").remove(0);
     let next = node.transact(async |tx| {
@@ -139,7 +140,7 @@ fn options_beyond_their_limits_are_named() {
 #[test]
 fn an_undone_enqueue_or_cancel_keeps_the_rest_of_its_group_in_order() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR);
     let now = || node.revision_at(At::Now).wait().unwrap();
     let undo = |revision: i64| node.undo(Keys::all(), revision).commit().wait().unwrap();
     let ids = enqueue(&jobs, "a1 a2 a3 a4", 1);
@@ -158,11 +159,12 @@ fn an_undone_enqueue_or_cancel_keeps_the_rest_of_its_group_in_order() {
 #[test]
 fn a_group_goes_on_after_the_enqueue_of_its_running_job_is_undone() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").visibility_timeout(HOUR);
+    let jobs = Jobs::new(&node, "jobs").claim_ttl(HOUR);
     let options = JobOptions::default().group("a", 1).delay(Duration::from_millis(1));
     let enqueued = node
         .txn()
-        .then(jobs.enqueuing_with(&"a1".into(), &options).unwrap())
+        .then_enqueue_with(&jobs, &"a1".into(), &options)
+        .unwrap()
         .commit()
         .wait()
         .unwrap();

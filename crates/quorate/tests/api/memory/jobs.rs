@@ -1,5 +1,7 @@
 //! Jobs.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +22,7 @@ fn the_job_of_a_silent_worker_returns_and_that_worker_is_fenced_off() {
     let db = node.restricted_to("t/", Access::ReadWrite).namespaced("t/");
     let jobs = Jobs::new(&db, "jobs");
     let id = jobs.enqueue(&"a".into()).wait().unwrap();
-    let first = jobs.clone().visibility_timeout(BRIEF).claim().wait().unwrap();
+    let first = jobs.clone().claim_ttl(BRIEF).claim().wait().unwrap();
     let second = jobs.claim().wait().unwrap();
     assert_eq!((second.id(), second.attempt()), (&*id, 2));
     assert!(second.token() > first.token());
@@ -30,7 +32,7 @@ fn the_job_of_a_silent_worker_returns_and_that_worker_is_fenced_off() {
     let finish = |job| {
         db.transact(async move |tx| {
             tx.acknowledge(job);
-            tx.add(add("done", 1)).await
+            tx.read_and_add(add("done", 1)).await
         })
     };
     assert_eq!(
@@ -64,11 +66,11 @@ fn a_failing_job_waits_longer_each_time_and_ends_as_a_dead_letter() {
 #[test]
 fn a_job_that_kills_its_workers_dies() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").attempts_max(1).visibility_timeout(BRIEF);
+    let jobs = Jobs::new(&node, "jobs").attempts_max(1).claim_ttl(BRIEF);
     jobs.enqueue(&"a".into()).wait().unwrap();
     drop(jobs.claim().wait().unwrap());
     eventually(|| {
-        assert!(jobs.claim_timeout(Duration::ZERO).wait().unwrap().is_none());
+        assert!(jobs.claim_within(Duration::ZERO).wait().unwrap().is_none());
         (jobs.counts().wait().unwrap().dead == 1).then_some(())
     });
 }
@@ -149,7 +151,7 @@ fn a_queue_leaves_one_alone_that_is_named_like_its_keys() {
     let node = open();
     let [outer, inner] = ["jobs", "jobs/ready"].map(|name| Jobs::new(&node, name));
     inner.enqueue(&"".into()).wait().unwrap();
-    assert!(outer.claim_timeout(Duration::ZERO).wait().unwrap().is_none());
+    assert!(outer.claim_within(Duration::ZERO).wait().unwrap().is_none());
     assert_eq!([outer, inner].map(|jobs| jobs.counts().wait().unwrap().ready), [0, 1]);
 }
 
@@ -177,7 +179,7 @@ fn a_job_outlasts_a_panic_a_refusal_and_a_failed_acknowledgement() {
 #[test]
 fn a_worker_repeats_a_failure_and_extends_its_claim_while_the_handler_blocks() {
     let node = open();
-    let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF).visibility_timeout(BRIEF * 40);
+    let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF).claim_ttl(BRIEF * 40);
     jobs.enqueue(&"".into()).wait().unwrap();
     let worker = jobs.work(async |job| {
         let steps = node.metrics().successes("Job");

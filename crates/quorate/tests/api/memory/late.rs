@@ -137,7 +137,8 @@ impl Backend for FlakyBackend {
 fn late_deletion_does_not_release_a_new_lock() {
     let node = open();
     let (unreliable, client) = FlakyBackend::of(&node);
-    let lock = Mutex::new(&Session::open(&client, 10).wait().unwrap(), "lock");
+    let lock =
+        Mutex::new(&Session::start(&client, Duration::from_secs(10)).wait().unwrap(), "lock");
     let first = lock.lock().wait().unwrap();
     unreliable.next([Fate::Hold]);
     drop(first);
@@ -153,7 +154,7 @@ fn late_deletion_does_not_release_a_new_lock() {
     unreliable.deliver();
     let held = node.txn().when(third.held()).then(put("k", "v")).commit().wait().unwrap();
     assert!(held.succeeded, "the lock is still held");
-    let other = Mutex::new(&Session::open(&node, 10).wait().unwrap(), "lock");
+    let other = Mutex::new(&Session::start(&node, Duration::from_secs(10)).wait().unwrap(), "lock");
     assert!(other.try_lock().wait().unwrap().is_none());
     third.unlock().wait().unwrap();
     drop(other.lock().wait().unwrap());
@@ -163,8 +164,8 @@ fn late_deletion_does_not_release_a_new_lock() {
 fn lock_is_released_after_a_lost_response() {
     let node = open();
     let (unreliable, client) = FlakyBackend::of(&node);
-    let session = Session::open(&client, 10).wait().unwrap();
-    let other = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&client, Duration::from_secs(10)).wait().unwrap();
+    let other = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     unreliable.next([Fate::LoseResponse]);
     assert!(Mutex::new(&session, "lock").lock().wait().unwrap_err().is_outcome_unknown());
     drop(Mutex::new(&other, "lock").lock().wait().unwrap());
@@ -182,7 +183,7 @@ fn lock_is_released_after_a_lost_response() {
 fn waiters_survive_a_compaction() {
     let node = open();
     let (unreliable, client) = FlakyBackend::of(&node);
-    let other = Session::open(&node, 10).wait().unwrap();
+    let other = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let held = Mutex::new(&other, "lock").lock().wait().unwrap();
     let writer = node.client();
     // Right after the preceding keys were read, and before they are watched.
@@ -191,7 +192,9 @@ fn waiters_survive_a_compaction() {
         let revision = revision.max().unwrap();
         writer.compact_with(CompactionRequest { revision, physical: true }).wait().unwrap();
     }));
-    let mut waiting = Mutex::new(&Session::open(&client, 10).wait().unwrap(), "lock").lock();
+    let mut waiting =
+        Mutex::new(&Session::start(&client, Duration::from_secs(10)).wait().unwrap(), "lock")
+            .lock();
     while unreliable.before_watch.lock().is_some() {
         assert!(waiting.wait_timeout(SHORT).is_none());
     }

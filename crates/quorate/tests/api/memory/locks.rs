@@ -10,7 +10,8 @@ use super::{open, open_three};
 #[test]
 fn lock_is_held_by_one_session_at_a_time() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let token = guard.token();
     assert!(Mutex::new(&second, "lock").try_lock().wait().unwrap().is_none());
@@ -31,7 +32,8 @@ fn lock_is_held_by_one_session_at_a_time() {
 #[test]
 fn partitioned_member_does_not_confirm_a_lost_lock() {
     let (hub, nodes) = open_three();
-    let [first, second] = [0, 1].map(|slot| Session::open(&nodes[slot], 300).wait().unwrap());
+    let [first, second] =
+        [0, 1].map(|slot| Session::start(&nodes[slot], Duration::from_secs(300)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let cut_off = nodes[0].client().with_timeout(Duration::from_millis(300));
     assert!(nodes[0].txn().when(guard.held()).commit().wait().unwrap().succeeded);
@@ -51,7 +53,8 @@ fn partitioned_member_does_not_confirm_a_lost_lock() {
 #[test]
 fn lock_is_released_with_its_session() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let lost = guard.lost();
     node.lease_revoke(first.lease()).wait().unwrap();
@@ -63,13 +66,14 @@ fn lock_is_released_with_its_session() {
 #[test]
 fn dropped_locks_and_waits_are_released() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let mut waiting = Mutex::new(&second, "lock").lock();
     assert!(waiting.wait_timeout(Duration::from_millis(20)).is_none());
     drop(waiting);
     drop(guard);
-    let third = Session::open(&node, 10).wait().unwrap();
+    let third = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let guard = Mutex::new(&third, "lock").lock().wait().unwrap();
     assert_eq!(guard.key(), format!("lock/{:x}", third.lease()));
     drop((first, second));
@@ -82,7 +86,8 @@ fn candidates_lead_in_order() {
     let election = Election::new("boss");
     assert!(election.leader(&node).wait().unwrap().is_none());
     let mut observer = election.observe(&node);
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let leads = election.campaign(&first, "a").wait().unwrap();
     let short = Duration::from_millis(20);
     assert!(election.campaign_timeout(&second, "b", short).wait().unwrap().is_none());

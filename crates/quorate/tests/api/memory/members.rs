@@ -169,6 +169,24 @@ fn empty_disk_never_gets_the_vote_of_a_bootstrap_member() {
 }
 
 #[test]
+fn a_new_address_does_not_refuse_another_change() {
+    let cluster = TestHub::new();
+    let node = cluster.found(&["a"]).remove(0);
+    let learner = |address: String| NewMember::at(address).learner();
+    let moving = node.add_member(learner("moving".to_owned())).wait().unwrap().id;
+    let moving = MemberId::from_u64(moving).unwrap();
+    for round in 0..20 {
+        let step = MemberChange::Move(moving, vec![format!("moved-{round}")]);
+        let added = std::thread::scope(|scope| {
+            // This one is rightly refused if the other one comes between its read and its write.
+            scope.spawn(|| drop(node.change_members([step]).wait()));
+            node.add_member(learner(format!("added-{round}"))).wait()
+        });
+        remove(&node, MemberId::from_u64(added.unwrap().id).unwrap());
+    }
+}
+
+#[test]
 fn concurrent_membership_changes_conflict() {
     let cluster = TestHub::new();
     let nodes = cluster.found(&["a", "b", "c", "d", "e"]);

@@ -1,5 +1,9 @@
 //! Handles that are confined to a prefix.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
+use std::time::Duration;
+
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -243,8 +247,8 @@ fn outside(node: &Node, prefix: &[u8]) -> Vec<KeyValue> {
 fn recipes_run_in_a_namespace() {
     let node = open();
     let inside = node.namespaced("app/");
-    let session = Session::open(&inside, 10).wait().unwrap();
-    let outer = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&inside, Duration::from_secs(10)).wait().unwrap();
+    let outer = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let guard = Mutex::new(&session, "lock").lock().wait().unwrap();
     let _other = Mutex::new(&outer, "lock").try_lock().wait().unwrap().expect("another lock");
     assert!(Mutex::new(&outer, "app/lock").try_lock().wait().unwrap().is_none());

@@ -152,7 +152,7 @@ fn watch_and_session_end_with_their_permission_and_others_continue() {
         ["app", "other"].map(|it| user(&node, it, &[Permission::prefix("", ReadWrite)]));
     let mut watchers = [&app, &other].map(|it| it.watch(Watch::key("k")).wait().unwrap());
     assert!(watchers.iter_mut().all(|it| it.next_timeout(Duration::from_millis(1)).is_none()));
-    let session = Session::open(&app, 15).wait().unwrap();
+    let session = Session::start(&app, Duration::from_secs(15)).wait().unwrap();
     app.put_with(put("own", "").lease(session.lease())).wait().unwrap();
     node.auth().delete_role("app0").wait().unwrap();
     assert_eq!(refused(watchers[0].next().unwrap()), lacks(Permission::key("k", Read)));
@@ -165,7 +165,8 @@ fn watch_and_session_end_with_their_permission_and_others_continue() {
 fn recipes_need_only_their_own_keys() {
     let node = open();
     let app = node.restricted_to("app/", ReadWrite).namespaced("app/");
-    let [one, two] = [(); 2].map(|()| Session::open(&app, 600).wait().unwrap());
+    let [one, two] =
+        [(); 2].map(|()| Session::start(&app, Duration::from_secs(600)).wait().unwrap());
     let held = Mutex::new(&one, "lock").lock().wait().unwrap();
     let mut second = Mutex::new(&two, "lock").lock();
     assert!(second.wait_timeout(Duration::from_millis(50)).is_none());
@@ -175,7 +176,9 @@ fn recipes_need_only_their_own_keys() {
     let queue = Queue::new(&app, "queue");
     queue.add("item").wait().unwrap();
     assert_eq!(queue.take().wait().unwrap(), "item");
-    let outside = Session::open(&node.restricted_to("app/", ReadWrite), 600).wait().unwrap();
+    let outside = Session::start(&node.restricted_to("app/", ReadWrite), Duration::from_secs(600))
+        .wait()
+        .unwrap();
     assert!(refused(Mutex::new(&outside, "other").lock().wait()).is_denial());
 }
 

@@ -1,5 +1,7 @@
 //! Services and their instances.
 
+use std::time::Duration;
+
 use quorate::api::LeaseGrantRequest;
 use quorate::recipes::{
     Election, Instance, InstanceChange, Instances, RecipeError, Registration, ServiceRegistry,
@@ -11,7 +13,7 @@ use super::{Node, open};
 use crate::memory::RESPONDS;
 
 fn session(client: &Client) -> Session {
-    Session::open(client, 10).wait().expect(RESPONDS)
+    Session::start(client, Duration::from_secs(10)).wait().expect(RESPONDS)
 }
 
 fn register(session: &Session, name: &str, address: &str) -> Registration {
@@ -95,7 +97,7 @@ fn session_without_its_lease_registers_no_instance() {
     let node = open();
     // The session does not know yet that its lease has ended.
     let lease = node.lease_grant_with(LeaseGrantRequest { ttl: 1_000, id: 77 }).wait().unwrap().id;
-    let session = Session::adopt(&node, lease, 1_000);
+    let session = Session::resume(&node, lease, Duration::from_secs(1_000));
     node.lease_revoke(lease).wait().unwrap();
     let instance = Instance::new("a", "1");
     let result = ServiceRegistry::new("s").register(&session, "web", &instance).wait();
@@ -173,7 +175,7 @@ fn watch_overtaken_by_a_compaction_lists_again() {
 #[test]
 fn a_known_loss_is_still_reported_without_a_member() {
     let node = open();
-    let session = Session::open(&node, 600).wait().expect(RESPONDS);
+    let session = Session::start(&node, Duration::from_secs(600)).wait().expect(RESPONDS);
     let updated = register(&session, "a", "host:1");
     let asked = register(&session, "b", "host:2");
     let leads = Election::new("s/leader").campaign(&session, "").wait().expect(RESPONDS);

@@ -14,8 +14,9 @@ const SHORT: Duration = Duration::from_millis(30);
 #[test]
 fn readers_share_the_lock_and_writers_do_not() {
     let node = open();
-    let [first, second] =
-        [0; 2].map(|_| RwLock::new(&Session::open(&node, 10).wait().unwrap(), "lock"));
+    let [first, second] = [0; 2].map(|_| {
+        RwLock::new(&Session::start(&node, Duration::from_secs(10)).wait().unwrap(), "lock")
+    });
     let readers = [first.read().wait().unwrap(), second.read().wait().unwrap()];
     let again = first.read().wait().unwrap();
     assert!(first.try_write().wait().unwrap().is_none());
@@ -39,7 +40,7 @@ fn readers_share_the_lock_and_writers_do_not() {
 #[test]
 fn lock_is_acquired_in_the_order_of_the_calls() {
     let node = open();
-    let lock = RwLock::new(&Session::open(&node, 10).wait().unwrap(), "lock");
+    let lock = RwLock::new(&Session::start(&node, Duration::from_secs(10)).wait().unwrap(), "lock");
     let reader = lock.read().wait().unwrap();
     let mut writing = lock.write();
     assert!(writing.wait_timeout(SHORT).is_none());
@@ -57,7 +58,8 @@ fn lock_is_acquired_in_the_order_of_the_calls() {
 #[test]
 fn lost_session_releases_its_locks() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let writer = RwLock::new(&first, "lock").write().wait().unwrap();
     let mut waiting = RwLock::new(&first, "lock").read();
     assert!(waiting.wait_timeout(SHORT).is_none());
@@ -72,7 +74,7 @@ fn lost_session_releases_its_locks() {
 #[test]
 fn dropped_wait_does_not_block_others() {
     let node = open();
-    let session = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let lock = RwLock::new(&session, "lock");
     let reader = lock.read().wait().unwrap();
     let mut writing = lock.write();
@@ -90,7 +92,8 @@ fn dropped_wait_does_not_block_others() {
 #[test]
 fn semaphore_grants_only_its_permits() {
     let node = open();
-    let semaphore = Semaphore::new(&Session::open(&node, 10).wait().unwrap(), "slots", 3);
+    let semaphore =
+        Semaphore::new(&Session::start(&node, Duration::from_secs(10)).wait().unwrap(), "slots", 3);
     let mut guards: Vec<_> = (0..3).map(|_| semaphore.acquire().wait().unwrap()).collect();
     assert!(semaphore.try_acquire().wait().unwrap().is_none());
     assert!(semaphore.acquire_timeout(SHORT).wait().unwrap().is_none());
@@ -113,7 +116,7 @@ fn semaphore_grants_only_its_permits() {
 #[test]
 fn users_of_a_semaphore_must_agree_on_its_permits() {
     let node = open();
-    let session = Session::open(&node, 10).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let of = |permits| Semaphore::new(&session, "slots", permits);
     let none = of(0).acquire().wait();
     assert!(matches!(none, Err(Error::Recipe(RecipeError::ZeroCount { .. }))), "{none:?}");
@@ -137,7 +140,8 @@ fn users_of_a_semaphore_must_agree_on_its_permits() {
 #[test]
 fn permits_are_released_with_their_session() {
     let node = open();
-    let [first, second] = [0; 2].map(|_| Session::open(&node, 10).wait().unwrap());
+    let [first, second] =
+        [0; 2].map(|_| Session::start(&node, Duration::from_secs(10)).wait().unwrap());
     let semaphore = Semaphore::new(&first, "slots", 2);
     let guards = [semaphore.acquire().wait().unwrap(), semaphore.acquire().wait().unwrap()];
     let mut waiting = Semaphore::new(&second, "slots", 2).acquire();
@@ -175,7 +179,7 @@ fn members_share_locks() {
     let permits = Arc::new(ThreadCounter::default());
     let threads: Vec<_> = (0..6)
         .map(|i| {
-            let session = Session::open(&nodes[i % 3], 10).wait().unwrap();
+            let session = Session::start(&nodes[i % 3], Duration::from_secs(10)).wait().unwrap();
             let readers = readers.clone();
             let writers = writers.clone();
             let permits = permits.clone();

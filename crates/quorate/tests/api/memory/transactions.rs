@@ -1,5 +1,7 @@
 //! Transactions that read, decide and write.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use quorate::error::KvError;
 use quorate::recipes::{RecipeError, Transaction, transact, transact_up_to};
 use quorate::{Client, Error, Range};

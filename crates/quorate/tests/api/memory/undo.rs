@@ -18,7 +18,7 @@ fn now(client: &Client) -> i64 {
 }
 
 fn session(client: &Client) -> Session {
-    Session::open(client, 600).wait().expect(RESPONDS)
+    Session::start(client, Duration::from_secs(600)).wait().expect(RESPONDS)
 }
 
 /// Lets one session hold a lock while another one waits, and both finish. Returns the locks, and

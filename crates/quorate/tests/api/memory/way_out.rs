@@ -82,7 +82,7 @@ fn a_new_schedule_gets_its_tick() {
 #[test]
 fn sessions_get_locks_and_shards() {
     in_full_store_and_prefix(|db| {
-        let session = Session::open(db, 60).wait().unwrap();
+        let session = Session::start(db, Duration::from_secs(60)).wait().unwrap();
         Mutex::new(&session, "cleanup").lock().wait().unwrap().unlock().wait().unwrap();
         drop(Semaphore::new(&session, "permits", 2).acquire().wait().unwrap());
         drop(RwLock::new(&session, "table").write().wait().unwrap());
@@ -145,7 +145,7 @@ fn no_stream_of_small_commands_keeps_the_claims_out() {
         let node = Node::open(config().space_quota(QUOTA).compact_when_full(false)).unwrap();
         (0..500).for_each(|number| drop(node.put(format!("s/{number}"), "").wait().unwrap()));
         fill(&node);
-        let session = Session::open(&node, 60).wait().unwrap();
+        let session = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
         let compact = || {
             let revision = node.revision_at(At::Now).wait().unwrap();
             drop(node.compact(revision).wait());
@@ -156,7 +156,7 @@ fn no_stream_of_small_commands_keeps_the_claims_out() {
         });
         assert!(refused.is_some(), "the stream ends at its share of the reserve");
         compact();
-        let other = Session::open(&node, 60).wait().unwrap();
+        let other = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
         let _guard = Mutex::new(&other, "cleanup").lock().wait().unwrap();
     }
 }
@@ -181,13 +181,16 @@ fn sessions_that_end_give_their_reserve_back() {
     let node = Node::open(config().space_quota(QUOTA)).unwrap();
     fill(&node);
     let mut sessions = Vec::new();
-    while let Ok(session) = Session::open(&node, 300).wait() {
+    while let Ok(session) = Session::start(&node, Duration::from_secs(300)).wait() {
         sessions.push(session);
     }
     assert_eq!(sessions.len(), 512);
     sessions.pop().unwrap().close().wait().unwrap();
-    assert!(lacks_room(Session::open(&node, 3_600).wait()), "a long one gets only half");
-    Session::open(&node, 60).wait().unwrap();
+    assert!(
+        lacks_room(Session::start(&node, Duration::from_secs(3_600)).wait()),
+        "a long one gets only half"
+    );
+    Session::start(&node, Duration::from_secs(60)).wait().unwrap();
 }
 
 #[test]
@@ -205,7 +208,10 @@ fn the_rules_of_a_full_store_wait_for_the_cluster_version() {
     fill(&node);
     let txn = node.txn().then(delete("ballast/0")).then(put("k", "v"));
     assert_eq!(refusal(txn.commit().wait()), KvError::NoSpace);
-    assert_eq!(refusal(Session::open(&node, 60).wait().map(drop)), KvError::NoSpace);
+    assert_eq!(
+        refusal(Session::start(&node, Duration::from_secs(60)).wait().map(drop)),
+        KvError::NoSpace
+    );
 }
 
 #[test]
@@ -236,7 +242,7 @@ fn the_release_of_a_hold_is_reported() {
 fn a_tenant_cannot_trade_its_reserve_for_data() {
     let node = Node::open(config()).unwrap();
     node.set_limits("t/", PrefixLimits::default().keys(0)).wait().unwrap();
-    let session = Session::open(&node, 60).wait().unwrap();
+    let session = Session::start(&node, Duration::from_secs(60)).wait().unwrap();
     let trade = |number: usize| {
         let _guard = Mutex::new(&session, "t/lock").lock().wait().unwrap();
         let txn = node.txn().then(delete_prefix("t/lock/")).then(put(format!("t/{number}"), ""));

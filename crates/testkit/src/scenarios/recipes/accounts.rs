@@ -1,5 +1,7 @@
 //! Actors that transfer money between accounts.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use bytes::Bytes;
 use quorate::recipes::{RecipeError, Transaction, transact};
 use quorate::{Client, Error, Range, range};

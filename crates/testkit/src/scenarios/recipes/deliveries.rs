@@ -1,5 +1,7 @@
 //! Consumers that compete for a delivery, crash and stop, while the store is compacted.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -27,7 +29,7 @@ pub fn deliveries() -> Sim {
 
 fn delivery(db: &Client) -> Delivery {
     let delivery =
-        Delivery::new(db, "delivery", SOURCE).session_seconds(2).timeout(crate::sim::secs(60));
+        Delivery::new(db, "delivery", SOURCE).session_ttl(secs(2)).timeout(crate::sim::secs(60));
     delivery.attempts_max(3).backoff(millis(5), millis(20)).held_revisions_max(100_000)
 }
 
@@ -93,12 +95,15 @@ pub(super) fn compact_up_to_holds(db: &Client) -> Result<(), ActorError> {
 fn drop_calls(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let db = me.db();
-        let other = Delivery::new(&db, "other", SOURCE).session_seconds(2);
+        let other = Delivery::new(&db, "other", SOURCE).session_ttl(secs(2));
         let other = other.attempts_max(1).held_revisions_max(10);
         half(me, "delivery::create", other.create());
         half(me, "delivery::seek", other.seek(db.revision_at(At::Now).wait()? - 3));
-        half(me, "delivery::run", other.run(|_| Err("refused")));
-        half(me, "delivery::run_async", other.run_async(|_| async { Err("refused") }));
+        drop(other.run(|_| Err("refused")).wait_timeout(millis(me.random(0..500))));
+        // Its timeout, the signal or its own end comes first.
+        let handler = async |_: &Event| db.after(millis(me.random(0..400))).await;
+        let runner = other.runner().timeout(millis(300)).grace_period(millis(100));
+        drop(runner.until(db.after(millis(me.random(0..500)))).run(handler).wait());
         half(me, "delivery::lag", other.lag());
         if let Some(Ok(failed)) = half(me, "delivery::failed", other.failed()) {
             failed.first().and_then(|change| half(me, "delivery::discard", other.discard(change)));

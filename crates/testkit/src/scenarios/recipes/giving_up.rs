@@ -59,7 +59,8 @@ impl HeldResource {
 
 fn contend(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
-        let session = Session::open(&me.db(), SESSION_SECONDS).wait()?;
+        let session =
+            Session::start(&me.db(), Duration::from_secs(SESSION_SECONDS.unsigned_abs())).wait()?;
         while !me.faults_over() {
             let name = NAMES[index(me, NAMES.len())];
             let timeout = limit(me);
@@ -155,7 +156,8 @@ fn end(me: &Actor, session: Session) -> Result<(), ActorError> {
 pub(super) fn register(me: &Actor, session_seconds: i64) -> Result<(), ActorError> {
     // A short timeout, so that many requests fail that succeed a little later.
     let db = me.db().with_timeout(millis(200));
-    let session = Session::open(&db, session_seconds).wait()?;
+    let session =
+        Session::start(&db, Duration::from_secs(session_seconds.unsigned_abs())).wait()?;
     let services = ServiceRegistry::new(SERVICES);
     while !me.faults_over() {
         let instance = Instance::new(format!("{}", me.number()), "host:1");

@@ -30,8 +30,8 @@ pub fn grants() -> Sim {
         let handle = || me.db_of(usize::try_from(me.random(0..nodes)).unwrap_or(0));
         let both = SessionPair {
             me,
-            one: Session::open(&handle(), SESSION_SECONDS).wait()?,
-            other: Session::open(&handle(), SESSION_SECONDS).wait()?,
+            one: Session::start(&handle(), SESSION_TTL).wait()?,
+            other: Session::start(&handle(), SESSION_TTL).wait()?,
         };
         both.locks()?;
         both.read_locks()?;
@@ -266,6 +266,6 @@ const ENDED_WITHIN: Duration = secs(1);
 const A_WHILE: Duration = millis(300);
 
 /// Long enough that no session expires.
-const SESSION_SECONDS: i64 = 120;
+const SESSION_TTL: Duration = Duration::from_secs(120);
 
 const ITEMS: u64 = 8;

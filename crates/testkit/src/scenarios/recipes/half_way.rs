@@ -92,7 +92,7 @@ fn is_alive(me: &Actor, db: &Client) -> bool {
 
 /// Begins and drops calls; counts the items that a dropped call may have taken.
 fn drop_calls(me: &Actor, db: &Client, dropped: &mut usize) -> Result<(), ActorError> {
-    let session = Session::open(db, SESSION_SECONDS).wait()?;
+    let session = Session::start(db, SESSION_TTL).wait()?;
     while !me.faults_over() && !session.is_lost() {
         match me.random(0..8) {
             0 => mutex_and_permits(me, &session),
@@ -206,7 +206,7 @@ fn configuration_and_sessions(me: &Actor, db: &Client) {
     }
     let parse = |_: &[u8]| Ok::<_, String>(7);
     half(me, "live_config::open", LiveConfig::open(db, "settings", 7, parse));
-    if let Some(Ok(session)) = half(me, "session::open", Session::open(db, SESSION_SECONDS)) {
+    if let Some(Ok(session)) = half(me, "session::start", Session::start(db, SESSION_TTL)) {
         half(me, "session::lost", session.lost());
         half(me, "session::close", session.close());
     }
@@ -280,7 +280,7 @@ const QUEUE_BY_PRIORITY: &str = "queues/by-priority";
 const GONE: &str = "gone/";
 
 /// Long enough that no session expires within a run.
-const SESSION_SECONDS: i64 = 60;
+const SESSION_TTL: Duration = Duration::from_secs(60);
 
 /// Longer than a member tries to find out the outcome of a request.
 const PUT_BACK_WITHIN: Duration = Duration::from_secs(30);

@@ -1,6 +1,8 @@
 //! Actors that use the handles which are built on plain requests: typed values, scans, leases, and
 //! reports about the cluster. They run beside those of the caches, under their compactions.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::str::from_utf8;
@@ -115,7 +117,7 @@ fn drain<T>(
 
 /// Checks that the keys of a leader and of a registration belong to their session.
 fn announce(me: &Actor, db: &Client) -> Result<(), ActorError> {
-    let session = Session::open(db, 3).wait()?;
+    let session = Session::start(db, secs(3)).wait()?;
     let name = format!("announced-{}", session.lease());
     let leadership = Election::new(&name).campaign(&session, "me").wait()?;
     let services = ServiceRegistry::new("services");
@@ -141,7 +143,7 @@ fn use_lease(me: &Actor, db: &Client) -> Result<(), ActorError> {
     let lease = db.lease(millis(2_500)).wait()?;
     ensure!(lease.ttl() == secs(3), "{lease:?} was not rounded up");
     let keeper = lease.keep();
-    let session = Session::adopt(db, keeper.lease(), 3);
+    let session = Session::resume(db, keeper.lease(), secs(3));
     let name = format!("leased/{:020}", lease.id());
     let guard = Mutex::new(&session, &name).lock().wait()?;
     db.put(format!("{name}-draft"), "").wait()?;

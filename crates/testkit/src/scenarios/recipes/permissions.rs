@@ -201,7 +201,7 @@ fn lose_watch(me: &Actor) -> Result<(), ActorError> {
 /// Waits for a lock with the permission for its keys alone.
 fn lock(me: &Actor) -> Result<(), ActorError> {
     let db = me.db().restricted_to("lock/", Access::ReadWrite);
-    let session = Session::open(&db, 2).wait()?;
+    let session = Session::start(&db, secs(2)).wait()?;
     let held = Mutex::new(&session, "lock").lock().wait();
     ensure!(!held.as_ref().is_err_and(Error::is_permission_denied), "a lock is refused: {held:?}");
     me.sleep(millis(200));

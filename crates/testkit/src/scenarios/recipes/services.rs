@@ -1,6 +1,8 @@
 //! Actors that use the calls of a service, each round in a namespace of its own, so that every
 //! result is known. Some calls are dropped half-way.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -108,9 +110,9 @@ fn change_indexes(db: &Client) -> Outcome {
 
 /// Checks that a worker outlasts the faults, and that each job has one effect.
 fn work(me: &Actor, db: &Client) -> Outcome {
-    let jobs = Jobs::<i64>::json(db, "jobs").visibility_timeout(secs(1)).attempts_max(1_000);
+    let jobs = Jobs::<i64>::json(db, "jobs").claim_ttl(secs(1)).attempts_max(1_000);
     let jobs = jobs.backoff(millis(10), millis(100));
-    db.txn().then(jobs.enqueuing(&1, millis(0))?).commit().wait()?;
+    db.txn().then_enqueue(&jobs, &1)?.commit().wait()?;
     db.transact(async |tx| tx.enqueue_after(&jobs, &2, millis(100))).wait()?;
     let worker = jobs.work(async |job: &Job<i64>| {
         db.txn().when(job.held()).then(add("begun", 1)).commit().await?;
@@ -124,11 +126,11 @@ fn work(me: &Actor, db: &Client) -> Outcome {
 
 /// Checks that jobs which wait, fail and time out die, and are removed with all their keys.
 fn give_up(me: &Actor, db: &Client) -> Outcome {
-    let jobs = Jobs::<i64>::json(db, "jobs").visibility_timeout(secs(1)).attempts_max(2);
+    let jobs = Jobs::<i64>::json(db, "jobs").claim_ttl(secs(1)).attempts_max(2);
     let jobs =
         jobs.backoff(millis(10), millis(100)).decode_timeout(millis(100)).keep_dead(millis(300));
     let options = JobOptions::default().group("group", 2).unique("key");
-    let added = db.txn().then(jobs.enqueuing_with(&1, &options)?).commit().wait()?;
+    let added = db.txn().then_enqueue_with(&jobs, &1, &options)?.commit().wait()?;
     let id = EnqueuedJob::of(&added, 0).map(|it| it.id).unwrap_or_default();
     let again = db.transact(async |tx| tx.enqueue_with(&jobs, &2, &options).await).wait()?;
     ensure!(!again.value.is_new() && jobs.status(&id).wait()?.is_some(), "{id} is not unique");
@@ -145,7 +147,7 @@ fn give_up(me: &Actor, db: &Client) -> Outcome {
 /// Checks that a stop ends a task that hangs, and that nothing runs afterwards.
 fn stop(me: &Actor, db: &Client) -> Outcome {
     let db = Client::over(db.backend().clone(), db.runtime(), db.timeout());
-    let runner = Schedule::every(&db, "task", millis(100)).claim_timeout(secs(1)).runner();
+    let runner = Schedule::every(&db, "task", millis(100)).claim_ttl(secs(1)).runner();
     let runner = runner.until(db.after(millis(me.random(0..800)))).grace_period(millis(200));
     runner
         .run(async |tick| if tick.is_interrupted() { Ok(()) } else { tick.interrupted().await })
@@ -171,7 +173,7 @@ fn tick(me: &Actor, db: &Client) -> Outcome {
         0 => schedule,
         _ => Schedule::cron(db, "task", "* * * * * *", "UTC")?,
     };
-    let schedule = schedule.claim_timeout(secs(1));
+    let schedule = schedule.claim_ttl(secs(1));
     let first = schedule.next().wait()?;
     ensure!(first.time() <= db.time_of_day().wait()?, "{first:?} is early");
     first.complete().wait()?;
@@ -180,7 +182,7 @@ fn tick(me: &Actor, db: &Client) -> Outcome {
         let is_later = tick.time() > first.time() && tick.token() > first.token();
         let counted = db.transact(async |tx| {
             tx.complete(tick);
-            tx.add(add(if is_later { "later" } else { "earlier" }, 1)).await
+            tx.read_and_add(add(if is_later { "later" } else { "earlier" }, 1)).await
         });
         counted.await.map(drop)
     });
@@ -190,7 +192,7 @@ fn tick(me: &Actor, db: &Client) -> Outcome {
 }
 
 fn own(_: &Actor, db: &Client) -> Outcome {
-    let shards = Assignment::singleton(db, "one").ttl_seconds(3).join("me").wait()?;
+    let shards = Assignment::singleton(db, "one").session_ttl(secs(3)).join("me").wait()?;
     let Some(shard) = shards.next().wait()? else { return Ok(()) };
     let is_owned = shards.owned("any").is_some_and(|it| it.number() == shards.shard_of("any"));
     ensure!(is_owned || shard.is_revoked(), "{shard:?} is not owned: {:?}", shards.failure());
@@ -211,7 +213,8 @@ fn own(_: &Actor, db: &Client) -> Outcome {
 fn drop_calls(me: &Actor, db: &Client) -> Outcome {
     let jobs = Jobs::new(db, "jobs");
     let payload = Bytes::from("job");
-    half(me, "jobs::enqueue_after", jobs.enqueue_after(&payload, millis(10)));
+    let later = JobOptions::default().delay(millis(10));
+    half(me, "jobs::enqueue_with", jobs.enqueue_with(&payload, &later));
     if let Some(Ok(id)) = half(me, "jobs::enqueue", jobs.enqueue(&payload)) {
         half(me, "jobs::cancel", jobs.cancel(&id));
     }
@@ -219,13 +222,13 @@ fn drop_calls(me: &Actor, db: &Client) -> Outcome {
     half(me, "jobs::enqueue_with", jobs.enqueue_with(&payload, &options));
     half(me, "jobs::counts", jobs.counts());
     half(me, "rate_limit::acquire", RateLimit::new(db, "rate", 1, secs(1)).acquire("a", 1));
-    let schedule = Schedule::every(db, "task", millis(1)).claim_timeout(millis(300));
+    let schedule = Schedule::every(db, "task", millis(1)).claim_ttl(millis(300));
     drop(half(me, "schedule::next", schedule.next()));
     let tick = schedule.next().wait()?;
     half(me, "schedule::interrupted", tick.interrupted());
     half(me, "schedule::complete", tick.complete());
     drop(tick);
-    let join = |name: &str| Assignment::new(db, "shards", 2).ttl_seconds(3).join(name);
+    let join = |name: &str| Assignment::new(db, "shards", 2).session_ttl(secs(3)).join(name);
     half(me, "assignment::join", join("hasty"));
     let shards = join("patient").wait()?;
     half(me, "assignment::route", shards.route("any"));
@@ -240,11 +243,11 @@ fn drop_calls(me: &Actor, db: &Client) -> Outcome {
 
 /// Checks that a job is neither lost nor stuck when the calls that claim and end it are dropped.
 fn drop_claims(me: &Actor, db: &Client) -> Outcome {
-    let jobs = Jobs::new(db, "jobs").visibility_timeout(secs(1)).backoff(millis(10), millis(100));
+    let jobs = Jobs::new(db, "jobs").claim_ttl(secs(1)).backoff(millis(10), millis(100));
     let id = jobs.enqueue(&Bytes::from("job")).wait()?;
     half(me, "jobs::claim", jobs.claim());
-    half(me, "jobs::claim_timeout", jobs.claim_timeout(millis(100)));
-    if let Some(job) = jobs.claim_timeout(secs(3)).wait()? {
+    half(me, "jobs::claim_within", jobs.claim_within(millis(100)));
+    if let Some(job) = jobs.claim_within(secs(3)).wait()? {
         half(me, "jobs::extend", job.extend(secs(1)));
         half(me, "jobs::interrupted", job.interrupted());
         let (call, ending) = match me.random(0..5) {
@@ -262,7 +265,7 @@ fn drop_claims(me: &Actor, db: &Client) -> Outcome {
     ensure!(jobs.status(&id).wait()?.is_some(), "{id} is gone without an acknowledgement");
     while jobs.status(&id).wait()?.is_some() {
         jobs.revive(&id).wait()?;
-        if let Some(job) = jobs.claim_timeout(secs(1)).wait()? {
+        if let Some(job) = jobs.claim_within(secs(1)).wait()? {
             half(me, "jobs::acknowledge", job.acknowledge());
         }
     }

@@ -1,5 +1,7 @@
 //! Actors that keep sessions and ask whether they live.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use quorate::recipes::Session;
 use quorate_types::Instant;
 
@@ -48,7 +50,7 @@ fn hold(me: &Actor) -> Result<(), ActorError> {
     if !is_running() {
         return Ok(());
     }
-    let session = Session::open(&me.db(), 3).wait()?;
+    let session = Session::start(&me.db(), secs(3)).wait()?;
     while is_running() {
         crate::ensure!(goes_on(me, &session), "a long command has ended {session:?}");
         me.sleep(millis(100));

@@ -4,6 +4,8 @@
 //! An actor at each member makes every kind of call. Each must succeed within its limit, and no
 //! session may end. The world checks that the leader stays.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,7 +119,7 @@ impl TimedCaller<'_> {
         // The grant and the first renewal must fit into the time to live.
         let ttl = (self.limit * 2).as_secs() + 1;
         let session =
-            self.call("a session", 1, |db| Session::open(db, ttl.cast_signed()).wait())?;
+            self.call("a session", 1, |db| Session::start(db, Duration::from_secs(ttl)).wait())?;
         let opened = self.me.now();
         let kinds: [&dyn Fn() -> Outcome; 6] = [
             &|| self.keys(),

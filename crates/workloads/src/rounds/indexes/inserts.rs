@@ -1,5 +1,7 @@
 //! Inserts beside all other writers of a collection, against a model of its values.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -48,9 +48,9 @@ async fn expire(me: &Caller) -> Tried {
         tx.write(add("v/cleared/b!", 1).ttl(ttl));
         tx.write(put("v/put", "1"));
         tx.write(put_with_ttl("v/put!", "1", ttl));
-        tx.add(add("v/put!", 1).ttl(ttl * 100)).await?;
-        tx.add(add("v/put", 1)).await?;
-        tx.add(add("v/cleared/a", 1)).await?;
+        tx.read_and_add(add("v/put!", 1).ttl(ttl * 100)).await?;
+        tx.read_and_add(add("v/put", 1)).await?;
+        tx.read_and_add(add("v/cleared/a", 1)).await?;
         tx.put_with_ttl(&all, "e!", &5, ttl).await?;
         tx.put(&all, "b", &2).await
     });

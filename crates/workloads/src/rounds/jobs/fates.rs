@@ -12,13 +12,13 @@ use crate::rounds::staged_writes::WriteStage;
 /// Undoes the transaction that has added a job, whatever has become of that, and undoes the undo.
 pub(in super::super) async fn undo_a_job(me: &Caller) -> Tried {
     const PROMISE: &str = "a job is whole or absent after an undo";
-    let jobs = Jobs::<u8>::json(&me.own, "jobs").visibility_timeout(FOR_LONG);
+    let jobs = Jobs::<u8>::json(&me.own, "jobs").claim_ttl(FOR_LONG);
     let options = JobOptions::default();
     let options = if chance(50) { options.unique("key") } else { options };
     let options = if chance(50) { options.group("group", 1) } else { options };
-    let txn = me.own.txn().then(put("order", "")).then(jobs.enqueuing_with(&0, &options)?);
+    let txn = me.own.txn().then(put("order", "")).then_enqueue_with(&jobs, &0, &options)?;
     let ordered = txn.commit().await?.header.revision;
-    let job = jobs.claim_timeout(SLACK).await?.ok_or(Error::TimedOut)?;
+    let job = jobs.claim_within(SLACK).await?.ok_or(Error::TimedOut)?;
     if chance(50) {
         job.step("step", async |_| Tried::Ok(())).await?;
     }
@@ -46,7 +46,7 @@ pub(in super::super) async fn lose_a_claim(me: &Caller) -> Tried {
     let (db, stage) = WriteStage::open(me);
     let direct = Jobs::<u8>::json(&stage.direct, "jobs");
     let id = direct.enqueue(&0).await?;
-    let mut claiming = Jobs::<u8>::json(&db, "jobs").claim_timeout(AT_ONCE);
+    let mut claiming = Jobs::<u8>::json(&db, "jobs").claim_within(AT_ONCE);
     let mut write = stage.catch("Job", &mut claiming).await?;
     write.apply().await?;
     write.respond(Err(Error::OutcomeUnknown));

@@ -21,11 +21,11 @@ pub(in super::super) async fn visit_states(me: &Caller) -> Tried {
 
 fn new_queue(me: &Caller) -> (Client, Jobs<u8>) {
     let db = me.own.namespaced(format!("{}/", unique()));
-    (db.clone(), Jobs::json(&db, "jobs").visibility_timeout(FOR_LONG))
+    (db.clone(), Jobs::json(&db, "jobs").claim_ttl(FOR_LONG))
 }
 
 async fn claim_ready(jobs: &Jobs<u8>) -> Tried<Job<u8>> {
-    let job = jobs.claim_timeout(AT_ONCE).await?;
+    let job = jobs.claim_within(AT_ONCE).await?;
     ensure(job.is_some(), "a claim finds a job that is ready", jobs);
     job.ok_or(Error::TimedOut)
 }
@@ -36,7 +36,7 @@ async fn enqueue(db: &Client, jobs: &Jobs<u8>, options: &JobOptions) -> Tried<(S
         let done = db.transact(async |tx| tx.enqueue_with(jobs, &0, options).await).await?;
         return Ok((done.value.id(done.revision), done.value.is_new()));
     }
-    let txn = db.txn().then(put_next("other/", "")).then(jobs.enqueuing_with(&0, options)?);
+    let txn = db.txn().then(put_next("other/", "")).then_enqueue_with(&jobs, &0, options)?;
     Ok(EnqueuedJob::of(&txn.commit().await?, 1).map(|it| (it.id, it.is_new)).unwrap_or_default())
 }
 
@@ -146,7 +146,7 @@ async fn back_off(me: &Caller) -> Tried {
     }
     let is_gone = async || {
         let asked = now();
-        let job = jobs.claim_timeout(millis(300)).await?;
+        let job = jobs.claim_within(millis(300)).await?;
         let is_right = job.is_none() && now() >= asked + millis(300);
         ensure(is_right, "a claim without a job waits for its timeout", job);
         Ok(jobs.status(&id).await?.is_none())
@@ -162,10 +162,10 @@ async fn pass_on(me: &Caller) -> Tried {
     let old = old.attempts_max(1);
     let new = Jobs::new(&db, "jobs");
     try_join!(new.enqueue(&"new".into()), old.enqueue(&0))?;
-    let known = old.claim_timeout(pick(&[AT_ONCE, SLACK])).await?;
-    let unknown = old.claim_timeout(secs(3)).await?;
+    let known = old.claim_within(pick(&[AT_ONCE, SLACK])).await?;
+    let unknown = old.claim_within(secs(3)).await?;
     sleep(secs(1)).await;
-    let attempt = new.claim_timeout(SLACK * 2).await?.map(|it| it.attempt());
+    let attempt = new.claim_within(SLACK * 2).await?.map(|it| it.attempt());
     let is_right = known.is_some() && unknown.is_none() && attempt == Some(1);
     me.expect(is_right, "a job that cannot be decoded is left to others", (known, attempt));
     Ok(())
@@ -175,8 +175,8 @@ async fn pass_on(me: &Caller) -> Tried {
 async fn overtake(me: &Caller) -> Tried {
     let jobs = new_queue(me).1;
     jobs.enqueue(&0).await?;
-    let former = claim_ready(&jobs.clone().visibility_timeout(secs(2))).await?;
-    let next = jobs.claim_timeout(secs(10)).await?.ok_or(Error::TimedOut)?;
+    let former = claim_ready(&jobs.clone().claim_ttl(secs(2))).await?;
+    let next = jobs.claim_within(secs(10)).await?.ok_or(Error::TimedOut)?;
     me.within(secs(2), "a holder learns of its loss", former.interrupted()).await?;
     keeps_waiting(me, next.interrupted()).await
 }

@@ -53,7 +53,7 @@ pub(in super::super) async fn roll_versions(me: &Caller) -> Tried {
 }
 
 fn queue(db: &Client) -> Jobs<u8> {
-    let jobs = Jobs::json(db, "jobs").visibility_timeout(secs(3)).attempts_max(u32::MAX);
+    let jobs = Jobs::json(db, "jobs").claim_ttl(secs(3)).attempts_max(u32::MAX);
     jobs.backoff(millis(100), millis(500))
 }
 
@@ -129,8 +129,8 @@ impl StepNotes {
 pub(in super::super) async fn step_late(me: &Caller) -> Tried {
     let jobs = queue(&me.own);
     let id = jobs.enqueue(&0).await?;
-    let former = jobs.clone().visibility_timeout(secs(1)).claim().await?;
-    let lasting = jobs.clone().visibility_timeout(FOR_LONG);
+    let former = jobs.clone().claim_ttl(secs(1)).claim().await?;
+    let lasting = jobs.clone().claim_ttl(FOR_LONG);
     let job =
         me.within(secs(4), "a job returns until it has used its attempts", lasting.claim()).await?;
     let is_lost = |error: &Error| {

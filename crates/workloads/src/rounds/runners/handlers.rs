@@ -179,7 +179,7 @@ async fn fill_and_stop(me: &Caller) -> Tried {
 
 /// Lets the first handler of a worker outlast its claim.
 async fn leave_behind(me: &Caller) -> Tried {
-    let jobs = Jobs::<usize>::json(&me.own, "hanging").visibility_timeout(secs(3));
+    let jobs = Jobs::<usize>::json(&me.own, "hanging").claim_ttl(secs(3));
     enqueue_all(&me.own, &jobs, 3).await?;
     let steps = RefCell::new(Vec::new());
     let working = jobs.work(async |job: &Job<usize>| {

@@ -79,7 +79,7 @@ impl WorkRelay {
         let items = 0..if is_first { 2 } else { 0 };
         match self.kind {
             RelayKind::Jobs => {
-                let jobs = Jobs::<i64>::json(&db, "jobs").visibility_timeout(secs(10));
+                let jobs = Jobs::<i64>::json(&db, "jobs").claim_ttl(secs(10));
                 let jobs = jobs.attempts_max(1);
                 for item in items {
                     jobs.enqueue_with(&item, &JobOptions::default().group("all", 1)).await?;
@@ -104,7 +104,8 @@ impl WorkRelay {
                 for _ in items {
                     db.add("count", 1).await?;
                 }
-                delivery.run_async(move |it: Event| handle(number_in(Some(&it.kv)))).await
+                let handler = async |event: &Event| handle(number_in(Some(&event.kv))).await;
+                delivery.runner().run(handler).await
             }
             RelayKind::Shard => {
                 let assignment = Assignment::singleton(&db, "shard").handover_timeout(FOR_LONG);

@@ -156,7 +156,7 @@ async fn execute(tx: &mut AsyncTransaction, step: ClosureStep) -> Tried<NumberRo
             let range = Range::prefix(prefix).sort(SortTarget::Key, order).limit(limit as i64);
             return tx.read_range(range).await.map(numbers);
         }
-        Add(key) => return Ok([(key.to_owned(), tx.add(add(key, 1)).await?)].into()),
+        Add(key) => return Ok([(key.to_owned(), tx.read_and_add(add(key, 1)).await?)].into()),
         Put(key, number) => tx.write(put(key, number.to_string())),
         Delete(key) => tx.write(delete(key)),
         Clear(prefix) => tx.write(delete_prefix(prefix)),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_kv_api::KvError;
 use quorate_types::Instant;
 
-use super::LeaseKeeper;
+use super::{LeaseKeeper, whole_seconds};
 use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
@@ -41,8 +41,13 @@ pub struct Lease {
 }
 
 impl Client {
-    /// Grants a lease that expires unless it is renewed within `ttl`, which is rounded up to whole
-    /// seconds; see [`Self::lease_grant`].
+    /// Grants a lease that expires `ttl` after it was granted or last renewed: never earlier, and
+    /// about half a second later at most. When it ends, all keys attached to it are deleted in one
+    /// revision.
+    ///
+    /// The time is rounded up to whole seconds, and to at least
+    /// [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min). The first change of leader
+    /// after a renewal restarts it and adds an election timeout; further changes add nothing.
     ///
     /// ```
     /// use std::time::Duration;
@@ -54,12 +59,13 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::lease_grant`].
+    /// [`KvError::LeaseTtlTooLarge`], and the [errors of every request](crate::Client#errors).
+    /// After [`Error::OutcomeUnknown`], there may be a lease with an unknown id; it expires.
+    #[doc(alias = "lease_grant")]
     pub fn lease(&self, ttl: Duration) -> Pending<Lease> {
         let client = self.clone();
         let since = Arc::new(AtomicU64::new(self.now().as_nanos()));
-        let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
-        let granted = self.lease_grant(i64::try_from(seconds).unwrap_or(i64::MAX));
+        let granted = self.lease_grant(whole_seconds(ttl));
         granted.then(move |granted| {
             let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
             Ok(Lease { client, id: granted.id, ttl, since })
@@ -121,8 +127,8 @@ impl Lease {
         })
     }
 
-    /// Renews the lease in the background until the keeper is dropped; see
-    /// [`Client::lease_keeper`].
+    /// Renews the lease in the background until the keeper is dropped or the lease is lost. The
+    /// first renewal is sent at once, and further ones after each third of the time to live.
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

@@ -132,15 +132,6 @@ impl AsyncTransaction {
         Ok(sum)
     }
 
-    /// Calls [`Self::read_and_add`], whose name says that it can conflict.
-    ///
-    /// # Errors
-    ///
-    /// As that.
-    pub async fn add(&mut self, add: AddOp) -> Result<i64, Error> {
-        self.read_and_add(add).await
-    }
-
     /// Returns the draft for writes that do not count for the limits.
     pub(crate) fn writing(&mut self) -> &mut TxnDraft {
         let state = self.state.get_mut();

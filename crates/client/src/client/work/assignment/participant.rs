@@ -79,11 +79,8 @@ impl Participant {
     }
 
     pub(super) async fn route(&self, number: u32) -> Result<ShardRoute, Error> {
-        let Assignment { client, ttl_seconds, handover_timeout, .. } = &self.assignment;
-        let deadline = client.now()
-            + Duration::from_secs(ttl_seconds.unsigned_abs())
-            + *handover_timeout
-            + client.timeout();
+        let Assignment { client, session_ttl, handover_timeout, .. } = &self.assignment;
+        let deadline = client.now() + *session_ttl + *handover_timeout + client.timeout();
         let mut pause = Duration::ZERO;
         while client.now() < deadline {
             let known = self.waiters.until(|| self.known_route(number));
@@ -150,8 +147,8 @@ impl Participant {
     }
 
     async fn enter(&self) -> Result<Session, Error> {
-        let Assignment { client, count, ttl_seconds, .. } = &self.assignment;
-        let session = Session::open(client, *ttl_seconds).await?;
+        let Assignment { client, count, session_ttl, .. } = &self.assignment;
+        let session = Session::start(client, *session_ttl).await?;
         let key = session.key_under(&self.assignment.key(REPLICAS, ""));
         client.put_with(put(key, count.to_string()).lease(session.lease())).await?;
         self.follow(&ShardLayout::read(&self.assignment).await?, &session);

@@ -23,23 +23,22 @@ use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::watch::Watch;
 use crate::client::work::runner::claim::AttemptEnd;
 use crate::client::work::runner::interruption::call_handler;
-use crate::client::work::stop::WorkStop;
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
-pub(super) type EventHandler =
+pub(crate) type EventHandler =
     Box<dyn FnMut(Event) -> BoxFuture<'static, Result<(), String>> + Send>;
 
-pub(super) struct Consumer {
+pub(crate) struct Consumer {
     handler: EventHandler,
     entry: Arc<WorkEntry>,
 }
 
 impl Consumer {
-    pub(super) fn request(delivery: &Delivery, handler: EventHandler) -> LazyRequest<()> {
+    pub(crate) fn request(delivery: &Delivery, handler: EventHandler) -> LazyRequest<()> {
         LazyRequest::new(delivery.client.runtime(), Self::run(delivery.clone(), handler))
     }
 
-    async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
+    pub(super) async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
         let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
         let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
         let _monitor = delivery.client.runtime.spawn(TaskKind::Foreign, monitor);
@@ -58,8 +57,8 @@ impl Consumer {
                 Err(_) => delivery.client.after(RETRY_INTERVAL).await?,
             }
         }
-        // After a shutdown it ends with the member, as a runner does.
-        while !delivery.is_stopped.load(Ordering::Relaxed) {
+        // After a shutdown it ends with the member, as the runner of jobs does.
+        while !delivery.stop.has_begun_alone() && !delivery.is_stopped.load(Ordering::Relaxed) {
             delivery.client.after(RETRY_INTERVAL).await?;
         }
         Ok(())
@@ -169,10 +168,10 @@ impl Consumer {
         event: &Event,
     ) -> Result<Option<String>, End> {
         let Self { handler, entry } = self;
-        let Delivery { client, timeout, .. } = turn.delivery;
+        let Delivery { client, timeout, stop, .. } = turn.delivery;
         let _running = entry.begin_attempt(client);
         let call = async move { handler(event.clone()).await };
-        let end = call_handler(call, *timeout, turn.lost(), &WorkStop::new(client)).await;
+        let end = call_handler(call, *timeout, turn.lost(), stop).await;
         end.log(entry);
         match end {
             AttemptEnd::Succeeded => Ok(None),

@@ -17,9 +17,10 @@ use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::persist;
 use crate::client::base::error::Error;
 use crate::client::base::features::Feature;
+use crate::client::keys::lease::whole_seconds;
 use crate::client::locks::limit::TimeLimit;
 use crate::client::locks::session::Session;
-use crate::client::work::stop::{WorkGuard, WorkStop};
+use crate::client::work::stop::WorkGuard;
 
 /// The turn of a consumer. Dropping it lets another one take over.
 pub(super) struct ConsumerTurn<'a> {
@@ -57,7 +58,7 @@ impl<'a> ConsumerTurn<'a> {
     pub(super) async fn take(delivery: &'a Delivery) -> Result<Self, End> {
         let features = delivery.client.features().await?;
         let (session, lock) = if !features.has(Feature::GuardedHistory) {
-            let session = Session::open(&delivery.client, delivery.session_seconds).await?;
+            let session = Session::start(&delivery.client, delivery.session_ttl).await?;
             let lock =
                 unless_ended(delivery, &session, ConsumerLock::acquire(delivery, &session)).await?;
             (session, Some(lock))
@@ -65,7 +66,7 @@ impl<'a> ConsumerTurn<'a> {
             (claim(delivery).await?, None)
         };
         let guard = WorkGuard::new(&delivery.client);
-        let stop = WorkStop::new(&delivery.client);
+        let stop = delivery.stop.clone();
         let lease = session.lease();
         let keeper = async move {
             stop.overdue(Duration::ZERO).await;
@@ -169,7 +170,7 @@ impl<'a> ConsumerTurn<'a> {
 /// Waits until the delivery has no consumer, and becomes it. Waiting reads only the member's state.
 async fn claim(delivery: &Delivery) -> Result<Session, End> {
     let client = &delivery.client;
-    let ttl = delivery.session_seconds.max(client.backend.limits().lease_ttl_min);
+    let ttl = whole_seconds(delivery.session_ttl).max(client.backend.limits().lease_ttl_min);
     while !is_stopped(delivery) {
         if delivery.state().await?.1.consumer == 0 {
             let asked = client.now();
@@ -206,7 +207,7 @@ fn check(delivery: &Delivery, session: &Session) -> Result<(), End> {
 }
 
 pub(super) fn is_stopped(delivery: &Delivery) -> bool {
-    delivery.is_stopped.load(Ordering::Relaxed) || delivery.client.is_stopping()
+    delivery.is_stopped.load(Ordering::Relaxed) || delivery.stop.has_begun()
 }
 
 /// How often a waiting process checks whether it must end, or can become the consumer.

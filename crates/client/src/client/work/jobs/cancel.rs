@@ -22,7 +22,8 @@ impl<T> Jobs<T> {
     /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
     /// # pollster::block_on(async {
     /// let reminders = Jobs::new(&db, "jobs/reminders");
-    /// let id = reminders.enqueue_after(&"invoice-17".into(), Duration::from_secs(86_400)).await?;
+    /// let tomorrow = quorate::recipes::JobOptions::default().delay(Duration::from_secs(86_400));
+    /// let id = reminders.enqueue_with(&"invoice-17".into(), &tomorrow).await?.id;
     /// // The invoice is paid before the day is over.
     /// assert!(reminders.cancel(&id).await?);
     /// assert!(reminders.status(&id).await?.is_none());

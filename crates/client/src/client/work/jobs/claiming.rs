@@ -139,7 +139,7 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     /// # Errors
     ///
     /// As [`Self::claim`].
-    pub fn claim_timeout(&self, timeout: Duration) -> LazyRequest<Option<Job<T>>> {
+    pub fn claim_within(&self, timeout: Duration) -> LazyRequest<Option<Job<T>>> {
         self.source().claim_by_hand(Some(timeout)).then(|job| Ok(job.map(item_of)))
     }
 
@@ -247,7 +247,7 @@ impl JobQueue {
         if self.keep_dead == Some(Duration::ZERO) {
             return Err(RecipeError::invalid("time of dead jobs", "it is zero"));
         }
-        let step = JobStep::Claim(whole_millis(self.visibility_timeout));
+        let step = JobStep::Claim(whole_millis(self.claim_ttl));
         let request = JobRequest { attempts_max: self.attempts_max, ..self.request(step, "") };
         quorate_kv_api::CommandRequest::check(&request, self.client.backend.limits())?;
         Ok(request)

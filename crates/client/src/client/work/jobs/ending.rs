@@ -85,7 +85,7 @@ impl JobClaim {
             &queue.client,
             queue.key(TAKEN, &id),
             state.create_revision,
-            queue.visibility_timeout,
+            queue.claim_ttl,
         );
         let idempotency_key = match further.iter().find(|kv| kv.key.ends_with(SERIES.as_bytes())) {
             Some(series) => format!("{}-{id}", String::from_utf8_lossy(&series.value)),

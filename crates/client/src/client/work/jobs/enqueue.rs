@@ -1,6 +1,6 @@
 //! Adds jobs, alone and in transactions.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,15 +10,14 @@ use quorate_kv_api::jobs::labels::{JobLabel, LABEL, unique_key};
 use quorate_kv_api::jobs::{LATER, PAYLOAD, READY, encode_state};
 
 use super::{JobQueue, Jobs, PayloadError, id_in};
-use crate::client::IN_KIND;
 use crate::client::base::error::Error;
-use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::computed::{put_next, whole_millis};
 use crate::client::keys::request::{Range, TxnOp, put, version};
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::AsyncTransaction;
+use crate::client::{Client, IN_KIND};
 
 /// The delay, the group and the unique key of a new job. By default it has none of them.
 ///
@@ -60,6 +59,18 @@ pub struct JobTicket {
 
 impl JobOptions {
     /// Lets the job wait for `delay` after the commit. It does not hold its group up meanwhile.
+    /// The time in which the whole cluster is down does not count.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::{JobOptions, Jobs};
+    /// # async fn example(db: &Client, mails: &Jobs, time: std::time::SystemTime)
+    /// # -> Result<(), Error> {
+    /// // A job for a time of day, or for now if that has passed.
+    /// let delay = time.duration_since(db.time_of_day().await?).unwrap_or_default();
+    /// mails.enqueue_with(&"reminder".into(), &JobOptions::default().delay(delay)).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn delay(self, delay: Duration) -> Self {
         Self { delay, ..self }
     }
@@ -85,8 +96,8 @@ impl JobOptions {
 }
 
 impl EnqueuedJob {
-    /// Reads the result of [`Jobs::enqueuing`] or [`Jobs::enqueuing_with`], which was the operation
-    /// at `index` of the branch that has run.
+    /// Reads the result of [`Txn::then_enqueue`] or [`Txn::then_enqueue_with`], which was the
+    /// operation at `index` of the branch that has run.
     pub fn of(response: &TxnResponse, index: usize) -> Option<Self> {
         let own = response.nested(index)?;
         let found = own.kv(0)?;
@@ -122,7 +133,8 @@ impl<'de> serde::Deserialize<'de> for JobTicket {
 }
 
 impl<T> Jobs<T> {
-    /// Adds a job, and returns its id.
+    /// Adds a job, and returns its id. To add it together with other writes, use
+    /// [`AsyncTransaction::enqueue`] or [`Txn::then_enqueue`].
     ///
     /// ```
     /// # use quorate::{Config, Error, MemoryData, Node};
@@ -138,30 +150,10 @@ impl<T> Jobs<T> {
     ///
     /// # Errors
     ///
-    /// As [`Self::enqueue_after`].
-    pub fn enqueue(&self, payload: &T) -> Pending<String> {
-        self.enqueue_after(payload, Duration::ZERO)
-    }
-
-    /// Adds a job that becomes ready after `delay`, and returns its id.
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`Self::enqueuing`] and of
+    /// [`Error::Malformed`] if the payload cannot be encoded, and the errors of
     /// [`Client::put_with_ttl`](crate::Client::put_with_ttl).
-    pub fn enqueue_after(&self, payload: &T, delay: Duration) -> Pending<String> {
-        self.enqueue_with(payload, &JobOptions::default().delay(delay)).then(|job| Ok(job.id))
-    }
-
-    /// Adds a job that becomes ready at a [time of day](crate::Client::time_of_day), or at once if
-    /// that has passed, and returns its id. The wait is fixed now, so it ends later by the time in
-    /// which the whole cluster is down.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::enqueue_after`].
-    pub fn enqueue_at(&self, payload: &T, time: SystemTime) -> LazyRequest<String> {
-        self.queue.enqueue_at((self.encode)(payload), time)
+    pub fn enqueue(&self, payload: &T) -> Pending<String> {
+        self.enqueue_with(payload, &JobOptions::default()).then(|job| Ok(job.id))
     }
 
     /// Adds a job with a group, a unique key or a delay.
@@ -179,45 +171,73 @@ impl<T> Jobs<T> {
     ///
     /// # Errors
     ///
-    /// The errors of [`Self::enqueuing_with`] and of [`Self::enqueue_after`]. A group or a unique
+    /// As [`Self::enqueue`], and [`RecipeError::InvalidSetting`] for an option. A group or a unique
     /// key gets [`KvError::NotKnownToAll`](crate::error::KvError::NotKnownToAll) while a member
     /// runs release 0.1.2.
     pub fn enqueue_with(&self, payload: &T, options: &JobOptions) -> Pending<EnqueuedJob> {
-        self.queue.send_enqueuing(self.enqueuing_with(payload, options))
+        self.queue.send_enqueuing(self.operation(payload, options))
     }
 
-    /// Returns an operation that adds a job, for a transaction in the same namespace.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Malformed`] if the payload cannot be encoded.
-    pub fn enqueuing(&self, payload: &T, delay: Duration) -> Result<TxnOp, Error> {
-        self.enqueuing_with(payload, &JobOptions::default().delay(delay))
-    }
-
-    /// Does the same with options. [`EnqueuedJob::of`] reads the result. A unique key is compared
-    /// before the transaction, which may name it only once.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::enqueuing`], and [`RecipeError::InvalidSetting`] for an option.
-    pub fn enqueuing_with(&self, payload: &T, options: &JobOptions) -> Result<TxnOp, Error> {
+    /// Returns the operation that adds a job.
+    pub(crate) fn operation(&self, payload: &T, options: &JobOptions) -> Result<TxnOp, Error> {
         self.queue.enqueuing((self.encode)(payload), options)
+    }
+
+    /// Returns that operation for a transaction of `client`.
+    pub(crate) fn operation_for(
+        &self,
+        client: &Client,
+        payload: &T,
+        options: &JobOptions,
+    ) -> Result<TxnOp, Error> {
+        client.check_same_namespace(&self.queue.client)?;
+        self.operation(payload, options)
+    }
+}
+
+impl Txn {
+    /// Adds a job in the branch of [`Self::then`]. It counts as one operation, whose result
+    /// [`EnqueuedJob::of`] reads.
+    ///
+    /// ```
+    /// use quorate::put;
+    /// use quorate::recipes::{EnqueuedJob, Jobs};
+    /// # let db = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let receipts = Jobs::new(&db, "receipts");
+    /// // The order and its job are stored together, or not at all.
+    /// let txn = db.txn().then(put("orders/17", "paid")).then_enqueue(&receipts, &"17".into())?;
+    /// let added = EnqueuedJob::of(&txn.commit().wait()?, 1).expect("it is the second operation");
+    /// assert_eq!(receipts.claim().wait()?.id(), added.id);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Malformed`] if the payload cannot be encoded, and [`RecipeError::OtherNamespace`].
+    pub fn then_enqueue<T>(self, jobs: &Jobs<T>, payload: &T) -> Result<Self, Error> {
+        self.then_enqueue_with(jobs, payload, &JobOptions::default())
+    }
+
+    /// Adds a job with a group, a unique key or a delay. A unique key is compared before the
+    /// transaction, which may name it only once.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::then_enqueue`], and [`RecipeError::InvalidSetting`] for an option.
+    pub fn then_enqueue_with<T>(
+        self,
+        jobs: &Jobs<T>,
+        payload: &T,
+        options: &JobOptions,
+    ) -> Result<Self, Error> {
+        let operation = jobs.operation_for(&self.client, payload, options)?;
+        Ok(self.then(operation))
     }
 }
 
 type EncodedPayload = Result<Bytes, PayloadError>;
 
 impl JobQueue {
-    fn enqueue_at(&self, payload: EncodedPayload, time: SystemTime) -> LazyRequest<String> {
-        let queue = self.clone();
-        LazyRequest::new(self.client.runtime(), async move {
-            let delay = time.duration_since(queue.client.time_of_day().await?).unwrap_or_default();
-            let enqueuing = queue.enqueuing(payload, &JobOptions::default().delay(delay));
-            Ok(queue.send_enqueuing(enqueuing).await?.id)
-        })
-    }
-
     fn send_enqueuing(&self, enqueuing: Result<TxnOp, Error>) -> Pending<EnqueuedJob> {
         match enqueuing {
             Ok(op) => {
@@ -287,33 +307,20 @@ impl AsyncTransaction {
     ///
     /// # Errors
     ///
-    /// As [`Self::enqueue_after`].
+    /// [`Error::Malformed`] if the payload cannot be encoded, and [`RecipeError::OtherNamespace`].
     pub fn enqueue<T>(&mut self, jobs: &Jobs<T>, payload: &T) -> Result<(), Error> {
-        self.enqueue_after(jobs, payload, Duration::ZERO)
+        let operation = jobs.operation_for(&self.client, payload, &JobOptions::default())?;
+        self.write(operation);
+        Ok(())
     }
 
-    /// Adds a job that becomes ready `delay` after the commit.
+    /// Adds a job with a group, a unique key or a delay, and returns what gives its id after the
+    /// commit. It is awaited because it reads a unique key, as any other key. That key is free if
+    /// this transaction has acknowledged its job before.
     ///
     /// # Errors
     ///
-    /// As [`Jobs::enqueuing`], and
-    /// [`RecipeError::OtherNamespace`].
-    pub fn enqueue_after<T>(
-        &mut self,
-        jobs: &Jobs<T>,
-        payload: &T,
-        delay: Duration,
-    ) -> Result<(), Error> {
-        self.client.check_same_namespace(&jobs.queue.client)?;
-        jobs.enqueuing(payload, delay).map(|op| self.write(op))
-    }
-
-    /// Adds a job with options, and returns what gives its id after the commit. A unique key is
-    /// read as any other key. It is free if this transaction has acknowledged its job before.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::enqueue_after`], [`Jobs::enqueuing_with`] and [`Self::read`].
+    /// As [`Self::enqueue`] and [`Self::read`], and [`RecipeError::InvalidSetting`] for an option.
     pub async fn enqueue_with<T>(
         &mut self,
         jobs: &Jobs<T>,

@@ -82,7 +82,7 @@ impl JobGate {
     pub(super) fn admit(&self, job: &JobClaim, concurrency: usize) -> Admission {
         let client = &job.queue.client;
         let now = client.now();
-        let timeout = job.queue.visibility_timeout;
+        let timeout = job.queue.claim_ttl;
         let is_last_attempt = job.attempt >= job.queue.attempts_max;
         let is_alone =
             job.mark == StateMark::ExpiredAgain || (job.mark.is_expired() && is_last_attempt);
@@ -162,7 +162,7 @@ impl Drop for GatePass {
     }
 }
 
-/// For so many visibility timeouts, a job that runs alone keeps others of its kind out.
+/// For so many times the life of a claim, a job that runs alone keeps others of its kind out.
 const LONE_TIMEOUTS: u32 = 10;
 
 const DELAY_MIN: Duration = Duration::from_millis(250);

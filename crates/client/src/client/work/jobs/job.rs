@@ -16,7 +16,19 @@ use crate::client::work::runner::claim::AnyWorkClaim;
 #[cfg(doc)]
 use {crate::client::base::recipe_error::RecipeError, quorate_kv_api::KvError};
 
-/// A job that a worker has claimed. If it is dropped, the job returns after its visibility timeout.
+/// A job that a worker has claimed. If it is dropped, the job returns when its
+/// [claim expires](crate::recipes::Jobs::claim_ttl).
+///
+/// A [runner](crate::recipes::Jobs::runner) acknowledges the job when its handler returns `Ok`, and
+/// fails it after an error. So most handlers only read the payload:
+///
+/// ```
+/// # use quorate::recipes::Jobs;
+/// # async fn example(mails: &Jobs<String>) -> Result<(), quorate::Error> {
+/// # async fn send(_: &str, _: &str) -> std::io::Result<()> { Ok(()) }
+/// mails.runner().run(async |job| send(job.payload(), job.idempotency_key()).await).await?;
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 ///
@@ -44,6 +56,16 @@ impl<T> Job<T> {
     /// all attempts, also after a restore, and has at most 44 digits, letters and hyphens.
     ///
     /// For a job that was enqueued before its cluster had version 8, it is the [id](Self::id).
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// # async fn charge(_: &[u8], _: &str) -> Result<(), Error> { Ok(()) }
+    /// // The provider charges once, although the job may run twice.
+    /// charge(job.payload(), job.idempotency_key()).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn idempotency_key(&self) -> &str {
         &self.claim.idempotency_key
     }
@@ -59,6 +81,15 @@ impl<T> Job<T> {
     }
 
     /// Returns a comparison for a transaction: the claim is still valid.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Job;
+    /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
+    /// // A worker that has lost the job cannot overwrite the progress of the next one.
+    /// db.txn().when(job.held()).then(quorate::put("imports/progress", "40")).commit().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn held(&self) -> Compare {
         self.claim.claim.held()
     }
@@ -68,6 +99,16 @@ impl<T> Job<T> {
     /// within about a second, if the cluster can be reached. Give it to tasks that the handler
     /// starts. What a handler returns after it has seen this does not count.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// # fn spawn_converter(_: &[u8], _stop: quorate::Pending<()>) {}
+    /// // The runner drops the handler, but not the tasks that it has started.
+    /// spawn_converter(job.payload(), job.interrupted());
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// None: the interruption is the result.
@@ -75,13 +116,23 @@ impl<T> Job<T> {
         AnyWorkClaim(self.claim.clone()).interrupted()
     }
 
-    /// Returns whether a runner or `work` has [interrupted](Self::interrupted) this attempt. It
+    /// Returns whether a runner has [interrupted](Self::interrupted) this attempt. It
     /// suits a handler that blocks.
     pub fn is_interrupted(&self) -> bool {
         self.claim.claim.notice_interruption()
     }
 
     /// Removes the job, because it is done.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Jobs;
+    /// # async fn example(mails: &Jobs) -> Result<(), Error> {
+    /// let job = mails.claim().await?;
+    /// println!("sending {:?}", job.payload());
+    /// job.acknowledge().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -92,6 +143,17 @@ impl<T> Job<T> {
 
     /// Returns a transaction that removes the job if the claim is still valid. Operations that the
     /// caller adds to it take effect once for the job.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// let response = job.acknowledging().then(quorate::add("mails/sent", 1)).commit().await?;
+    /// if !response.succeeded {
+    ///     println!("the claim was lost, so this attempt has counted nothing");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn acknowledging(&self) -> Txn {
         self.claim.acknowledging().ending_claim(self.claim.claim.prepare_ending())
     }
@@ -120,6 +182,17 @@ impl<T> Job<T> {
     }
 
     /// Makes the job ready again at once. The attempt does not count.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job, is_busy: bool) -> Result<(), Error> {
+    /// // This process cannot do the work now, but another one may.
+    /// if is_busy {
+    ///     return job.release().await;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -151,6 +224,17 @@ impl<T> Job<T> {
 
     /// Lets the job return after its backoff, or [buries](Self::bury) it after the last attempt.
     ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job) -> Result<(), Error> {
+    /// # async fn send(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// if let Err(error) = send(job.payload()).await {
+    ///     job.fail(error).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     ///
     /// See [`Job`].
@@ -159,6 +243,17 @@ impl<T> Job<T> {
     }
 
     /// [Fails](Self::fail) the job, with `delay` in place of its backoff.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job, status: u16) -> Result<(), Error> {
+    /// if status == 429 {
+    ///     return job.retry_after(Duration::from_secs(120), "the provider limits our rate").await;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -169,6 +264,17 @@ impl<T> Job<T> {
 
     /// Gives up: makes the job a dead one, whatever attempts it has left. The first 1,024 bytes of
     /// a reason are kept if there is room.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Job;
+    /// # async fn example(job: &Job<String>) -> Result<(), Error> {
+    /// // No further attempt can help.
+    /// if !job.payload().contains('@') {
+    ///     return job.bury("the address is invalid").await;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///

@@ -47,7 +47,7 @@ impl SentJobClaim {
         }
         let withdrawal = self.queue.request(JobStep::Withdraw(()), "");
         let request = JobRequest { claimant: self.claimant, ..withdrawal };
-        let end = client.now() + self.queue.visibility_timeout;
+        let end = client.now() + self.queue.claim_ttl;
         while client.write(request.clone()).await.is_err_and(|error| error.is_retryable())
             && client.now() < end
         {

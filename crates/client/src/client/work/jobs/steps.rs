@@ -273,7 +273,7 @@ impl OpenStep {
     pub(super) fn store(&self, value: Bytes) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let client = &self.job.queue.client;
-            let end = client.now() + self.job.queue.visibility_timeout;
+            let end = client.now() + self.job.queue.claim_ttl;
             loop {
                 match self.try_store(value.clone()).await {
                     Ok(true) => return Ok(()),

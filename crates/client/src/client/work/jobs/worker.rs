@@ -16,7 +16,6 @@ use super::postponed::PostponeCause;
 use super::{Job, Jobs};
 use crate::client::base::background::unless;
 use crate::client::base::error::Error;
-use crate::client::base::lazy_call::LazyCall;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals::refusal_in;
@@ -43,20 +42,6 @@ impl<T: Send + Unpin + 'static> Jobs<T> {
     /// ```
     pub fn runner(&self) -> Runner<Job<T>> {
         Runner::new(&self.queue.client, self.source().into_shared())
-    }
-
-    /// Works on one job after the other as a [runner](Self::runner) does, but never drops a
-    /// handler. If one still runs a visibility timeout after it has lost its claim, the next one
-    /// starts beside it.
-    ///
-    /// It returns only an error that does not end by itself: the member has stopped, a permission
-    /// is missing, or a setting is invalid.
-    pub fn work<E, F>(&self, handler: F) -> LazyCall<impl Future<Output = Error> + use<T, E, F>>
-    where
-        E: Into<Box<dyn std::error::Error + Send + Sync>>,
-        F: AsyncFnOnce(&Job<T>) -> Result<(), E> + Clone,
-    {
-        self.runner().run_for_good(handler)
     }
 }
 
@@ -90,7 +75,7 @@ impl JobSource {
                     let id = &claimed.claim.id;
                     warn!(name = self.queue.name(), id, "{RUNS_ALONE}");
                     let mut waiting = WaitingJob(Some(claimed.claim));
-                    let drained = gate.drained(client, self.queue.visibility_timeout);
+                    let drained = gate.drained(client, self.queue.claim_ttl);
                     unless(context.stop.begun(), unless(work.keep_renewing(), drained)).await;
                     waiting.0 = None;
                     pass
@@ -147,7 +132,7 @@ impl ClaimedWork for JobClaim {
     }
 
     fn renew_as_write(&self) -> Pending<TxnResponse> {
-        self.send(JobStep::Extend(whole_millis(self.queue.visibility_timeout)), "")
+        self.send(JobStep::Extend(whole_millis(self.queue.claim_ttl)), "")
     }
 
     fn is_suspended(&self) -> bool {

@@ -20,7 +20,7 @@ use crate::client::base::local::ScopedKey;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals::refusal_in;
-use crate::client::work::stop::WorkStop;
+use crate::client::work::stop::{GRACE_PERIOD, WorkStop};
 
 /// What the methods of a [`Runner`](super::Runner) have set.
 pub(crate) struct RunSettings {
@@ -41,7 +41,7 @@ impl RunSettings {
             concurrency: 1,
             timeout: None,
             signal: None,
-            grace_period: Duration::from_secs(25),
+            grace_period: GRACE_PERIOD,
             drops_handlers: true,
         }
     }

@@ -124,7 +124,7 @@ impl Schedule {
         let failed = record.attempts - u32::from(is_running);
         let time = Duration::from_millis(now_ms.saturating_sub(record.claimed_ms));
         let time_max =
-            Duration::from_millis(self.cadence.gap_ms(record.tick_ms)).max(self.claim_timeout);
+            Duration::from_millis(self.cadence.gap_ms(record.tick_ms)).max(self.claim_ttl);
         let faults = [
             (ahead > AHEAD_MAX).then_some(WorkFault::Ahead(ahead)),
             (is_running && time > time_max).then_some(WorkFault::Hung(time)),

@@ -109,7 +109,7 @@ impl Schedule {
     }
 
     pub(super) fn put_claim(&self) -> TxnOp {
-        put_with_ttl(self.key(CLAIM), bookkeeping::marked(""), self.claim_timeout)
+        put_with_ttl(self.key(CLAIM), bookkeeping::marked(""), self.claim_ttl)
     }
 
     pub(super) fn put_record(&self, record: &RunRecord) -> PutRequest {

@@ -20,6 +20,15 @@ use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
 
 /// A tick that this caller has claimed. The claim is renewed until this is dropped.
+///
+/// A [runner](Schedule::runner) completes the tick when its handler returns `Ok`:
+///
+/// ```
+/// # async fn example(nightly: &quorate::recipes::Schedule) -> Result<(), quorate::Error> {
+/// # async fn send_report(_: std::time::SystemTime) -> std::io::Result<()> { Ok(()) }
+/// nightly.runner().run(async |tick| send_report(tick.time()).await).await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a tick is claimed again unless it is completed"]
 pub struct Tick {
     claimed: Arc<TickClaim>,
@@ -45,8 +54,8 @@ pub(super) struct TickPlan {
 
 impl Tick {
     pub(super) fn new(plan: TickPlan, token: i64) -> Self {
-        let Schedule { client, claim_timeout, .. } = &plan.schedule;
-        let claim = WorkClaim::new(client, plan.schedule.key(CLAIM).into(), token, *claim_timeout);
+        let Schedule { client, claim_ttl, .. } = &plan.schedule;
+        let claim = WorkClaim::new(client, plan.schedule.key(CLAIM).into(), token, *claim_ttl);
         Self { claimed: Arc::new(TickClaim { plan, claim }), _renewal: None }
     }
 
@@ -64,6 +73,18 @@ impl Tick {
     }
 
     /// Returns the time at which the tick was due. It is the same in all attempts.
+    ///
+    /// ```
+    /// # use std::time::{Duration, SystemTime};
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Tick;
+    /// # async fn example(tick: &Tick) -> Result<(), Error> {
+    /// # async fn write_report(_: std::ops::Range<SystemTime>) -> Result<(), Error> { Ok(()) }
+    /// // A late or repeated attempt reports on the same day.
+    /// let day = tick.time() - Duration::from_secs(86_400)..tick.time();
+    /// write_report(day).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.claimed.plan.time_ms)
     }
@@ -74,6 +95,15 @@ impl Tick {
     }
 
     /// Returns a comparison for a transaction: the claim is still valid.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # use quorate::recipes::Tick;
+    /// # async fn example(db: &Client, tick: &Tick) -> Result<(), Error> {
+    /// // A replica that has lost the tick cannot delete what the next one works on.
+    /// db.txn().when(tick.held()).then(quorate::delete_prefix("drafts/")).commit().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn held(&self) -> Compare {
         self.claimed.claim.held()
     }
@@ -88,12 +118,22 @@ impl Tick {
         self.any_claim().interrupted()
     }
 
-    /// Returns whether a runner or `run` has [interrupted](Self::interrupted) this attempt.
+    /// Returns whether a runner has [interrupted](Self::interrupted) this attempt.
     pub fn is_interrupted(&self) -> bool {
         self.claimed.claim.notice_interruption()
     }
 
     /// Records that the tick is done.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Schedule;
+    /// # async fn example(daily: &Schedule) -> Result<(), Error> {
+    /// let tick = daily.next().await?;
+    /// println!("the tick of {:?} is due", tick.time());
+    /// tick.complete().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     ///
@@ -139,8 +179,8 @@ impl AsyncTransaction {
 impl TickPlan {
     /// Returns the record if this attempt fails now.
     pub(super) fn counted(&self) -> RunRecord {
-        let Schedule { client, cadence, claim_timeout, .. } = &self.schedule;
-        let first_ms = whole_millis(*claim_timeout).min(cadence.gap_ms(self.time_ms));
+        let Schedule { client, cadence, claim_ttl, .. } = &self.schedule;
+        let first_ms = whole_millis(*claim_ttl).min(cadence.gap_ms(self.time_ms));
         let backoff = Backoff::new(Duration::from_millis(first_ms), BACKOFF_MAX);
         let wait_ms = whole_millis(backoff.pause_at(self.before.attempts));
         let mut record = self.before.clone();

@@ -24,12 +24,12 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn join(db: &Client, name: &str) -> Result<Shards, Error> {
-    let assignment = Assignment::new(db, "s/shards", 3).ttl_seconds(3);
+    let assignment = Assignment::new(db, "s/shards", 3).session_ttl(secs(3));
     assignment.handover_timeout(millis(300)).join(name).wait()
 }
 
 fn schedule(db: &Client) -> Schedule {
-    Schedule::every(db, "s/ticks", millis(INTERVAL_MS)).claim_timeout(millis(800))
+    Schedule::every(db, "s/ticks", millis(INTERVAL_MS)).claim_ttl(millis(800))
 }
 
 fn take_part(me: &Actor) -> Outcome {

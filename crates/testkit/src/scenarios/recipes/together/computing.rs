@@ -76,7 +76,8 @@ fn pay(me: &Actor, db: &Client) -> Outcome {
         let paid = db.txn().then(payment).run_once(&name).wait()?;
         (paid.number(0), paid.header.revision)
     } else {
-        let paid = db.transact_once(&name, (), async move |tx| tx.add(payment).await).wait()?;
+        let paid =
+            db.transact_once(&name, (), async move |tx| tx.read_and_add(payment).await).wait()?;
         (Some(paid.value), paid.revision)
     };
     ensure!(sum == Some(1), "payment {name} has made {sum:?}");

@@ -1,5 +1,7 @@
 //! Deliveries of the keys of all features: one of the tenant, and one of the whole store.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -40,7 +42,8 @@ pub(super) struct Feed {
 
 impl Feed {
     pub(super) fn of(self, db: &Client) -> Delivery {
-        let delivery = Delivery::new(&(self.handle)(db.clone()), self.name, "").session_seconds(2);
+        let delivery =
+            Delivery::new(&(self.handle)(db.clone()), self.name, "").session_ttl(secs(2));
         delivery.attempts_max(2).backoff(millis(1), millis(1))
     }
 
@@ -188,7 +191,7 @@ fn compact_all(me: &Actor) -> Outcome {
 fn rest(me: &Actor) -> Outcome {
     let db = me.db();
     let idle = |number| Delivery::new(&db, format!("{IDLE}{number}"), "quiet/");
-    let idle = [0, 1, 2, 3].map(|number| idle(number).held_revisions_max(4).session_seconds(60));
+    let idle = [0, 1, 2, 3].map(|number| idle(number).held_revisions_max(4).session_ttl(secs(60)));
     let mut running: Vec<_> = idle.iter().map(|it| it.run(|_| Ok::<(), String>(()))).collect();
     let deadline = me.now() + CAUGHT_UP_WITHIN;
     let mut before = 0;

@@ -41,7 +41,7 @@ fn interfere(me: &Actor) -> Outcome {
 /// Restores a lock to a time with a holder and a waiter, which have both left since. Their keys
 /// would return with one create revision, but they must not both get the lock.
 fn restore_two_entries(db: &Client) -> Outcome {
-    let sessions = [Session::open(db, 3).wait()?, Session::open(db, 3).wait()?];
+    let sessions = [Session::start(db, secs(3)).wait()?, Session::start(db, secs(3)).wait()?];
     let [one, other] = sessions.each_ref().map(|session| Mutex::new(session, PAIR));
     let Some(Some(first)) = forgive(&sessions[0], one.try_lock().wait())? else { return Ok(()) };
     let mut waiting = other.lock();
@@ -79,7 +79,7 @@ fn break_in(me: &Actor) -> Outcome {
 fn trial(me: &Actor) -> Outcome {
     let db = tenant::user(me.db());
     restore_two_entries(&db)?;
-    let session = Session::open(&db, 3).wait()?;
+    let session = Session::start(&db, secs(3)).wait()?;
     let notices = |key: &str, mut lost: Pending<()>, is_lost: &dyn Fn() -> bool| {
         ensure!(!is_lost(), "the holder of {key} reports a loss too early");
         db.delete(key.to_owned()).wait()?;

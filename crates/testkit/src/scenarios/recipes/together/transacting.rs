@@ -56,7 +56,7 @@ async fn draw_ticket(me: &Actor, db: &Client, takes: Duration) -> Outcome {
     let key = format!("{TICKETS}{:x}", me.random(0..1 << 40));
     let drawn = db.transact(async |tx: &mut AsyncTransaction| {
         tx.require(version("s/never").equals(i64::from(is_refused)));
-        let number = tx.add(add(COUNT, 1)).await?;
+        let number = tx.read_and_add(add(COUNT, 1)).await?;
         if !takes.is_zero() {
             db.after(takes).await?;
         }
@@ -129,7 +129,7 @@ fn slow_process_gets_its_turn(me: &Actor) -> Outcome {
 
 fn tasks_share_a_session(me: &Actor) -> Outcome {
     let db = tenant::user(me.db());
-    let mutex = Mutex::new(&Session::open(&db, 3).wait()?, "s/mutex");
+    let mutex = Mutex::new(&Session::start(&db, Duration::from_secs(3)).wait()?, "s/mutex");
     let next = Cell::new(0);
     let hold = async |number: u32| -> Outcome {
         let _guard = mutex.lock().await?;

@@ -1,5 +1,7 @@
 //! Jobs whose workers are slow, fail or vanish, and which restores delete and bring back.
 
+#![expect(deprecated, reason = "the released forms are tested, too")]
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::recipes::{AsyncTransaction, Job, JobCounts, JobOptions, Jobs, RecipeError};
@@ -25,7 +27,7 @@ pub(super) const FEATURE: Feature = Feature {
 };
 
 fn queue(db: &Client) -> Jobs<u64> {
-    let jobs = Jobs::json(db, JOBS).visibility_timeout(millis(400));
+    let jobs = Jobs::json(db, JOBS).claim_ttl(millis(400));
     jobs.attempts_max(3).backoff(millis(50), millis(200))
 }
 
@@ -36,7 +38,11 @@ fn step(me: &Actor) -> Outcome {
         let options = JobOptions::default().group("group", 1).delay(millis(100 * me.random(0..2)));
         let unique = options.clone().unique(me.random(0..3).to_string());
         match me.random(0..6) {
-            4 => drop(jobs.enqueue_at(&7, db.time_of_day().wait()? + millis(100)).wait()?),
+            4 => {
+                let time = db.time_of_day().wait()? + millis(100);
+                let delay = time.duration_since(db.time_of_day().wait()?).unwrap_or_default();
+                jobs.enqueue_with(&7, &JobOptions::default().delay(delay)).wait()?;
+            }
             5 => add_and_cancel(&db, &jobs, me.random(0..2) == 0)?,
             2 => drop(
                 jobs.enqueue_with(&7, &options)
@@ -103,12 +109,12 @@ fn forgive_loss(result: Result<(), Error>) -> Outcome {
 /// Checks that every job that is left can be done.
 fn trial(me: &Actor) -> Outcome {
     let db = tenant::user(me.db());
-    let jobs = queue(&db).visibility_timeout(secs(3));
+    let jobs = queue(&db).claim_ttl(secs(3));
     within(me, secs(15), "all jobs are done", || {
         for dead in jobs.dead("", 0).wait()? {
             jobs.revive(&dead.id).wait()?;
         }
-        while let Some(job) = jobs.claim_timeout(millis(0)).wait()? {
+        while let Some(job) = jobs.claim_within(millis(0)).wait()? {
             forgive_loss(finish(&db, &job))?;
         }
         Ok(jobs.counts().wait()? == JobCounts::default())

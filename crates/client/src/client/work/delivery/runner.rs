@@ -1,0 +1,233 @@
+//! Runs the application's handler for the consumer of a delivery.
+//!
+//! The consumer is compiled once, and so cannot hold a handler that borrows or is not `Send`.
+//! It puts each call into a slot instead. The task that polls the consumer takes the call from
+//! there, runs the handler, and puts the result back.
+
+use std::future::poll_fn;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_kv_api::Event;
+use tracing::{Instrument as _, Span};
+
+use super::Delivery;
+use super::consumer::{Consumer, EventHandler};
+use crate::client::base::background::unless;
+use crate::client::base::error::Error;
+use crate::client::base::lazy_call::LazyCall;
+use crate::client::work::runner::failure::{WorkFailure, failure_of};
+use crate::client::work::stop::{GRACE_PERIOD, WorkStop};
+#[cfg(doc)]
+use {crate::client::base::recipe_error::RecipeError, quorate_kv_api::KvError};
+
+/// Runs a handler for each change of a [`Delivery`], one at a time, and stops in order.
+///
+/// It stops with the shutdown of its replica or member, or with the future of [`Self::until`]. Its
+/// handler then has the grace period to finish. It stores the position, and another runner takes
+/// over.
+#[must_use = "nothing happens until it runs"]
+pub struct DeliveryRunner {
+    delivery: Delivery,
+    signal: Option<BoxFuture<'static, ()>>,
+    grace_period: Duration,
+}
+
+impl DeliveryRunner {
+    pub(super) fn new(delivery: Delivery) -> Self {
+        Self { delivery, signal: None, grace_period: GRACE_PERIOD }
+    }
+
+    /// Sets the time after which a handler is dropped, and its call has failed. Default: none. It
+    /// must not be zero.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.delivery.timeout = Some(timeout);
+        self
+    }
+
+    /// Also stops when `signal` completes. A [worker](crate::Connector) needs that, because it has
+    /// no shutdown of its own. Await the runner before the process ends.
+    pub fn until(mut self, signal: impl Future + Send + 'static) -> Self {
+        self.signal = Some(Box::pin(async { drop(signal.await) }));
+        self
+    }
+
+    /// Sets the time that the handler has after the signal of [`Self::until`]. Default 25 s; with
+    /// zero it is dropped at once. The shutdown of a replica has its own grace period.
+    pub fn grace_period(mut self, grace_period: Duration) -> Self {
+        self.grace_period = grace_period;
+        self
+    }
+
+    /// Waits to become the consumer, and then passes each change to a clone of `handler`. Events
+    /// have the previous value of their key.
+    ///
+    /// After an error or a panic, the change is [tried again](Delivery::attempts_max). A handler is
+    /// dropped at the timeout, which counts as a failure. It is also dropped when the session is
+    /// lost and at the end of the grace period; the next consumer then gets the same change.
+    ///
+    /// After the signal it returns when it has handed over. After a shutdown it returns when the
+    /// replica has stopped. Dropping the call ends the consumer like a crash.
+    ///
+    /// ```
+    /// # use quorate::Error;
+    /// # use quorate::recipes::Delivery;
+    /// # async fn example(delivery: &Delivery) -> Result<(), Error> {
+    /// # async fn publish(_: &[u8], _: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// # let sigterm = async {};
+    /// let runner = delivery.runner().until(sigterm);
+    /// runner.run(async |event| publish(&event.kv.key, &event.kv.value).await).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// It outlasts changes of the leader, lost quorums and lost sessions, and returns only these:
+    ///
+    /// - [`KvError::Compacted`] if a compaction has overtaken the position; see [`Delivery::seek`].
+    /// - [`RecipeError::NoDelivery`] if the delivery was removed.
+    /// - [`Error::Stopped`] if the member has stopped without a shutdown.
+    /// - A missing permission, an invalid setting, and the other errors of [`Delivery::create`].
+    pub fn run<E, F>(
+        self,
+        handler: F,
+    ) -> LazyCall<impl Future<Output = Result<(), Error>> + use<E, F>>
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+        F: AsyncFnOnce(&Event) -> Result<(), E> + Clone,
+    {
+        let client = self.delivery.client.clone();
+        let mut consumer = PolledConsumer::new(self);
+        LazyCall::new(&client, async move {
+            loop {
+                let (event, span) = match poll_fn(|context| consumer.poll_call(context)).await {
+                    ControlFlow::Continue(call) => call,
+                    ControlFlow::Break(result) => return result,
+                };
+                let call = pin!(handler.clone()(&event));
+                let given_up = poll_fn(|context| consumer.poll_given_up(context));
+                if let Some(failure) = unless(given_up, failure_of(call).instrument(span)).await {
+                    consumer.respond(failure);
+                }
+            }
+        })
+    }
+}
+
+impl std::fmt::Debug for DeliveryRunner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("DeliveryRunner").field(&self.delivery).finish()
+    }
+}
+
+/// The state of the consumer's call. One task polls both sides in turn, so none needs a waker.
+#[derive(Default)]
+enum CallSlot {
+    /// The consumer has no call, or has given it up.
+    #[default]
+    Empty,
+    Requested(Event, Span),
+    Running,
+    Returned(Result<(), String>),
+}
+
+/// The consumer's side of one call. Dropping it gives the call up.
+struct AwaitedCall(Arc<Mutex<CallSlot>>);
+
+impl AwaitedCall {
+    fn poll(&self) -> Poll<Result<(), String>> {
+        match &*self.0.lock() {
+            CallSlot::Returned(result) => Poll::Ready(result.clone()),
+            _ => Poll::Pending,
+        }
+    }
+}
+
+impl Drop for AwaitedCall {
+    fn drop(&mut self) {
+        *self.0.lock() = CallSlot::Empty;
+    }
+}
+
+/// The handler's side: the consumer, which makes progress only while this is polled.
+struct PolledConsumer {
+    running: BoxFuture<'static, Result<(), Error>>,
+    /// That of `running`, once it has ended.
+    result: Option<Result<(), Error>>,
+    slot: Arc<Mutex<CallSlot>>,
+    signal: Option<BoxFuture<'static, ()>>,
+    stop: WorkStop,
+    grace_period: Duration,
+}
+
+impl PolledConsumer {
+    fn new(DeliveryRunner { delivery, signal, grace_period }: DeliveryRunner) -> Self {
+        let slot = Arc::<Mutex<CallSlot>>::default();
+        let shared = slot.clone();
+        let handler: EventHandler = Box::new(move |event| {
+            *shared.lock() = CallSlot::Requested(event, Span::current());
+            let call = AwaitedCall(shared.clone());
+            Box::pin(poll_fn(move |_| call.poll()))
+        });
+        let stop = delivery.stop.clone();
+        let running = Box::pin(Consumer::run(delivery, handler));
+        Self { running, result: None, slot, signal, stop, grace_period }
+    }
+
+    /// Returns the next call, or the result of the runner.
+    fn poll_call(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<ControlFlow<Result<(), Error>, (Event, Span)>> {
+        self.advance(context);
+        match self.result.take() {
+            Some(Err(Error::Stopped(_))) if self.stop.has_begun() => {
+                return Poll::Ready(ControlFlow::Break(Ok(())));
+            }
+            Some(result) => return Poll::Ready(ControlFlow::Break(result)),
+            None => {}
+        }
+        let mut slot = self.slot.lock();
+        match std::mem::take(&mut *slot) {
+            CallSlot::Requested(event, span) => {
+                *slot = CallSlot::Running;
+                Poll::Ready(ControlFlow::Continue((event, span)))
+            }
+            other => {
+                *slot = other;
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Completes when the consumer no longer waits for the running call.
+    fn poll_given_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.advance(context);
+        match *self.slot.lock() {
+            CallSlot::Running => Poll::Pending,
+            _ => Poll::Ready(()),
+        }
+    }
+
+    /// Passes the outcome of the running call to the consumer.
+    fn respond(&self, failure: Option<WorkFailure>) {
+        let result = failure.map_or(Ok(()), |failure| Err(failure.reason));
+        *self.slot.lock() = CallSlot::Returned(result);
+    }
+
+    fn advance(&mut self, context: &mut Context<'_>) {
+        if self.signal.take_if(|signal| signal.as_mut().poll(context).is_ready()).is_some() {
+            self.stop.begin(self.grace_period);
+        }
+        if self.result.is_none()
+            && let Poll::Ready(result) = self.running.as_mut().poll(context)
+        {
+            self.result = Some(result);
+        }
+    }
+}

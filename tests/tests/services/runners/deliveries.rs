@@ -1,0 +1,117 @@
+//! The runner of a delivery: its signal, its timeout and the shutdown of its replica.
+
+use std::cell::RefCell;
+use std::future::pending;
+
+use quorate::Replica;
+use quorate::recipes::{Delivery, RecipeError};
+use quorate::{Client, Error};
+use quorate_testkit::{Faults, Sim, millis, secs};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{beside, check, take};
+
+/// Returns a delivery for which two changes wait.
+async fn behind(db: &Client) -> Result<Delivery, Error> {
+    let delivery = Delivery::new(db, "delivery", "orders/");
+    delivery.create().await?;
+    db.put("orders/1", "").await?;
+    db.put("orders/2", "").await?;
+    Ok(delivery)
+}
+
+#[test]
+fn after_the_signal_the_handler_finishes_and_the_next_runner_goes_on() {
+    check(async |db| {
+        let delivery = behind(&db).await?;
+        // The handler borrows, and is not `Send`.
+        let handled = RefCell::new(Vec::new());
+        let handler = async |event: &quorate::Event| {
+            take(5).await?;
+            handled.borrow_mut().push(event.kv.key.clone());
+            Ok::<_, Error>(())
+        };
+        let run = || timeout(secs(6), delivery.runner().until(sleep(secs(2))).run(handler));
+        run().await??;
+        assert_eq!(*handled.borrow(), ["orders/1"]);
+        run().await??;
+        assert_eq!(*handled.borrow(), ["orders/1", "orders/2"]);
+        assert_eq!(delivery.lag().await?.changes, 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn the_end_of_the_grace_period_drops_the_handler_and_keeps_its_change() {
+    check(async |db| {
+        let delivery = behind(&db).await?.attempts_max(1);
+        let begun = Instant::now();
+        let runner = delivery.runner().until(sleep(secs(2))).grace_period(secs(3));
+        runner.run(async |_| take(999).await).await?;
+        assert!((secs(5)..secs(6)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+        assert_eq!(delivery.lag().await?.changes, 2);
+        assert!(delivery.failed().await?.is_empty());
+        // The turn is free at once.
+        delivery.runner().until(sleep(secs(2))).run(async |_| take(0).await).await?;
+        assert_eq!(delivery.lag().await?.changes, 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_signal_stops_only_its_own_runner() {
+    check(async |db| {
+        let delivery = behind(&db).await?;
+        beside(delivery.runner().run(async |_| take(0).await), async {
+            let waiting = delivery.runner().until(sleep(secs(2))).run(async |_| take(0).await);
+            timeout(secs(3), waiting).await??;
+            db.put("orders/3", "").await?;
+            sleep(secs(3)).await;
+            assert_eq!(delivery.lag().await?.changes, 0);
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_timeout_and_a_panic_are_failed_calls() {
+    check(async |db| {
+        let delivery = behind(&db).await?.attempts_max(2).backoff(millis(0), millis(0));
+        let calls = RefCell::new(0);
+        let runner = delivery.runner().timeout(secs(1)).until(sleep(secs(5)));
+        let running = runner.run(async |event| {
+            *calls.borrow_mut() += 1;
+            if event.kv.key == "orders/2" {
+                std::panic::resume_unwind(Box::new("poison"));
+            }
+            take(999).await
+        });
+        running.await?;
+        let failed = delivery.failed().await?;
+        assert_eq!((*calls.borrow(), failed.len()), (4, 2));
+        assert!(failed[0].error.contains("timed out") && failed[1].error.contains("poison"));
+
+        let refused = delivery.runner().timeout(secs(0)).run(async |_| take(0).await).await;
+        assert!(matches!(refused, Err(Error::Recipe(RecipeError::InvalidSetting { .. }))));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_runner_ends_without_an_error_when_its_replica_has_shut_down() {
+    let sim = Sim::new("shutdown").replicas(1, async |env| {
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        replica.on_ready().await?;
+        let delivery = behind(&replica.client()).await?;
+        let running = tokio::spawn(delivery.runner().run(async |_| take(1).await));
+        sleep(secs(10)).await;
+        assert!(!running.is_finished());
+        replica.shutdown().await?;
+        timeout(secs(1), running).await???;
+        env.reached("ended");
+        let _again = Replica::start(env.replica_config(), env.replicas())?;
+        pending().await
+    });
+    sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("ended").run();
+}
