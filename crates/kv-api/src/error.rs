@@ -349,6 +349,8 @@ impl KvError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
+            Self::Auth(cause) => cause.is_retryable(),
+            Self::Tree(cause) => cause.is_retryable(),
             Self::Unrecognized(record) => record.flags.is_retryable,
             other => matches!(
                 other,

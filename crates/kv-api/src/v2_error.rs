@@ -15,6 +15,18 @@ pub struct V2Error {
     pub index: u64,
 }
 
+impl V2Error {
+    /// Returns `false`: the request or the store must change first.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: a refused request changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 /// The reason why the v2 store refused a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]

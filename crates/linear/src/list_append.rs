@@ -108,6 +108,18 @@ pub struct Anomaly {
     text: String,
 }
 
+impl Anomaly {
+    /// Returns `false`: the same history has the same anomaly.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: the result of a check is certain.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 /// Checks a history. For a valid one, the time grows with the size of all lists that were read.
 ///
 /// # Errors

@@ -31,6 +31,18 @@ pub struct ConfigError {
     pub expected: String,
 }
 
+impl ConfigError {
+    /// Returns `false`: the setting must be corrected.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: an invalid setting changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 /// The reason why a member could not be opened.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
@@ -134,13 +146,12 @@ impl OpenError {
         if let Self::Discovery(cause) = self {
             return cause.is_retryable();
         }
-        matches!(
-            self,
-            Self::Storage(StorageError::Locked { .. })
-                | Self::Transport(_)
-                | Self::NotTakenIn { .. }
-                | Self::Start(StartError::Transport(_) | StartError::Thread { .. })
-        )
+        match self {
+            Self::Config(cause) => cause.is_retryable(),
+            Self::Start(cause) => cause.is_retryable(),
+            Self::Storage(cause) => matches!(cause, StorageError::Locked { .. }),
+            other => matches!(other, Self::Transport(_) | Self::NotTakenIn { .. }),
+        }
     }
 
     /// Returns whether a join request was refused or got no response: [`Self::NotTakenIn`].

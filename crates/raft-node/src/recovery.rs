@@ -48,6 +48,18 @@ pub enum RecoveryError {
     },
 }
 
+impl RecoveryError {
+    /// Returns `false`: the same data fail again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: starting a member writes nothing on behalf of a caller.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 /// Reads the log and reconciles it with the state at `applied`. Of the entries that the state
 /// already contains, only the newest `log_cache_size` bytes stay in memory.
 ///

@@ -28,6 +28,18 @@ pub struct MembersRangeError {
     pub found: String,
 }
 
+impl MembersRangeError {
+    /// Returns `false`: the same text fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: parsing changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 impl MembersRange {
     /// Creates a range with both ends included; `None` if it is empty or not within 1 to 7.
     pub fn new(first: usize, last: usize) -> Option<Self> {

@@ -67,4 +67,14 @@ impl Failure {
             self.seed
         )
     }
+
+    /// Returns `false`: the same run fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: the result of a check is certain.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }

@@ -54,4 +54,14 @@ impl Violation {
     ) -> Result<(), Self> {
         if holds { Ok(()) } else { Err(Self::new(checker, detail())) }
     }
+
+    /// Returns `false`: the same run fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: the result of a check is certain.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }

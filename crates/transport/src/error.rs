@@ -208,6 +208,18 @@ pub enum TlsFault {
     Broken,
 }
 
+impl TlsFault {
+    /// Returns `false`: a certificate, a setting or a clock must be corrected first.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: a refused connection carries no request.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 impl TransportError {
     /// Returns whether the same call may succeed later.
     pub fn is_retryable(&self) -> bool {

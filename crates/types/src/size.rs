@@ -60,6 +60,18 @@ pub struct ParseByteSizeError {
     text: String,
 }
 
+impl ParseByteSizeError {
+    /// Returns `false`: the same text fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: parsing changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 impl fmt::Display for ParseByteSizeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

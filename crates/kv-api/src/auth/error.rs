@@ -166,6 +166,16 @@ impl AuthError {
             Self::LimitReached { .. } => (INVALID_ARGUMENT, "etcdserver: request is too large"),
         }
     }
+
+    /// Returns `false`: the caller, the request or the permissions must change first.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: a refused request changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }
 
 const PERMISSION_DENIED: i32 = 7;

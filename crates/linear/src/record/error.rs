@@ -67,6 +67,16 @@ impl HistoryError {
     pub(super) fn new(line: usize, problem: Problem) -> Self {
         Self { line: Some(line), column: None, problem }
     }
+
+    /// Returns `false`: the same history fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: reading a history changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }
 
 impl fmt::Display for HistoryError {

@@ -50,6 +50,19 @@ pub enum StartError {
     },
 }
 
+impl StartError {
+    /// Returns whether a later start may succeed, because an address or a thread may then be
+    /// available.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Transport(_) | Self::Thread { .. })
+    }
+
+    /// Returns `false`: starting a member writes nothing on behalf of a caller.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 /// Identity and settings of a member.
 #[derive(Clone, Debug)]
 pub struct DriverConfig {
@@ -263,5 +276,22 @@ impl<R: Send + 'static> Driver<R> {
         };
         self.threads.lock().push(threads::start_thread(thread, Duty::Consensus, guarded)?);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn start_is_retryable_unless_the_data_are_at_fault() {
+        let cause = Arc::new(std::io::Error::other("no thread"));
+        assert!(StartError::Thread { thread: "log", cause }.is_retryable());
+        let cause = Arc::new(std::io::ErrorKind::AddrInUse.into());
+        let in_use = TransportError::Listen { address: "a:1".to_owned(), cause };
+        assert!(StartError::Transport(in_use).is_retryable());
+        assert!(!StartError::Core(CoreError::Removed).is_retryable());
+        let missing = RecoveryError::LogMissing { applied: Default::default() };
+        assert!(!StartError::Recovery(missing).is_retryable());
     }
 }

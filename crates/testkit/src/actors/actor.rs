@@ -228,10 +228,17 @@ impl ActorError {
 
     /// Returns whether the error is caused by faults only.
     pub(crate) fn is_fault(&self) -> bool {
-        match self {
-            Self::Request(error) => error.is_retryable() || error.is_outcome_unknown(),
-            Self::Broken { .. } => false,
-        }
+        self.is_retryable() || self.is_outcome_unknown()
+    }
+
+    /// Returns whether a request has failed that may succeed later.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Request(cause) if cause.is_retryable())
+    }
+
+    /// Returns whether a request has failed that may have been carried out.
+    pub fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::Request(cause) if cause.is_outcome_unknown())
     }
 }
 
@@ -265,3 +272,16 @@ macro_rules! ensure {
 /// Timeout of requests: long compared with an election, short compared with a run, so that actors
 /// notice faults.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actor_error_is_classified_as_its_request() {
+        let flags = |error: ActorError| (error.is_retryable(), error.is_outcome_unknown());
+        assert_eq!(flags(Error::Overloaded.into()), (true, false));
+        assert_eq!(flags(Error::OutcomeUnknown.into()), (true, true));
+        assert_eq!(flags(ActorError::broken("wrong sum")), (false, false));
+    }
+}

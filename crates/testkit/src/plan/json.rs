@@ -52,6 +52,16 @@ impl PlanError {
     ) -> Self {
         Self::Invalid { field: field.into(), found: found.to_string(), expected: expected.into() }
     }
+
+    /// Returns `false`: the same plan fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: reading a plan changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }
 
 impl From<serde_json::Error> for PlanError {

@@ -67,6 +67,16 @@ impl Finding {
         }
         Self { violation, seed: Some(seed), timeline, folder, text: lines.join("\n") }
     }
+
+    /// Returns `false`: the same run fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: the result of a check is certain.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
 }
 
 fn export(folder: &Path, plan: &ServicePlan, timeline: &Timeline) -> std::io::Result<()> {

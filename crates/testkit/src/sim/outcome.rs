@@ -63,6 +63,18 @@ pub struct Found {
     pub export_error: Option<String>,
 }
 
+impl Found {
+    /// Returns `false`: the same run fails again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: the result of a check is certain.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 impl fmt::Display for Found {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, failure, plan, full_plan, .. } = self;

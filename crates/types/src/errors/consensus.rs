@@ -131,6 +131,19 @@ pub enum CoreError {
     },
 }
 
+impl CoreError {
+    /// Returns `false`: the member cannot continue with these data.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `true`: if it stops a running member, the others may still commit the writes that
+    /// were in flight.
+    pub fn is_outcome_unknown(&self) -> bool {
+        true
+    }
+}
+
 /// Why a command or a read got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]

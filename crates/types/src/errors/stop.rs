@@ -76,6 +76,16 @@ impl StopCause {
                 | Self::Core(DataLost | LogLost { .. } | Copy { .. } | SecondCluster { .. })
         )
     }
+
+    /// Returns `false`: a stopped member serves no request until it is opened again.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `true`: the other members may still commit the writes that were in flight.
+    pub fn is_outcome_unknown(&self) -> bool {
+        true
+    }
 }
 
 /// The cause for which the state machine cannot continue. Opaque to consensus; cloneable, so that
@@ -88,5 +98,15 @@ impl MachineError {
     /// Wraps the cause.
     pub fn new(cause: impl Error + Send + Sync + 'static) -> Self {
         Self(Arc::new(cause))
+    }
+
+    /// Returns `false`: the member has stopped.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `true`: the other members may still commit the writes that were in flight.
+    pub fn is_outcome_unknown(&self) -> bool {
+        true
     }
 }

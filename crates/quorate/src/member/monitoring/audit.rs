@@ -69,6 +69,18 @@ pub struct Audit {
 #[error("{0} audit records were dropped because they were not read in time")]
 pub struct Missed(pub u64);
 
+impl Missed {
+    /// Returns `false`: the dropped records do not return. The next call yields later ones.
+    pub fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns `false`: reading records changes nothing.
+    pub fn is_outcome_unknown(&self) -> bool {
+        false
+    }
+}
+
 type AuditItem = Result<AuditRecord, Missed>;
 
 impl Audit {
