@@ -11,15 +11,18 @@ use quorate_types::{CommandId, CommittedEntry, Instant, Term};
 use crate::{GarbageCollector, Lessor, QueryView, RangeReading, RequestError, Store, StoreError};
 
 /// The former name of [`GarbageCollector`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `GarbageCollector`")]
 pub type Sweeper = GarbageCollector;
 
 /// The former name of [`RangeReading`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `RangeReading`")]
 pub type Ranging = RangeReading;
 
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Debug)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub struct Outcome {
     /// The id of the command.
@@ -34,6 +37,7 @@ impl Store {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`]. The store then refuses later writes.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
     pub fn apply(
         &mut self,
@@ -51,6 +55,7 @@ impl Store {
 
 impl Lessor {
     /// Returns the expiries and checkpoints of leases that a leader has to propose now.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
     pub fn tick(&self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         self.due_commands(now, term, leads).into_iter().map(Into::into).collect()
@@ -64,6 +69,7 @@ impl QueryView {
     ///
     /// [`RequestError::Refused`] if a revision is compacted or in the future, or if a time is
     /// unknown; [`RequestError::Failed`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
     pub fn query(&self, query: &NativeQuery) -> Result<NativeResponse, RequestError> {
         Ok(self.read(&query.clone().into())?.try_into().expect("a query is answered in kind"))

@@ -11,26 +11,32 @@ use crate::driver::{DriverMetrics, JoinHandler};
 use crate::{TargetMember, TargetMembership};
 
 /// The former name of [`TargetMembership`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `TargetMembership`")]
 pub type Roster = TargetMembership;
 
 /// The former name of [`TargetMember`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `TargetMember`")]
 pub type RosterMember = TargetMember;
 
 /// The former name of [`HealthReport`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `HealthReport`")]
 pub type Survey = HealthReport;
 
 /// The former name of [`MemberReport`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `MemberReport`")]
 pub type Surveyed = MemberReport;
 
 /// The former name of [`JoinHandler`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `JoinHandler`")]
 pub type Receptionist = JoinHandler;
 
 /// The former name of [`OutboundContact`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `OutboundContact`")]
 pub type OutboundIntroduction = OutboundContact;
 
@@ -40,6 +46,7 @@ impl<T, R> Core<T, R> {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `on_contact`")]
     pub fn introduced(&mut self, request: Bytes) -> Result<Bytes, &'static str> {
         self.on_contact(request)

@@ -4,21 +4,25 @@ use std::panic::Location;
 use std::time::Duration;
 
 /// The former name of [`crate::plan::V2Change`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Change`")]
 pub type TreeChange = crate::plan::V2Change;
 
 /// The former name of [`crate::plan::V2Get`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Get`")]
 pub type TreeGet = crate::plan::V2Get;
 
 /// The former name of [`crate::plan::V2Next`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Next`")]
 pub type TreeNext = crate::plan::V2Next;
 
 /// Files of the crate `quorate`. Their calls are made by the simulations of
 /// [`recipes`](crate::recipes) or by the tests of actors, except those of
 /// [`PLAYED_EXEMPT`](crate::coverage::PLAYED_EXEMPT).
-#[deprecated(since = "0.1.2", note = "incomplete; the test of the coverage finds all files itself")]
+#[doc(hidden)]
+#[deprecated(since = "0.1.2", note = "use `coverage::SURFACE`; this list is incomplete")]
 pub const PLAYED: &[&str] = &[
     "lease",
     "recipes/barrier",
@@ -38,6 +42,7 @@ pub const PLAYED: &[&str] = &[
 
 impl crate::rng::Stream {
     /// The former name of [`Self::index`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `index`")]
     pub fn place(&mut self, count: usize) -> usize {
         self.index(count)

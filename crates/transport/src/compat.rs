@@ -10,14 +10,17 @@ use crate::hub::Hub;
 use crate::tcp::{Security, TcpStats, TcpTuning};
 
 /// The former name of [`crate::CONTACT_COUNT_MAX`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `CONTACT_COUNT_MAX`")]
 pub const INTRODUCTION_COUNT_MAX: usize = crate::CONTACT_COUNT_MAX;
 
 /// The former name of [`crate::CONTACT_SIZE_MAX`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `CONTACT_SIZE_MAX`")]
 pub const INTRODUCTION_SIZE_MAX: ByteSize = crate::CONTACT_SIZE_MAX;
 
 /// The former name of [`crate::CONTACT_TIMEOUT`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `CONTACT_TIMEOUT`")]
 pub const INTRODUCTION_TIMEOUT: Duration = crate::CONTACT_TIMEOUT;
 
@@ -26,6 +29,7 @@ pub const INTRODUCTION_TIMEOUT: Duration = crate::CONTACT_TIMEOUT;
 /// # Errors
 ///
 /// The same as with that name.
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `contact`")]
 pub fn introduce(
     address: &str,
@@ -42,6 +46,7 @@ impl Hub {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `contact`")]
     pub fn introduce(
         &self,
@@ -70,6 +75,7 @@ impl TcpTuning {
 }
 
 /// The former name of [`contact_requests`](crate::conformance::contact_requests).
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `contact_requests`")]
 pub mod introductions {
     pub use crate::conformance::contact_requests::{

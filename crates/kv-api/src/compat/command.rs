@@ -60,6 +60,7 @@ macro_rules! command_table {
 /// A member that finds an unknown command in the log must stop, because it cannot apply what the
 /// others apply. A new kind is therefore proposed only once every member supports it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub struct Command {
     /// The change; `None` is refused with [`KvError::MalformedCommand`].
@@ -88,6 +89,7 @@ macro_rules! define_commands {
     ($($(#[$doc:meta])* $kind:ident($request:ident) = $tag:tt,)*) => {
         /// The change that a [`Command`] asks for.
         #[derive(Clone, PartialEq, Eq, prost::Oneof)]
+        #[doc(hidden)]
         #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
         pub enum CommandKind {
             $($(#[$doc])* #[prost(message, tag = $tag)] $kind($request),)*

@@ -17,6 +17,7 @@ use crate::{
 /// It is encoded as a [`Command`] with further fields, which earlier versions skip.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub struct Proposal {
     /// The command. It has no kind if `auth` or `native` is set.
@@ -75,6 +76,7 @@ impl Proposal {
 /// A command that only Quorate has.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 #[non_exhaustive]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub enum NativeCommand {
     /// Puts keys back to an earlier revision.

@@ -9,6 +9,7 @@ use crate::{DiffPage, DiffQuery, HistoryPage, HistoryQuery, KeySpan, Usage};
 /// A read of the member's own state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub enum NativeQuery {
     /// A page of changes.
@@ -31,6 +32,7 @@ pub enum NativeQuery {
 /// The response to a [`NativeQuery`] of the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
 pub enum NativeResponse {
     /// A page of changes.

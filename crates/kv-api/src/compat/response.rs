@@ -33,6 +33,7 @@ macro_rules! responses {
         /// The response to a [`Command`](crate::Command). The state machine sets only the revision
         /// in the header; the member adds cluster, member and term.
         #[derive(Clone, PartialEq, Debug)]
+        #[doc(hidden)]
         #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
         pub enum CommandResponse {
             $($(#[$doc])* $kind($response),)*
@@ -147,6 +148,7 @@ impl From<Restored> for TxnResponse {
 
 impl Restored {
     /// Reads the response to a restore. Returns `None` for any other response.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the methods of `quorate::Client`")]
     pub fn from_response(response: &TxnResponse) -> Option<Self> {
         use OpResponse::{DeleteRange, Range};

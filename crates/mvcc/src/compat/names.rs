@@ -11,27 +11,33 @@ use crate::{
 };
 
 /// The former name of [`V2Counts`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Counts`")]
 pub type TreeCounts = V2Counts;
 
 /// The former name of [`V2History`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2History`")]
 pub type TreeHistory = V2History;
 
 /// The former name of [`V2Update`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Update`")]
 pub type TreeNews = V2Update;
 
 /// The former name of [`V2Reading`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Reading`")]
 pub type TreeReading = V2Reading;
 
 /// The former name of [`V2Subscription`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `V2Subscription`")]
 pub type TreeSubscription = V2Subscription;
 
 impl Store {
     /// The former name of [`Self::responding_only`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `responding_only`")]
     #[must_use]
     pub fn answering_only(self, member: MemberId) -> Self {
@@ -39,6 +45,7 @@ impl Store {
     }
 
     /// The former name of [`Self::with_v2_history`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `with_v2_history`")]
     #[must_use]
     pub fn with_tree_history(self, history: V2History) -> Self {
@@ -46,6 +53,7 @@ impl Store {
     }
 
     /// The former name of [`Self::garbage_collector`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `garbage_collector`")]
     #[must_use]
     pub fn sweeper(&self) -> GarbageCollector {
@@ -55,6 +63,7 @@ impl Store {
 
 impl Reader {
     /// The former name of [`Self::incarnation`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `incarnation`")]
     #[must_use]
     pub fn life(&self) -> u64 {
@@ -62,6 +71,7 @@ impl Reader {
     }
 
     /// The former name of [`Self::collected`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `collected`")]
     #[must_use]
     pub fn swept(&self) -> i64 {
@@ -73,6 +83,7 @@ impl Reader {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `v2`")]
     pub fn tree(&self, read: &V2Read, now: Instant) -> Result<V2Response, RequestError> {
         self.v2(read, now)
@@ -83,6 +94,7 @@ impl Reader {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `v2_reading`")]
     pub fn tree_reading(&self, read: &V2Read, now: Instant) -> Result<V2Reading, RequestError> {
         self.v2_reading(read, now)
@@ -93,6 +105,7 @@ impl Reader {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `v2_update`")]
     pub fn tree_news(&self, wait: &V2Wait, records_max: usize) -> Result<V2Update, RequestError> {
         self.v2_update(wait, records_max)
@@ -103,6 +116,7 @@ impl Reader {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `wait_for_v2`")]
     pub fn wait_for_tree(
         &self,
@@ -115,6 +129,7 @@ impl Reader {
 
 impl GarbageCollector {
     /// The former name of [`Self::collected`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `collected`")]
     #[must_use]
     pub fn swept(&self) -> i64 {
@@ -124,6 +139,7 @@ impl GarbageCollector {
 
 impl Members {
     /// The former name of [`Self::bootstrap_members`].
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `bootstrap_members`")]
     #[must_use]
     pub fn founders(&self) -> &[u64] {
@@ -137,6 +153,7 @@ impl LimitedPrefixes {
     /// # Errors
     ///
     /// The same as with that name.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use `index_of`")]
     pub fn place(&self, prefix: &[u8]) -> Result<usize, usize> {
         self.index_of(prefix)

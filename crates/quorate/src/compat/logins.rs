@@ -58,6 +58,7 @@ impl Logins<'_> {
     /// # Errors
     ///
     /// [`Error::Refused`] if `client` lacks it even after this member has caught up.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the gateway of `quorate-gateway`")]
     pub async fn check(self, client: &Client, command: &CommandKind) -> Result<(), Error> {
         self.check_command(client, &command.clone().into()).await

@@ -16,21 +16,26 @@ use super::simulation::MaintenanceWork;
 use crate::member::maintenance::{Maintenance, MaintenanceConfig};
 
 /// The former name of [`Maintenance`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `simulation::Maintenance`")]
 pub type Housekeeper = Maintenance;
 
 /// The former name of [`MaintenanceConfig`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceConfig`")]
 pub type HousekeeperConfig = MaintenanceConfig;
 
 /// The former name of [`MaintenanceWork`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `simulation::MaintenanceWork`")]
 pub type Chores = MaintenanceWork;
 
 /// The former name of [`WatchUpdate`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use `WatchUpdate`")]
 pub type WatchAnswer = WatchUpdate;
 
 /// The former name of [`WatchPermit`].
+#[doc(hidden)]
 #[deprecated(since = "0.1.1", note = "use `WatchPermit`")]
 pub type WatchPlace = WatchPermit;

@@ -21,6 +21,7 @@ use crate::member::space_quota::SpaceQuota;
 
 /// The store as the state machine of consensus.
 #[derive(Debug)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
 pub struct KvMachine {
     machine: StoreMachine,
@@ -111,6 +112,7 @@ impl StateMachine for KvMachine {
 
 /// The results of a step of a [`Maintenance`].
 #[derive(Debug)]
+#[doc(hidden)]
 #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
 pub struct MaintenanceWork {
     /// The commands to be proposed. Their responses can be ignored; a lost command is proposed
@@ -135,6 +137,7 @@ impl Maintenance {
     /// # Errors
     ///
     /// [`StoreError`] if the state cannot be read or written; the member must stop.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
     pub fn step(
         &mut self,
@@ -157,12 +160,14 @@ impl Maintenance {
 
 impl SpaceQuota {
     /// Returns whether a command would grow a state that has used up its quota.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
     pub fn refuses(self, command: &Command, size: impl FnOnce() -> u64) -> bool {
         protocol::Command::try_from(command.clone()).is_ok_and(|it| self.lacks_room(&it, size))
     }
 
     /// Returns the command that raises the alarm of a member whose quota is used up.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
     pub fn alarm(member: MemberId) -> Command {
         Self::alarm_command(member).into()
@@ -171,6 +176,7 @@ impl SpaceQuota {
 
 impl<'a> Rates<'a> {
     /// Finds the rates of the keys that a command may write.
+    #[doc(hidden)]
     #[deprecated(since = "0.1.2", note = "use the simulator of `quorate-testkit`")]
     pub fn of_command(prefixes: &'a Arc<LimitedPrefixes>, command: &CommandKind) -> Self {
         Self::of(prefixes, &command.clone().into())
