@@ -59,6 +59,12 @@ impl Crates {
         &self.documents[position]["index"][id.to_string()]
     }
 
+    /// Returns the path at which an item of any crate is defined.
+    pub(crate) fn path(&self, (position, id): ItemId) -> Vec<&str> {
+        let segments = self.documents[position]["paths"][id.to_string()]["path"].as_array();
+        segments.into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+
     /// Returns the kind of an item, such as `struct`, and the details of that kind.
     pub(crate) fn details(&self, id: ItemId) -> (&str, &Value) {
         let inner = self.item(id)["inner"].as_object().and_then(|inner| inner.iter().next());

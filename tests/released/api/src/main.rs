@@ -3,9 +3,12 @@
 //! The listing of a version has what that version documents and no earlier one did. Each listed
 //! item must still exist, documented or hidden. An item that was always hidden is in no listing.
 //!
+//! The check also fails for a documented error without `is_retryable` or `is_outcome_unknown`.
+//!
 //! Listings cannot show whether a future is `Send`, which feature an item needs, or which of two
 //! types with one name is meant. Only the programs of the releases check that.
 
+mod errors;
 mod exports;
 mod lines;
 
@@ -53,6 +56,10 @@ fn main() -> Outcome<ExitCode> {
             println!("released, but missing or changed: {line}");
             status = ExitCode::FAILURE;
         }
+    }
+    for method in errors::missing_methods(&crates) {
+        println!("a documented error lacks a method: {method}");
+        status = ExitCode::FAILURE;
     }
     let listed = fs::read_to_string(listing).unwrap_or_default();
     let listed: BTreeSet<String> = listed.lines().map(str::to_owned).collect();
