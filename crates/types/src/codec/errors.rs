@@ -116,17 +116,6 @@ proto_enum! {
     }
 }
 
-/// The flags of the requests that a stop ends.
-impl StopCause {
-    fn is_retryable(&self) -> bool {
-        false
-    }
-
-    fn is_outcome_unknown(&self) -> bool {
-        true
-    }
-}
-
 /// A [`StoreError`] keeps its type. Of any other cause only the text travels.
 impl Record for MachineError {
     fn write_fields(&self, out: &mut Output<'_>) {
