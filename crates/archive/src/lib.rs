@@ -1,4 +1,4 @@
-//! Keeps the backups and the log of Quorate in a folder or in object storage.
+//! Part of Quorate: backups and logs in folders or buckets. Applications use the crate `quorate`.
 //!
 //! Applications use [`Archive`] through the crate `quorate`, and must not use the other items.
 //!

@@ -1,3 +1,5 @@
+//! Part of Quorate: the program `quorate`, for operators. Applications use the crate `quorate`.
+//!
 //! The program `quorate`: running clusters, backups, inspection, and migration from and to etcd.
 //! See `docs/cli.md`. This library only serves the program and its alias.
 

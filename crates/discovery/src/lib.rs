@@ -1,4 +1,4 @@
-//! Discovery: how members of a new cluster find each other without a static list.
+//! Part of Quorate: how new members find each other. Applications use the crate `quorate`.
 //!
 //! Supports three methods of etcd, so that an existing setup for etcd works here, too: a [discovery
 //! URL](Discovery::url), a [token in the keys of an etcd](Discovery::token), and [records in the
@@ -26,6 +26,7 @@ mod resolver;
 mod token;
 mod url;
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::Newcomer;
 pub use course::Progress;

@@ -1,4 +1,4 @@
-//! Reads and writes the snapshots of etcd, and reads its write-ahead log.
+//! Part of Quorate: etcd's snapshots and write-ahead log. Applications use the crate `quorate`.
 //!
 //! A snapshot is a bbolt database followed by its SHA-256. [`EtcdFile`] reads one, or the database
 //! in the data folder of a stopped etcd. [`SnapshotWriter`] writes one as a stream. Both need
@@ -36,11 +36,17 @@ mod schema;
 mod wal;
 mod writing;
 
+#[doc(hidden)]
 pub use bolt::writer::Layout;
+#[doc(hidden)]
 pub use bolt::{START_SIZE, is_database};
 pub use error::FileError;
 pub use reading::EtcdFile;
+#[doc(hidden)]
 pub use schema::{Origin, Summary};
+#[doc(hidden)]
 pub use wal::LogTail;
+#[doc(hidden)]
 pub use wal::request::{Action, LoggedRequest};
+#[doc(hidden)]
 pub use writing::SnapshotWriter;

@@ -64,6 +64,7 @@ impl<R: Read + Seek> EtcdFile<R> {
 
     /// Returns the changes in the order of their revisions, then the leases, then Quorate's own
     /// rows. The iterator ends after an error.
+    #[doc(hidden)]
     pub fn records(&mut self) -> impl Iterator<Item = Result<Stored, FileError>> {
         let rows = self.database.rows_of(&[schema::KEYS, schema::LEASES, schema::OWN_ROWS]);
         let mut has_failed = false;
@@ -82,6 +83,7 @@ impl<R: Read + Seek> EtcdFile<R> {
     }
 
     /// Returns the compact revision, the alarms, and the users.
+    #[doc(hidden)]
     pub fn summary(&self) -> &Summary {
         &self.summary
     }
@@ -92,6 +94,7 @@ impl<R: Read + Seek> EtcdFile<R> {
     }
 
     /// Returns what [`Self::with_log`] has read.
+    #[doc(hidden)]
     pub fn log_tail(&self) -> Option<&LogTail> {
         self.tail.as_ref()
     }

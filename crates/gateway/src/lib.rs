@@ -39,6 +39,7 @@ mod v2;
 mod version;
 
 pub use builder::{Builder, GrpcChannel};
+#[doc(hidden)]
 #[expect(deprecated, reason = "its released path")]
 pub use compat::Bounds;
 pub use console::outside::operate;

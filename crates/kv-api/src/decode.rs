@@ -26,6 +26,7 @@ impl TxnRequest {
     /// let encoded = [0x12, 0].repeat(1_000_000);
     /// assert!(TxnRequest::check_encoded(&encoded, &Limits::default()).is_err());
     /// ```
+    #[doc(hidden)]
     pub fn check_encoded(encoded: &[u8], limits: &Limits) -> Result<(), KvError> {
         let limit = limits.txn_parts_max();
         // Too short to hold more than `limit` operations.

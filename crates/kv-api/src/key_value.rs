@@ -44,6 +44,7 @@ pub struct ResponseHeader {
 
 impl ResponseHeader {
     /// Creates a header with only the revision set.
+    #[doc(hidden)]
     pub fn at(revision: i64) -> Self {
         Self { revision, ..Self::default() }
     }

@@ -1,3 +1,5 @@
+//! Part of Quorate: the key-value API as plain data. Applications use the crate `quorate`.
+//!
 //! The key-value API as plain data: requests, responses, commands, limits and errors.
 //!
 //! Every message has etcd's field numbers, so requests and responses are encoded as in etcd's gRPC
@@ -70,16 +72,19 @@ mod write;
 pub use alarm::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 #[doc(hidden)]
 pub use auth::operation::Operation;
+#[doc(hidden)]
 pub use auth::{
-    AUTH_VERSION, Access, Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep,
-    Caller, Constraint, Credentials, GUEST, Login, Permission, ROOT, Secret,
+    AUTH_VERSION, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, GUEST, Login, ROOT, Secret,
 };
+pub use auth::{Access, Api, AuthError, Caller, Constraint, Credentials, Permission};
 pub use compaction::{CompactionRequest, CompactionResponse};
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::names::{
     TREE_VERSION, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest,
     TreeResponse, TreeTtl, TreeWait, check_tree_path, tree_path,
 };
+#[doc(hidden)]
 #[expect(deprecated, reason = "their released paths")]
 pub use compat::{
     Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
@@ -87,34 +92,49 @@ pub use compat::{
 pub use error::{ErrorKind, KvError};
 #[doc(hidden)]
 pub use history::GuardedRestoreRequest;
-pub use history::{
-    Change, ChangeKind, Difference, HoldRequest, RestoreRequest, Restored, TimeMark,
-};
+pub use history::{Change, ChangeKind, Difference, Restored};
+#[doc(hidden)]
+pub use history::{HoldRequest, RestoreRequest, TimeMark};
 pub use key_value::{KeyValue, ResponseHeader};
+#[doc(hidden)]
 pub use lease::{
-    LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesResponse,
-    LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
+    LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseKeepAliveRequest,
+    LeaseRevokeRequest, LeaseTimeToLiveRequest,
+};
+pub use lease::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
+    LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveResponse,
 };
 pub use limits::Limits;
-pub use maintenance::{
-    HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest, StoreHash,
-};
+pub use maintenance::StoreHash;
+#[doc(hidden)]
+pub use maintenance::{HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest};
 #[doc(hidden)]
 pub use members::GUARDED_VERSION;
+#[doc(hidden)]
 pub use members::{
-    COMMANDS_VERSION, Member, MemberChange, MemberChangeKind, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, MembersResponse, NATIVE_VERSION, VersionRequest,
+    COMMANDS_VERSION, MemberChange, MemberChangeKind, MemberPublishRequest, MembersChangeRequest,
+    MembersFoundRequest, NATIVE_VERSION, VersionRequest,
 };
+pub use members::{Member, MembersResponse};
+#[doc(hidden)]
 pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
-pub use prefix_limits::{LimitKind, PrefixLimits, SetLimitsRequest, Usage};
-pub use range::{RangeRequest, RangeResponse, Read, SortOrder, SortTarget};
+#[doc(hidden)]
+pub use prefix_limits::SetLimitsRequest;
+pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
+#[doc(hidden)]
+pub use range::Read;
+pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
+#[doc(hidden)]
 pub use request::{CommandRequest, KeyVisitor};
+#[doc(hidden)]
 pub use request_error::RequestError;
 #[doc(hidden)]
+pub use span::KeySpan;
+#[doc(hidden)]
 pub use span::key_after;
-pub use span::{KeySpan, prefix_end};
+pub use span::prefix_end;
+#[doc(hidden)]
 pub use stored::{
     Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,
     StoredUserOptions,
@@ -123,10 +143,13 @@ pub use txn::{
     Compare, CompareResult, CompareTarget, OpRequest, OpResponse, RequestOp, ResponseOp,
     TargetUnion, TxnRequest, TxnResponse,
 };
+#[doc(hidden)]
+pub use v2::{V2_VERSION, check_v2_path};
 pub use v2::{
-    V2_VERSION, V2Action, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl, V2Update, V2Wait,
-    check_v2_path, v2_path,
+    V2Action, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl, V2Update, V2Wait, v2_path,
 };
 pub use v2_error::{V2Error, V2ErrorKind};
-pub use watch::{Event, EventType, WatchBatch, WatchPosition, WatchQuery, WatchUpdate};
+pub use watch::{Event, EventType};
+#[doc(hidden)]
+pub use watch::{WatchBatch, WatchPosition, WatchQuery, WatchUpdate};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};

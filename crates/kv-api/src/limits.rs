@@ -40,6 +40,7 @@ impl Limits {
     /// included. It is higher than any transaction with one level of nesting can reach. etcd has no
     /// such limit: it decodes all operations, which may be encoded in two bytes each, before it
     /// checks them.
+    #[doc(hidden)]
     pub fn txn_parts_max(&self) -> u32 {
         let ops_max = self.txn_ops_max.saturating_add(1);
         ops_max.saturating_mul(ops_max).saturating_mul(2).min(Self::COMMAND_PARTS_MAX)

@@ -170,12 +170,14 @@ impl From<MemberChangeKind> for MemberChange {
 
 impl Member {
     /// Returns the incarnation.
+    #[doc(hidden)]
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.life
     }
 
     /// Returns the boot id.
+    #[doc(hidden)]
     #[must_use]
     pub fn boot_id(&self) -> u64 {
         self.birth

@@ -82,12 +82,14 @@ pub struct RangeRequest {
 impl RangeRequest {
     /// Creates a request for the header of a response alone. It counts an empty range, so it needs
     /// no permission.
+    #[doc(hidden)]
     pub fn header_only() -> Self {
         let key = Bytes::from_static(b"\x01");
         Self { range_end: key.clone(), count_only: true, ..Self::key(key) }
     }
 
     /// Returns whether the request is like [`Self::header_only`], with any key.
+    #[doc(hidden)]
     pub fn is_header_only(&self) -> bool {
         self.count_only && self.key == self.range_end && self.span().is_empty()
     }
@@ -98,6 +100,7 @@ impl RangeRequest {
     }
 
     /// Returns the requested keys.
+    #[doc(hidden)]
     pub fn span(&self) -> KeySpan {
         KeySpan::new(&self.key, &self.range_end)
     }

@@ -106,6 +106,7 @@ impl Compare {
     }
 
     /// Returns the compared keys.
+    #[doc(hidden)]
     pub fn span(&self) -> KeySpan {
         KeySpan::new(&self.key, &self.range_end)
     }
@@ -267,6 +268,7 @@ impl TxnRequest {
     /// Returns whether a read-only transaction may be served from possibly stale state: it
     /// contains ranges, and all of them are serializable. Unlike in etcd, a transaction with
     /// compares only is linearizable, because it may decide whether a lock is still held.
+    #[doc(hidden)]
     pub fn is_serializable(&self) -> bool {
         let is_local = |op: &RequestOp| match &op.request {
             Some(OpRequest::Range(range)) => range.serializable,

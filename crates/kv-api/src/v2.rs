@@ -49,6 +49,7 @@ impl V2Action {
     }
 
     /// Returns whether the action removes nodes.
+    #[doc(hidden)]
     pub fn removes(self) -> bool {
         matches!(self, Self::Delete | Self::CompareAndDelete | Self::Expire)
     }
@@ -249,6 +250,7 @@ impl V2Wait {
     /// Returns whether the event matches this wait.
     ///
     /// The removal of a directory matches the waits for every node below it.
+    #[doc(hidden)]
     pub fn wants(&self, event: &V2Event) -> bool {
         if event.is_refresh || event.node.modified_index < self.index {
             return false;

@@ -71,6 +71,7 @@ impl RangeRequest {
     /// # Errors
     ///
     /// [`KvError::EmptyKey`], even if a range end is given; [`KvError::InvalidSortOption`].
+    #[doc(hidden)]
     pub fn validate(&self, _limits: &Limits) -> Result<(), KvError> {
         check_range(self)
     }
@@ -87,6 +88,7 @@ impl TxnRequest {
     /// - [`KvError::KeyTooLarge`], [`KvError::ValueTooLarge`], [`KvError::ValueProvided`],
     ///   [`KvError::LeaseProvided`], [`KvError::InvalidSortOption`] for an operation.
     /// - [`KvError::DuplicateKey`] if one branch puts a key twice, or puts and deletes it.
+    #[doc(hidden)]
     pub fn validate(&self, limits: &Limits) -> Result<(), KvError> {
         check_txn(self, limits, limits.txn_ops_max, Limits::TXN_DEPTH_MAX)?;
         let count = parts(self);

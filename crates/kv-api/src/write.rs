@@ -141,6 +141,7 @@ impl DeleteRangeRequest {
     }
 
     /// Returns the keys to delete.
+    #[doc(hidden)]
     pub fn span(&self) -> KeySpan {
         KeySpan::new(&self.key, &self.range_end)
     }

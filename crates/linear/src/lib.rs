@@ -1,3 +1,5 @@
+//! Part of Quorate: a linearizability checker. Applications use the crate `quorate-testkit`.
+//!
 //! Linearizability: decides whether concurrent calls are equivalent to some sequential order.
 //!
 //! A [`Model`] specifies an object that is used by one caller at a time. [`check`] takes the calls

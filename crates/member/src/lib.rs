@@ -1,3 +1,5 @@
+//! Part of Quorate: a member as a process, with etcd's flags. Applications use the crate `quorate`.
+//!
 //! One member of a cluster as a process, with the flags, variables and configuration file of etcd.
 //!
 //! ```sh
@@ -33,6 +35,7 @@ use failure::ExitError;
 use given::{FlagValues, Invocation};
 
 /// Runs the program with a command line, whose first argument is ignored.
+#[doc(hidden)]
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
@@ -48,6 +51,7 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Returns the names of all flags, without their dashes.
+#[doc(hidden)]
 pub fn flag_names() -> impl Iterator<Item = &'static str> {
     let flags = flags::SECTIONS.iter().flat_map(|section| section.flags);
     flags.map(|flag| flag.name).chain(["config-file"])

@@ -1,4 +1,4 @@
-//! Compiles seeded bugs into functions whose source shows only the correct code.
+//! Part of Quorate: seeded bugs, which test its tests. Applications use the crate `quorate`.
 //!
 //! A function names its bugs in an attribute:
 //!
@@ -30,12 +30,14 @@ use proc_macro::{Group, TokenStream, TokenTree};
 
 /// Declares an excerpt in `src/mutations.rs`. It expands to nothing.
 #[proc_macro]
+#[doc(hidden)]
 pub fn seed(_excerpt: TokenStream) -> TokenStream {
     TokenStream::new()
 }
 
 /// Compiles the named bugs into a function.
 #[proc_macro_attribute]
+#[doc(hidden)]
 pub fn seeded(bugs: TokenStream, function: TokenStream) -> TokenStream {
     let bugs: Vec<String> = bugs.to_string().split(',').map(|bug| bug.trim().to_owned()).collect();
     with_bugs(function.clone(), &bugs).unwrap_or_else(|cause| {

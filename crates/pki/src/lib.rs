@@ -1,3 +1,5 @@
+//! Part of Quorate: verification of certificates, as in etcd. Applications use the crate `quorate`.
+//!
 //! Verification of the certificates that etcd accepts, for `rustls`.
 //!
 //! `rustls` follows the rules of the public web, and [`Trust`] those of Go. It checks the dates,
@@ -24,10 +26,13 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
+#[doc(hidden)]
 pub use certificate::{Certificate, certified_key, read_bundle};
 #[doc(hidden)]
 pub use quorate_streams::crypto_provider;
+#[doc(hidden)]
 pub use token_key::TokenKey;
+#[doc(hidden)]
 pub use trust::Trust;
 
 /// Returns the algorithms that Quorate uses for TLS. By default they are those of `ring`: none of
@@ -36,6 +41,7 @@ pub use trust::Trust;
 /// # Panics
 ///
 /// If no feature selects a provider, and the process has installed none.
+#[doc(hidden)]
 pub fn provider() -> Arc<CryptoProvider> {
     crypto_provider().expect("a feature or the process has selected a provider")
 }

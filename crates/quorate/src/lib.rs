@@ -168,9 +168,11 @@ pub use quorate_client::{
     nested, put, put_next, put_with_ttl, range, recipes, v2, value, version,
 };
 #[cfg(feature = "discovery-no-provider")]
+#[doc(inline)]
 pub use quorate_discovery as discovery;
 pub use quorate_kv_api::{Event, KeyValue};
 pub use quorate_streams::{Dialer, Socket};
+#[doc(inline)]
 pub use quorate_transport as transport;
 pub use quorate_transport::hub;
 pub use quorate_transport::tcp::Security;
@@ -223,6 +225,7 @@ pub mod settings {
     pub use quorate_mvcc::V2History;
     pub use quorate_transport::tcp::TcpTuning;
 
+    #[doc(hidden)]
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::TreeHistory;
     pub use crate::config::Data;
@@ -262,6 +265,7 @@ pub mod monitoring {
     pub use quorate_storage::{Remedy, Repair};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
+    #[doc(hidden)]
     #[expect(deprecated, reason = "the released paths")]
     pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};

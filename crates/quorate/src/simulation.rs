@@ -2,6 +2,7 @@
 
 pub use quorate_mvcc::LessorTiming;
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "their released paths")]
 pub use crate::compat::simulation::{KvMachine, MaintenanceWork};
 pub use crate::config::maintenance::KeptHistory;

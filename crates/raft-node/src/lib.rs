@@ -1,4 +1,4 @@
-//! Raft consensus for one member: a sans-IO core and the threads that drive it.
+//! Part of Quorate: the Raft core and its driver. Applications use the crate `quorate`.
 //!
 //! - [`core`] makes all decisions; it does no I/O and reads no clock.
 //! - [`driver`] carries out the decisions of the core, with threads for consensus, log, state
@@ -19,15 +19,24 @@ mod rate_limit;
 mod recovery;
 mod wire;
 
+#[doc(hidden)]
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::{Roster, RosterMember};
+#[doc(hidden)]
 pub use log_group::LogGroup;
+pub use machine::MachineError;
+#[doc(hidden)]
 pub use machine::{
-    DamageHandler, EarlyCodec, EarlyParts, Flusher, Lookahead, MachineError, RepairOrder,
-    SnapshotSource, Staged, Stager, StateMachine, go_on_after,
+    DamageHandler, EarlyCodec, EarlyParts, Flusher, Lookahead, RepairOrder, SnapshotSource, Staged,
+    Stager, StateMachine, go_on_after,
 };
 pub use membership::Membership;
+#[doc(hidden)]
 pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};
+#[doc(hidden)]
 pub use rate_limit::RateLimit;
-pub use recovery::{RecoveryError, begin, committed_entry, recover, recover_machine};
+pub use recovery::RecoveryError;
+#[doc(hidden)]
+pub use recovery::{begin, committed_entry, recover, recover_machine};

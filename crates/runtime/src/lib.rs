@@ -1,6 +1,6 @@
-//! The threads, tasks, timers and wakers that members and remote clients of Quorate share.
+//! Part of Quorate: threads, tasks, timers and wakers. Applications use the crate `quorate`.
 //!
-//! This crate is for the other crates of Quorate. Applications must not depend on it.
+//! Members and remote clients share them.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,3 +1,5 @@
+//! Part of Quorate: the stores of the state and the log. Applications use the crate `quorate`.
+//!
 //! The two stores of a member, as traits with several implementations.
 //!
 //! - [`Engine`] stores the *state*: ordered tables, written without a write-ahead log of its own. A
@@ -21,15 +23,19 @@ mod batch;
 #[cfg(feature = "durable")]
 mod bit_flip;
 mod btree;
+#[doc(hidden)]
 pub mod buffer;
 #[cfg(feature = "durable")]
+#[doc(hidden)]
 pub mod checkpoint;
+#[doc(hidden)]
 pub mod conformance;
 mod copier;
 #[cfg(feature = "durable")]
 mod descriptors;
 mod engine;
 #[cfg(feature = "durable")]
+#[doc(hidden)]
 pub mod files;
 mod growth;
 #[cfg(feature = "durable")]
@@ -37,16 +43,19 @@ mod job_thread;
 mod key_index;
 mod latch;
 mod log;
+#[doc(hidden)]
 pub mod memory;
 #[cfg(feature = "mutants")]
 mod mutations;
 #[cfg(feature = "durable")]
+#[doc(hidden)]
 pub mod raft_engine_log;
 mod ranges;
 mod repair;
 #[cfg(feature = "durable")]
 mod reserve;
 #[cfg(feature = "rocksdb")]
+#[doc(hidden)]
 pub mod rocks;
 mod scrub;
 #[cfg(feature = "durable")]
@@ -57,16 +66,21 @@ pub mod space;
 #[cfg(feature = "durable")]
 mod threads;
 
+#[doc(hidden)]
 pub use batch::{WriteBatch, WriteOp};
+#[doc(hidden)]
 pub use btree::{RepeatedValues, Repetition};
+#[doc(hidden)]
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
 #[doc(hidden)]
 pub use growth::reserve_in_own_heap;
 #[doc(hidden)]
 pub use key_index::KeyIndex;
+#[doc(hidden)]
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};
 pub use quorate_types::errors::StorageError;
 pub use repair::{Remedy, Repair};
+#[doc(hidden)]
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! The byte streams on which members and remote clients of Quorate communicate.
+//! Part of Quorate: sockets, dialing and the HTTP upgrade. Applications use the crate `quorate`.
 //!
 //! A [`Socket`] is one connection, and a [`Dialer`] opens it. Applications use both through the
 //! crate `quorate`, to carry its traffic over their own port, listener or TLS.

@@ -1,3 +1,5 @@
+//! Part of Quorate: the decisions of replicas, without I/O. Applications use the crate `quorate`.
+//!
 //! The decisions of Quorate's replicas: which of them hold the data and vote, when one is ready,
 //! when it may stop, and what becomes of its folder and its archive.
 //!

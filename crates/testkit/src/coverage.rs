@@ -12,6 +12,7 @@ mod features;
 mod recipes;
 mod table;
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "it is released")]
 pub use crate::compat::PLAYED;
 pub(crate) use features::{features_of, refusal_name};

@@ -38,6 +38,7 @@ pub use self::json::PlanError;
 pub use self::limits::Limits;
 pub use self::watches::{PlannedWatch, WatchStart};
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::{TreeChange, TreeGet, TreeNext};
 pub use request::{

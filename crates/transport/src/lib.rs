@@ -1,3 +1,5 @@
+//! Part of Quorate: communication between members. Applications use the crate `quorate`.
+//!
 //! Communication between members: the [`Transport`] trait and its implementations.
 //!
 //! Messages are opaque bytes, delivered with best effort: a transport may drop, duplicate and
@@ -34,6 +36,7 @@ mod threads;
 mod traits;
 mod turns;
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::{INTRODUCTION_COUNT_MAX, INTRODUCTION_SIZE_MAX, INTRODUCTION_TIMEOUT};
 pub use error::{TlsFault, TransportError};

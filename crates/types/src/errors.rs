@@ -5,7 +5,9 @@ mod stop;
 mod storage;
 mod store;
 
-pub use self::consensus::{CoreError, ProposeError};
+pub use self::consensus::CoreError;
+#[doc(hidden)]
+pub use self::consensus::ProposeError;
 pub use self::stop::{MachineError, StopCause};
 pub use self::storage::StorageError;
 pub use self::store::StoreError;

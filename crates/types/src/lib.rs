@@ -1,3 +1,5 @@
+//! Part of Quorate: the plain types that its crates share. Applications use the crate `quorate`.
+//!
 //! Plain types that all Quorate crates share: ids, log positions, time, sizes, and the failures and
 //! the status that members pass to their clients.
 //!
@@ -26,6 +28,7 @@ pub mod lineage;
 mod log;
 mod mutant;
 #[cfg(feature = "mutants")]
+#[doc(hidden)]
 pub mod mutants;
 mod random;
 mod sequence_map;
@@ -39,19 +42,27 @@ mod wait_queue;
 
 #[doc(hidden)]
 pub use backoff::Backoff;
+#[doc(hidden)]
 pub use command::CommandId;
 #[doc(hidden)]
 pub use compat::positional;
 pub use ids::{ClusterId, DataId, MemberId};
-pub use log::{CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
+#[doc(hidden)]
+pub use log::{CommittedEntry, LoggedCommand};
+pub use log::{LogIndex, LogPosition, Term};
+#[doc(hidden)]
 #[cfg(feature = "mutants")]
 pub use quorate_mutate::{seed, seeded};
+#[doc(hidden)]
 pub use random::SplitMix64;
 #[doc(hidden)]
 pub use sequence_map::SequenceMap;
 pub use size::{ByteSize, ParseByteSizeError};
+#[doc(hidden)]
 pub use snapshot::SnapshotPart;
+#[doc(hidden)]
 pub use task::Task;
+#[doc(hidden)]
 pub use throttle::Throttle;
 pub use time::Instant;
 #[doc(hidden)]

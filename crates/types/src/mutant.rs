@@ -14,6 +14,7 @@
 /// # limit += 1;
 /// ```
 #[cfg(not(feature = "mutants"))]
+#[doc(hidden)]
 #[macro_export]
 macro_rules! mutant {
     ($id:ident, $mutation:block) => {};
@@ -36,6 +37,7 @@ macro_rules! mutant {
 /// # limit += 1;
 /// ```
 #[cfg(feature = "mutants")]
+#[doc(hidden)]
 #[macro_export]
 macro_rules! mutant {
     ($id:ident, $mutation:block) => {

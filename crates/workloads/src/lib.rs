@@ -1,3 +1,5 @@
+//! Part of Quorate: the workloads of its simulator. Applications use the crate `quorate-testkit`.
+//!
 //! Quorate's own workloads: applications that use every feature through the public API, and check
 //! the promises of the guide. Applications must not use this crate.
 //!

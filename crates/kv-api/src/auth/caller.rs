@@ -60,21 +60,25 @@ pub struct Credentials {
 
 impl Credentials {
     /// Creates the credentials of a client that has sent none.
+    #[doc(hidden)]
     pub fn anonymous(api: Api) -> Self {
         Self { api: api.into(), ..Self::default() }
     }
 
     /// Creates the credentials of a client whose certificate names `user`.
+    #[doc(hidden)]
     pub fn certificate(api: Api, user: impl Into<String>) -> Self {
         Self { user: user.into(), ..Self::anonymous(api) }
     }
 
     /// Creates the credentials of a client that knew the password of `user` at an auth revision.
+    #[doc(hidden)]
     pub fn password(api: Api, user: impl Into<String>, revision: u64) -> Self {
         Self { verified_at: Some(revision), ..Self::certificate(api, user) }
     }
 
     /// Creates the credentials of a client with a wrong token or password.
+    #[doc(hidden)]
     pub fn invalid(api: Api) -> Self {
         Self::password(api, "", 0)
     }
@@ -119,6 +123,7 @@ impl Caller {
     /// # Errors
     ///
     /// [`KvError::RequestTooLarge`] beyond [`Limits::AUTH_CHANGE_SIZE_MAX`](crate::Limits).
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), KvError> {
         super::change::check_size(self)
     }

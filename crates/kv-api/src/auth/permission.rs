@@ -77,6 +77,7 @@ impl Permission {
     }
 
     /// Returns the keys.
+    #[doc(hidden)]
     pub fn span(&self) -> KeySpan {
         KeySpan::new(&self.key, &self.range_end)
     }

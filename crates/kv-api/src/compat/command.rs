@@ -13,6 +13,7 @@ use crate::{
 };
 
 /// Passes the commands of [`CommandKind`] with their field numbers to the macro `$define`.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! command_table {
     ($define:ident) => {

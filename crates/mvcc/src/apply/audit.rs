@@ -54,6 +54,7 @@ pub struct Journal {
 
 impl AuditRecord {
     /// Creates a record.
+    #[doc(hidden)]
     pub fn new(
         caller: Caller,
         request: &'static str,

@@ -35,19 +35,30 @@ pub use quorate_types::errors::CoreError;
 use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term};
 use raft::{RawNode, StateRole};
 
+#[doc(hidden)]
 pub use self::config::{CoreConfig, Tuning};
+#[doc(hidden)]
 pub use self::elections::role_change::{RoleCause, RoleChange};
+#[doc(hidden)]
 pub use self::health::observations::Observations;
 pub use self::health::report::{HealthReport, MemberReport};
-pub use self::health::resources::{DiskRoom, MemberResources};
+#[doc(hidden)]
+pub use self::health::resources::DiskRoom;
+pub use self::health::resources::MemberResources;
 use self::log::probes::ProbeTable;
+#[doc(hidden)]
 pub use self::membership::copies::OwnAddress;
+#[doc(hidden)]
 pub use self::membership::rivals::RivalClaim;
+#[doc(hidden)]
 pub use self::outputs::{
-    Append, Counters, Fetch, Input, Install, OfferReply, Outbound, OutboundContact, Outputs, Probe,
-    ProposeError, Role, SnapshotEnd, SnapshotOrder,
+    Append, Fetch, Input, Install, OfferReply, Outbound, OutboundContact, Outputs, ProposeError,
+    SnapshotEnd, SnapshotOrder,
 };
+pub use self::outputs::{Counters, Probe, Role};
+#[doc(hidden)]
 pub use self::proposals::IsUrgent;
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::{OutboundIntroduction, Survey, Surveyed};
 
@@ -88,6 +99,7 @@ use crate::membership::{conf_state_of, membership_of};
 use crate::wire::PeerBody;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].
+#[doc(hidden)]
 pub struct Recovered {
     /// The state of the log store.
     pub log: LogState,
@@ -103,6 +115,7 @@ pub struct Recovered {
 
 /// The consensus core of one member. `T` is the driver's ticket for a caller, `R` a response of the
 /// state machine.
+#[doc(hidden)]
 pub struct Core<T, R> {
     member: MemberId,
     tuning: Tuning,

@@ -47,34 +47,45 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::clock::{Clock, Deadline};
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::duty::Duty;
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::relay::wake;
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::signal::{Signal, block_on};
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::timers::{Timer, Timers};
-#[doc(inline)]
+#[doc(hidden)]
 pub use quorate_runtime::wakers::contain;
+#[doc(hidden)]
 pub use quorate_types::Task;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ByteSize, Instant, LogIndex, MemberId, Term};
 
+#[doc(hidden)]
 pub use self::completion::{Abandoned, Completer, Completion, completion};
-pub use self::durations::{Durations, Histogram};
+pub use self::durations::Durations;
+#[doc(hidden)]
+pub use self::durations::Histogram;
+#[doc(hidden)]
 pub use self::inbox::JoinHandler;
+#[doc(hidden)]
 pub use self::leadership::Leadership;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
+#[doc(hidden)]
 pub use self::pacer::Pacer;
-pub use self::start::{DriverConfig, StartError};
+#[doc(hidden)]
+pub use self::start::DriverConfig;
+pub use self::start::StartError;
 pub use self::stop::StopCause;
+#[doc(hidden)]
 pub use self::threads::spawn;
 #[doc(hidden)]
 pub use self::threads::start_thread;
 pub use self::traffic::{PeerMetrics, RoundTrips};
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::Receptionist;
 
@@ -89,6 +100,7 @@ use crate::core::{Input, IsUrgent, Probe, ProposeError};
 use crate::machine::Flusher;
 
 /// A running member. Dropping it stops the member.
+#[doc(hidden)]
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
     /// The requests that wait for the end of [`Self::gather`]. The box keeps the driver `Unpin`.

@@ -78,6 +78,7 @@ pub struct Limits {
 
 impl Limits {
     /// Returns the configuration of a member's core.
+    #[doc(hidden)]
     pub fn tuning(&self) -> Tuning {
         Tuning {
             heartbeat_interval: self.heartbeat_interval,
@@ -105,6 +106,7 @@ impl Limits {
     }
 
     /// Returns the configuration of a member's store.
+    #[doc(hidden)]
     pub fn read_limits(&self) -> ReadLimits {
         ReadLimits {
             watch_records_max: self.watch_records_max,

@@ -484,6 +484,7 @@ impl HubConfig {
     /// # Errors
     ///
     /// [`TransportError::InvalidConfig`] with the first field that is outside its range.
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), TransportError> {
         let invalid = |field, found: String, expected| {
             Err(TransportError::InvalidConfig { field, found, expected })

@@ -46,6 +46,7 @@ impl LinkRules {
     /// # Errors
     ///
     /// [`TransportError::InvalidConfig`] with the first field that is outside its range.
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), TransportError> {
         for (field, value) in [
             ("drop_ppm", self.drop_ppm),

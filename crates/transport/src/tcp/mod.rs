@@ -61,18 +61,20 @@ use parking_lot::Mutex;
 use quorate_streams::{Dialer, Socket};
 use quorate_types::MemberId;
 
+#[doc(hidden)]
 #[expect(deprecated, reason = "the released paths")]
 pub use crate::compat::introduce;
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
 pub use contact::{ContactCaller, KeptContact, contact, contact_with};
-pub use presence::{
-    Presence, find_presence, find_presence_with, runs_other_cluster, runs_other_cluster_with,
-};
+#[doc(hidden)]
+pub use presence::{Presence, find_presence, runs_other_cluster};
+pub use presence::{find_presence_with, runs_other_cluster_with};
 pub use security::Security;
 pub use stats::TcpStats;
 #[cfg(feature = "tls-no-provider")]
 pub use tls::{Pem, SharedSecret, Tls, TlsConfig};
 pub use tuning::TcpTuning;
+#[doc(hidden)]
 pub use wire::WIRE_VERSION;
 
 use self::endpoint::Endpoint;
@@ -179,6 +181,7 @@ impl TcpTransport {
 
     /// Responds to HTTP `GET` requests with the JSON text that `pages` returns for their path. With
     /// TLS, callers need the certificate of a member. Only the first call has an effect.
+    #[doc(hidden)]
     pub fn serve_pages(&self, pages: impl Fn(&str) -> Option<String> + Send + Sync + 'static) {
         self.shared.pages.get_or_init(|| Box::new(pages));
     }

@@ -96,6 +96,7 @@ pub struct MachineError(pub Arc<dyn Error + Send + Sync>);
 
 impl MachineError {
     /// Wraps the cause.
+    #[doc(hidden)]
     pub fn new(cause: impl Error + Send + Sync + 'static) -> Self {
         Self(Arc::new(cause))
     }

@@ -111,6 +111,7 @@ pub enum StorageError {
 
 impl StorageError {
     /// Creates a [`StorageError::Io`].
+    #[doc(hidden)]
     pub fn io(action: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         // For a member, an exhausted disk quota is a full disk.
         let source = match source.kind() {

@@ -30,6 +30,7 @@ pub struct Membership {
 
 impl Membership {
     /// Creates a membership of voters only, given in any order.
+    #[doc(hidden)]
     pub fn of_voters(voters: impl IntoIterator<Item = MemberId>) -> Self {
         let mut voters: Vec<u64> = voters.into_iter().map(MemberId::get).collect();
         voters.sort_unstable();
@@ -81,6 +82,7 @@ impl Membership {
     }
 
     /// Whether the members for which `present` is true form a quorum.
+    #[doc(hidden)]
     pub fn has_majority(&self, present: impl Fn(MemberId) -> bool) -> bool {
         let is_majority = |voters: &[u64]| {
             let voting = voters.iter().filter_map(|id| MemberId::from_u64(*id));
@@ -106,6 +108,7 @@ impl Membership {
     }
 
     /// Returns the encoded form; equal memberships have equal bytes.
+    #[doc(hidden)]
     pub fn encode(&self) -> Bytes {
         self.encode_to_vec().into()
     }
@@ -116,6 +119,7 @@ impl Membership {
     ///
     /// A description of what is wrong: the bytes are not a membership, or one that no cluster can
     /// have.
+    #[doc(hidden)]
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let membership = <Self as prost::Message>::decode(bytes).map_err(|e| e.to_string())?;
         if membership.voters.is_empty() {

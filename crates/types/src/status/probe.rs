@@ -42,6 +42,7 @@ pub struct Probe {
 
 impl Probe {
     /// Returns [`Self::survey`].
+    #[doc(hidden)]
     #[must_use]
     pub fn health_report(&self) -> Option<&Arc<HealthReport>> {
         self.survey.as_ref()
