@@ -1,7 +1,7 @@
 //! Part of Quorate: etcd's snapshots and write-ahead log. Applications use the crate `quorate`.
 //!
 //! A snapshot is a bbolt database followed by its SHA-256. [`EtcdFile`] reads one, or the database
-//! in the data folder of a stopped etcd. [`SnapshotWriter`] writes one as a stream. Both need
+//! in the data folder of a stopped etcd. `SnapshotWriter` writes one as a stream. Both need
 //! memory for a few pages, whatever the size of the file.
 //!
 //! ```

@@ -58,7 +58,7 @@ pub struct LeaseRevokeRequest {
 
 impl CommandRequest for LeaseRevokeRequest {}
 
-/// The response to a [`LeaseRevokeRequest`].
+/// The response to a `LeaseRevokeRequest`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LeaseRevokeResponse {
     /// The response header.
@@ -76,7 +76,7 @@ pub struct LeaseKeepAliveRequest {
 
 impl CommandRequest for LeaseKeepAliveRequest {}
 
-/// The response to a [`LeaseKeepAliveRequest`].
+/// The response to a `LeaseKeepAliveRequest`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LeaseKeepAliveResponse {
     /// The response header.
@@ -101,7 +101,7 @@ pub struct LeaseTimeToLiveRequest {
     pub keys: bool,
 }
 
-/// The response to a [`LeaseTimeToLiveRequest`].
+/// The response to a `LeaseTimeToLiveRequest`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseTimeToLiveResponse {
     /// The response header.

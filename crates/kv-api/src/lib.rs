@@ -5,8 +5,8 @@
 //! Every message has etcd's field numbers, so requests and responses are encoded as in etcd's gRPC
 //! API. The payload of an entry of the Raft log is specific to Quorate; `command.rs` has its table.
 //!
-//! This crate does no I/O. [`CommandRequest::check`], [`RangeRequest::validate`] and
-//! [`TxnRequest::validate`] are the checks that etcd makes before it proposes a request.
+//! This crate does no I/O. `CommandRequest::check`, `RangeRequest::validate` and
+//! `TxnRequest::validate` are the checks that etcd makes before it proposes a request.
 
 mod alarm;
 mod auth;

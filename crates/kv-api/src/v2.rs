@@ -29,7 +29,7 @@ pub enum V2Action {
     /// Removes a file if its value or index is as expected.
     CompareAndDelete = 6,
     /// Removes a node after its time to live. Members propose it as a
-    /// [`LeaseExpireRequest`](crate::LeaseExpireRequest).
+    /// `LeaseExpireRequest`.
     Expire = 7,
 }
 

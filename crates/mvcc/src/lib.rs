@@ -3,8 +3,8 @@
 //! The replicated state machine of Quorate. Multi-version storage of keys is one of its parts; the
 //! others are leases, the state of the cluster, the v2 store, watches and snapshots.
 //!
-//! A [`Store`] is a function of the log: the same entries give the same tables, responses and
-//! hashes on every member, regardless of how they are split into calls of [`Store::apply`]. This
+//! A `Store` is a function of the log: the same entries give the same tables, responses and
+//! hashes on every member, regardless of how they are split into calls of `Store::apply`. This
 //! crate never reads a clock or draws a random number.
 //!
 //! ```
@@ -36,7 +36,7 @@
 //!
 //! # Tables
 //!
-//! See [`TABLES`]; `docs/disk_format.md` describes every record byte by byte. A current read uses
+//! See `TABLES`; `docs/disk_format.md` describes every record byte by byte. A current read uses
 //! only `live`. A read at an old revision R takes keys last put at R or before from `live`. For all
 //! others it finds in `versions` the version that was current at R, and reads its content from
 //! `history`.
@@ -46,18 +46,18 @@
 //! A run of entries is executed in memory, as an overlay over the engine, and written as one batch.
 //! A put needs the key's current version, because the new version number follows from it. The store
 //! caches the versions of recently written keys, so that only other keys are looked up in the
-//! engine; a put that needs the current *value* always reads it. [`Store::with_headers_size`]
+//! engine; a put that needs the current *value* always reads it. `Store::with_headers_size`
 //! limits this cache, which never changes a result.
 //!
 //! # Leases
 //!
 //! Leases are granted, renewed, revoked and expired by commands. The tables contain no times: a
-//! [`Lessor`] on each member measures them, and the leader's proposes what is due.
+//! `Lessor` on each member measures them, and the leader's proposes what is due.
 //!
 //! # Compaction
 //!
 //! A compaction command only moves the compact revision, below which reads are refused. On each
-//! member, a [`GarbageCollector`] removes the garbage in the background. It reads `history` from
+//! member, a `GarbageCollector` removes the garbage in the background. It reads `history` from
 //! the previous compaction on: each record names the version that it superseded, which is the
 //! garbage. Its cost therefore depends on what was written between two compactions and not on the
 //! number of keys. No response of the store depends on its progress, not even the hash.
@@ -65,17 +65,17 @@
 //! # Watching
 //!
 //! The events of a run are the `history` records that it wrote. The newest ones stay in memory,
-//! shared by all watches; older ones are read from the table. See [`Reader::watch`].
+//! shared by all watches; older ones are read from the table. See `Reader::watch`.
 //!
 //! # The v2 store
 //!
 //! The directories and files of etcd's v2 API have their own tables and their own index: see
-//! [`Reader::v2`].
+//! `Reader::v2`.
 //!
 //! # Permissions
 //!
 //! A command carries its caller, and is authorized when it is applied. For reads, see
-//! [`Reader::authorized`].
+//! `Reader::authorized`.
 
 mod apply;
 mod auth;
@@ -179,7 +179,7 @@ pub use watch::{Milestone, Subscription, Watching};
 #[doc(hidden)]
 pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 
-/// The tables that an engine must provide for a [`Store`], in the order of a snapshot:
+/// The tables that an engine must provide for a `Store`, in the order of a snapshot:
 ///
 /// | table | key | content |
 /// |---|---|---|

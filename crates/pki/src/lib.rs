@@ -2,7 +2,7 @@
 //!
 //! Verification of the certificates that etcd accepts, for `rustls`.
 //!
-//! `rustls` follows the rules of the public web, and [`Trust`] those of Go. It checks the dates,
+//! `rustls` follows the rules of the public web, and `Trust` those of Go. It checks the dates,
 //! usages and constraints of trusted authorities, too, and also accepts:
 //!
 //! - a certificate that is itself trusted, or that is marked as an authority (`CA:TRUE`);
@@ -10,7 +10,7 @@
 //! - revocation lists of version 1, or without `nextUpdate`;
 //! - a bundle of authorities in which some cannot be read.
 //!
-//! [`TokenKey`] signs tokens with keys in the same formats.
+//! `TokenKey` signs tokens with keys in the same formats.
 
 #![warn(missing_debug_implementations)]
 

@@ -3,7 +3,7 @@
 //! - [`core`] makes all decisions; it does no I/O and reads no clock.
 //! - [`driver`] carries out the decisions of the core, with threads for consensus, log, state
 //!   machine, flushes and snapshots.
-//! - [`StateMachine`] is the interface to the replicated state, of which this crate knows nothing
+//! - `StateMachine` is the interface to the replicated state, of which this crate knows nothing
 //!   else.
 
 mod bootstrap;

@@ -2,18 +2,18 @@
 //!
 //! The two stores of a member, as traits with several implementations.
 //!
-//! - [`Engine`] stores the *state*: ordered tables, written without a write-ahead log of its own. A
-//!   crash keeps everything that [`Engine::flush`] has covered, and loses some or all of the later
+//! - `Engine` stores the *state*: ordered tables, written without a write-ahead log of its own. A
+//!   crash keeps everything that `Engine::flush` has covered, and loses some or all of the later
 //!   batches, starting from the newest.
-//! - [`LogStore`] stores the *Raft log* and the hard state. A crash keeps everything that an
+//! - `LogStore` stores the *Raft log* and the hard state. A crash keeps everything that an
 //!   `append` with `sync` has covered; later records may be lost or torn, but are never mistaken
 //!   for valid ones.
 //!
-//! [`memory`] implements both without a disk, and can simulate a crash that loses everything that
+//! `memory` implements both without a disk, and can simulate a crash that loses everything that
 //! was not durable. On disk there are the log store `RaftEngineLog` and two engines:
 //! `CheckpointEngine` with the feature `durable`, for small data and without C++, and `RocksEngine`
-//! with the feature `rocksdb` (on by default). [`buffer`] makes writes to the latter cheaper.
-//! [`conformance`] is a test suite that any other implementation should pass.
+//! with the feature `rocksdb` (on by default). `buffer` makes writes to the latter cheaper.
+//! `conformance` is a test suite that any other implementation should pass.
 
 #![warn(missing_debug_implementations)]
 

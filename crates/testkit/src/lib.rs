@@ -1,7 +1,7 @@
 //! A deterministic simulator of whole Quorate clusters, with faults and checkers.
 //!
 //! One thread and one virtual time run the production code of every member: consensus
-//! ([`quorate_raft_node::core::Core`]), recovery ([`quorate_raft_node::recover`]) and the state
+//! (`quorate_raft_node::core::Core`), recovery (`quorate_raft_node::recover`) and the state
 //! machine, on in-memory stores that can lose unsynced data. The simulator only replaces threads,
 //! disks, clocks and the network. A seed determines everything, so a run that finds a bug can be
 //! repeated as often as needed.

@@ -51,7 +51,7 @@ pub struct Permission {
     /// any rest.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
-    /// The end of the range, as in [`KeySpan`].
+    /// The end of the range, as in `KeySpan`.
     #[prost(bytes = "bytes", tag = "3")]
     pub range_end: Bytes,
 }

@@ -1,7 +1,7 @@
 //! Consensus without I/O: a state machine around the `raft` crate.
 //!
-//! Pass inputs to [`Core::handle`], as many as you like, then carry out what [`Core::poll`]
-//! returns, field by field. [`Outputs::deadline`] says when to poll again if there is no input
+//! Pass inputs to `Core::handle`, as many as you like, then carry out what `Core::poll`
+//! returns, field by field. `Outputs::deadline` says when to poll again if there is no input
 //! before; an early poll is harmless. The core uses no thread, socket, file, clock or random
 //! number: the same inputs at the same times give the same outputs.
 //!

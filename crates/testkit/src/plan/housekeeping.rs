@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::json;
 use crate::rng::{MILLION, Purpose, Stream};
 
-/// Settings of the background maintenance, as in [`MaintenanceConfig`].
+/// Settings of the background maintenance, as in `MaintenanceConfig`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Housekeeping {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::json;
 
-/// Limits and timing of all members, as in [`Tuning`] and [`ReadLimits`], the memory for watches,
+/// Limits and timing of all members, as in `Tuning` and `ReadLimits`, the memory for watches,
 /// and the steps of long reads. Sizes are in bytes. Fields missing in a plan have their default
 /// values.
 ///

@@ -85,7 +85,6 @@ impl TcpConfig {
     /// # Errors
     ///
     /// [`TransportError::InvalidConfig`] with the first field that is outside its range.
-    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), TransportError> {
         self.validate_peers()?;
         self.validate_sizes()?;
