@@ -81,7 +81,7 @@
 //! | a [runner](recipes::Runner) | with its replica; `until` | gives work back | claims expire |
 //! | [`Job`](recipes::Job) | `acknowledge`, `fail`, `bury` | its claim expires | the same |
 //! | [`Session`](recipes::Session) | `close` | closes it | it expires |
-//! | a [lock](recipes::Guard), leadership | `unlock`, `resign` | releases it | its session expires |
+//! | [lock](recipes::Guard), leadership | `unlock`, `resign` | releases it | its session expires |
 //! | [`Lease`] | `revoke` | it expires | the same |
 //! | [`Watcher`], [`Cached`] | by dropping it | ends it | nothing remains |
 //!

@@ -108,7 +108,8 @@ impl DoubleBarrier {
     /// use std::time::Duration;
     /// use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let round = DoubleBarrier::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "barriers/round", 2);
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let round = DoubleBarrier::new(&session, "barriers/round", 2);
     /// assert!(round.enter_timeout(Duration::from_millis(1)).wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -346,7 +347,8 @@ impl Participation {
     /// use std::time::Duration;
     /// use quorate::recipes::{DoubleBarrier, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let barrier = DoubleBarrier::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "barriers/round", 1);
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let barrier = DoubleBarrier::new(&session, "barriers/round", 1);
     /// let first = barrier.enter().wait()?;
     /// assert!(!first.is_lost() && first.lost().wait_timeout(Duration::ZERO).is_none());
     /// let round = first.round();

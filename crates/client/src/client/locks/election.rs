@@ -88,7 +88,8 @@ impl Election {
     /// use std::time::Duration;
     /// use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
+    /// let election = Election::new("scheduler");
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let elected = election.campaign_timeout(&session, "host-a", Duration::from_secs(1)).wait()?;
     /// assert!(elected.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -286,7 +287,8 @@ impl Leadership {
     /// # use std::time::Duration;
     /// use quorate::recipes::{Election, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
+    /// let election = Election::new("scheduler");
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let leads = election.campaign(&session, "starting").wait()?;
     /// leads.proclaim("ready").wait()?;
     /// assert_eq!(&election.leader(&node).wait()?.unwrap().value[..], b"ready");
@@ -343,7 +345,8 @@ impl std::fmt::Debug for Leadership {
 /// # use std::time::Duration;
 /// use quorate::recipes::{Election, Session};
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let (election, session) = (Election::new("scheduler"), Session::start(&node, Duration::from_secs(5)).wait()?);
+/// let election = Election::new("scheduler");
+/// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
 /// let mut observer = election.observe(&node);
 /// let _leads = election.campaign(&session, "host-a").wait()?;
 /// assert_eq!(&observer.next().expect("it goes on")?.value[..], b"host-a");

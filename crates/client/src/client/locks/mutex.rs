@@ -85,7 +85,8 @@ impl Mutex {
     /// use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let mutex = Mutex::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/report");
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let mutex = Mutex::new(&session, "locks/report");
     /// assert!(mutex.lock_timeout(Duration::from_secs(1)).wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
@@ -103,7 +104,8 @@ impl Mutex {
     /// # use std::time::Duration;
     /// use quorate::recipes::{Mutex, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let (one, other) = (Session::start(&node, Duration::from_secs(5)).wait()?, Session::start(&node, Duration::from_secs(5)).wait()?);
+    /// let one = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let other = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let _guard = Mutex::new(&one, "locks/report").lock().wait()?;
     /// assert!(Mutex::new(&other, "locks/report").try_lock().wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -82,7 +82,8 @@ impl RwLock {
     /// # use std::time::Duration;
     /// use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lock = RwLock::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/catalog");
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let lock = RwLock::new(&session, "locks/catalog");
     /// let guard = lock.write().wait()?;
     /// assert!(lock.try_read().wait()?.is_none());
     /// guard.unlock().wait()?;
@@ -104,7 +105,8 @@ impl RwLock {
     /// use std::time::Duration;
     /// use quorate::recipes::{RwLock, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lock = RwLock::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "locks/catalog");
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let lock = RwLock::new(&session, "locks/catalog");
     /// let _reader = lock.read_timeout(Duration::from_secs(1)).wait()?.expect("it is free");
     /// assert!(lock.write_timeout(Duration::from_millis(1)).wait()?.is_none());
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -27,7 +27,8 @@ use crate::client::base::recipe_error::RecipeError;
 /// use quorate::{Config, MemoryData, Node};
 ///
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
-/// let uploads = Semaphore::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "uploads", 2);
+/// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+/// let uploads = Semaphore::new(&session, "uploads", 2);
 /// let (_one, _other) = (uploads.acquire().wait()?, uploads.acquire().wait()?);
 /// assert!(uploads.try_acquire().wait()?.is_none());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -88,7 +89,8 @@ impl Semaphore {
     /// use std::time::Duration;
     /// use quorate::recipes::{Semaphore, Session};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let uploads = Semaphore::new(&Session::start(&node, Duration::from_secs(5)).wait()?, "uploads", 2);
+    /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
+    /// let uploads = Semaphore::new(&session, "uploads", 2);
     /// assert!(uploads.acquire_timeout(Duration::from_secs(1)).wait()?.is_some());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```

@@ -46,8 +46,8 @@ impl Client {
     /// revision.
     ///
     /// The time is rounded up to whole seconds, and to at least
-    /// [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min). The first change of leader
-    /// after a renewal restarts it and adds an election timeout; further changes add nothing.
+    /// [`Limits::lease_ttl_min`](crate::settings::Limits::lease_ttl_min). The first change of
+    /// leader after a renewal restarts it and adds an election timeout; further ones add nothing.
     ///
     /// ```
     /// use std::time::Duration;
