@@ -2,6 +2,7 @@
 
 #[cfg(feature = "cli")]
 mod applications;
+mod auto_traits;
 mod check_command;
 #[cfg(feature = "cli")]
 mod command;

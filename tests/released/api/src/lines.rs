@@ -36,6 +36,25 @@ pub(crate) fn lines_of(crates: &Crates, scope: Scope) -> BTreeSet<String> {
     lines
 }
 
+/// Returns the types that have `#[doc(hidden)]` on their definition.
+pub(crate) fn hidden_types(crates: &Crates) -> BTreeSet<String> {
+    let mut types = BTreeSet::new();
+    for (id, _) in &crates.declarations {
+        let is_type = matches!(crates.details(*id).0, "struct" | "enum");
+        if is_type && crates.has_attribute(*id, "doc(hidden)") {
+            types.insert(without_modules(&crates.path(*id).join("::")));
+        }
+    }
+    types
+}
+
+/// Returns the type of which a line says that it is `Send`, `Sync` or `Unpin`.
+pub(crate) fn type_with_auto_trait(line: &str) -> Option<&str> {
+    let (head, rest) = line.split_once(" for ")?;
+    let name = head.rsplit_once(" core::marker::")?.1;
+    rest.split(['<', ' ']).next().filter(|_| matches!(name, "Send" | "Sync" | "Unpin"))
+}
+
 /// Returns the members of an item if a further one would break programs: in a `match`, a literal or
 /// an implementation.
 fn closed_members(crates: &Crates, id: ItemId) -> Option<Vec<&str>> {

@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 use exports::{Crates, Scope};
-use lines::{lines_of, with_present_names};
+use lines::{hidden_types, lines_of, type_with_auto_trait, with_present_names};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -27,6 +27,7 @@ const USAGE: &str =
     "usage: quorate-released-api check|list JSON_FOLDER LISTING [EARLIER_LISTING...]";
 
 const ACCEPTED: &str = include_str!("../../accepted.txt");
+const AUTO_TRAITS: &str = include_str!("../../../../crates/testkit/tests/testkit/auto_traits.rs");
 const RENAMED: &str = include_str!("../../renamed.txt");
 
 fn main() -> Outcome<ExitCode> {
@@ -51,7 +52,15 @@ fn main() -> Outcome<ExitCode> {
     let mut status = ExitCode::SUCCESS;
     let present: BTreeSet<String> =
         lines_of(&crates, Scope::All).iter().map(|it| rename(it)).collect();
+    let hidden: BTreeSet<String> = hidden_types(&crates).iter().map(|it| rename(it)).collect();
     for line in released.lines() {
+        // Rustdoc derives no auto traits for a hidden type, so a test must assert them.
+        if let Some(name) = type_with_auto_trait(line).map(rename)
+            && hidden.contains(&name)
+            && is_asserted(&name)
+        {
+            continue;
+        }
         if !present.contains(&rename(line)) && !ACCEPTED.lines().any(|accepted| accepted == line) {
             println!("released, but missing or changed: {line}");
             status = ExitCode::FAILURE;
@@ -70,4 +79,13 @@ fn main() -> Outcome<ExitCode> {
         status = ExitCode::FAILURE;
     }
     Ok(status)
+}
+
+/// Returns whether the test of auto traits names a type, which is given as `package::Name`.
+fn is_asserted(name: &str) -> bool {
+    let Some((package, name)) = name.split_once("::") else { return false };
+    let mut paths = AUTO_TRAITS.lines().filter_map(|line| line.split(['<', '>']).nth(1));
+    paths.any(|path| {
+        path.split("::").next() == Some(package) && path.rsplit("::").next() == Some(name)
+    })
 }
