@@ -28,8 +28,8 @@ use quorate::{Archive, ByteSize, Config, Replicas, Security};
 
 /// Returns the settings of this replica.
 pub(crate) fn config() -> Result<Config, Box<dyn Error>> {
-    let secret = variable("SHOP_SECRET").ok_or("SHOP_SECRET is not set")?;
-    let accepted = variable("SHOP_ACCEPTED_SECRET").unwrap_or(secret.clone());
+    let secret = env::var("SHOP_SECRET").map_err(|_| "SHOP_SECRET is not set")?;
+    let accepted = unless_empty("SHOP_ACCEPTED_SECRET").unwrap_or(secret.clone());
     let mut config = Config::new(variable_or("SHOP_DATA", "/data"))
         .engine(parsed("SHOP_ENGINE")?)
         .over_tcp(Security::shared_secrets(secret, accepted))
@@ -37,10 +37,10 @@ pub(crate) fn config() -> Result<Config, Box<dyn Error>> {
     if let Some(version) = parsed("SHOP_HOLD_CLUSTER_VERSION")? {
         config = config.hold_cluster_version(version);
     }
-    if let Some(address) = variable("SHOP_ADDRESS") {
+    if let Ok(address) = env::var("SHOP_ADDRESS") {
         config = config.at(address);
     }
-    if let Some(zone) = variable("SHOP_ZONE") {
+    if let Some(zone) = unless_empty("SHOP_ZONE") {
         config = config.zone(zone);
     }
     Ok(config)
@@ -59,10 +59,10 @@ pub(crate) fn replicas() -> Result<Replicas, Box<dyn Error>> {
         .first_ordinal(parsed("SHOP_FIRST_ORDINAL")?.unwrap_or(0))
         .may_create(parsed("SHOP_MAY_CREATE")?.unwrap_or(true))
         .grace_period(Duration::from_secs(parsed("SHOP_GRACE_SECONDS")?.unwrap_or(30)));
-    if let Some(name) = variable("SHOP_NAME") {
+    if let Ok(name) = env::var("SHOP_NAME") {
         replicas = replicas.name(name);
     }
-    if let Some(name) = variable("SHOP_FORMER_NAME") {
+    if let Ok(name) = env::var("SHOP_FORMER_NAME") {
         replicas = replicas.former_name(name);
     }
     if parsed("SHOP_WITHOUT_VOLUMES")? == Some(true) {
@@ -97,11 +97,11 @@ pub(crate) fn report_cron() -> String {
 }
 
 pub(crate) fn carrier_url() -> Option<String> {
-    variable("SHOP_CARRIER")
+    env::var("SHOP_CARRIER").ok()
 }
 
-/// Returns the value of a variable that is set and not empty.
-fn variable(name: &str) -> Option<String> {
+/// Returns a variable that a platform may set to an empty text if it has no value for it.
+fn unless_empty(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 

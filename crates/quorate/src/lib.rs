@@ -93,6 +93,8 @@
 //! | the cluster | a time to live, a job's [delay], `Job::sleep` | it goes on | it stands still |
 //! | the [calendar](Client::time_of_day) | a [`Schedule`] | it goes on | ticks are [missed] |
 //!
+//! A lease counts in the cluster, too, but its time may begin again after an outage.
+//!
 //! [delay]: recipes::JobOptions::delay
 //! [`Schedule`]: recipes::Schedule
 //! [missed]: recipes::MissedTicks

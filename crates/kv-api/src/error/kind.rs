@@ -1,7 +1,7 @@
 //! What the caller should do about an error.
 
 use super::KvError;
-use crate::V2ErrorKind;
+use crate::{AuthError, V2ErrorKind};
 
 /// What the caller should do about an error. `Error::kind` returns it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -88,6 +88,15 @@ impl KvError {
             | Self::TooManyPrefixes { .. }
             | Self::TooManyHolds { .. } => ErrorKind::FreeSpace,
             Self::Auth(cause) if cause.is_denial() => ErrorKind::GetPermission,
+            Self::Auth(
+                AuthError::UserExists { .. }
+                | AuthError::UserNotFound { .. }
+                | AuthError::RoleExists { .. }
+                | AuthError::RoleNotFound { .. }
+                | AuthError::RoleNotGranted { .. }
+                | AuthError::PermissionNotGranted { .. }
+                | AuthError::Changed,
+            ) => ErrorKind::ReadAgain,
             Self::Auth(_) => ErrorKind::FixRequest,
             Self::Tree(cause) => match cause.kind {
                 V2ErrorKind::RootReadOnly | V2ErrorKind::InvalidPath | V2ErrorKind::TooDeep => {

@@ -76,7 +76,8 @@ impl Replica {
     /// The routes of `probes` are served at once. When the replica is [ready](Self::on_ready),
     /// `open` is awaited, and its router then gets all other paths. Until then, these get the
     /// status 503. So put the liveness probe and the metrics into `probes`, and the readiness probe
-    /// into the router of `open`. A fallback of `probes` is never used.
+    /// into the router of `open`. A path of `probes` is its own for all methods, and its fallback
+    /// is never used.
     ///
     /// If the shutdown begins before `open` has completed, that is dropped.
     ///

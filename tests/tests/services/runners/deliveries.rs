@@ -1,12 +1,13 @@
 //! The runner of a delivery: its signal, its timeout and the shutdown of its replica.
 
 use std::cell::RefCell;
-use std::future::pending;
+use std::future::{Ready, pending};
 
 use quorate::Replica;
-use quorate::recipes::{Delivery, RecipeError};
+use quorate::recipes::{Delivery, Jobs, RecipeError};
 use quorate::{Client, Error};
 use quorate_testkit::{Faults, Sim, millis, secs};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{beside, check, take};
@@ -111,6 +112,78 @@ fn a_runner_ends_without_an_error_when_its_replica_has_shut_down() {
         timeout(secs(1), running).await???;
         env.reached("ended");
         let _again = Replica::start(env.replica_config(), env.replicas())?;
+        pending().await
+    });
+    sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("ended").run();
+}
+
+#[test]
+fn a_handler_that_panics_before_its_future_does_not_end_the_runner() {
+    fn poisoned<T>(_: &T) -> Ready<Result<(), Error>> {
+        std::panic::resume_unwind(Box::new("poison"))
+    }
+    check(async |db| {
+        let delivery = behind(&db).await?.attempts_max(1);
+        delivery.runner().until(sleep(secs(2))).run(poisoned).await?;
+        assert_eq!(delivery.failed().await?.len(), 2);
+
+        let jobs = Jobs::new(&db, "jobs").attempts_max(1);
+        jobs.enqueue(&"".into()).await?;
+        jobs.runner().until(sleep(secs(2))).run(poisoned).await?;
+        assert_eq!(jobs.counts().await?.dead, 1);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_result_counts_if_the_task_was_held_up_beyond_the_timeout() {
+    check(async |db| {
+        let delivery = behind(&db).await?.attempts_max(1);
+        let has_begun = Notify::new();
+        let runner = delivery.runner().timeout(secs(2)).until(sleep(secs(8)));
+        let mut running = runner.run(async |_| {
+            has_begun.notify_one();
+            take(1).await
+        });
+        beside(&mut running, has_begun.notified()).await;
+        sleep(secs(3)).await;
+        running.await?;
+        assert!(delivery.failed().await?.is_empty());
+        assert_eq!(delivery.lag().await?.changes, 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn the_position_is_stored_at_the_end_of_the_grace_period() {
+    check(async |db| {
+        let delivery = behind(&db).await?;
+        let runner = delivery.runner().until(sleep(secs(2))).grace_period(secs(0));
+        runner.run(async |event| take(u64::from(event.kv.key == "orders/2") * 999).await).await?;
+        assert_eq!(delivery.lag().await?.changes, 1);
+        Ok(())
+    });
+}
+
+#[test]
+fn without_a_quorum_a_runner_ends_soon_after_its_grace_period() {
+    let sim = Sim::new("outage").replicas(3, async |env| {
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        let signal = sleep(secs(22));
+        if env.number() > 0 {
+            sleep(secs(20)).await;
+            replica.kill();
+            sleep(secs(20)).await;
+            let _again = Replica::start(env.replica_config(), env.replicas())?;
+            return pending().await;
+        }
+        let end = signal.deadline() + millis(2_100);
+        sleep(secs(18)).await;
+        let delivery = behind(&replica.client()).await?;
+        let runner = delivery.runner().until(signal).grace_period(millis(500));
+        runner.run(async |_| take(3).await).await?;
+        assert!(Instant::now() <= end, "{:?} too late", end.elapsed());
+        env.reached("ended");
         pending().await
     });
     sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("ended").run();

@@ -88,7 +88,7 @@ mod tests {
         use ErrorKind::*;
         let limit = |kind, limit| KvError::LimitExceeded { prefix: b"a/".to_vec(), kind, limit };
         let name = || "a".to_owned();
-        let cases: [(Error, ErrorKind, u16); 18] = [
+        let cases: [(Error, ErrorKind, u16); 19] = [
             (Error::TimedOut, Retry, 503),
             (KvError::Frozen.into(), Retry, 503),
             (limit(LimitKind::WritesPerSecond, 10).into(), Retry, 429),
@@ -102,6 +102,7 @@ mod tests {
             (KvError::Compacted { requested: 1, compact_revision: 2 }.into(), ReadAgain, 410),
             (RecipeError::SessionLost { lease: 1 }.into(), StopWork, 503),
             (KvError::Auth(AuthError::NotRoot).into(), GetPermission, 403),
+            (KvError::Auth(AuthError::UserExists { user: name() }).into(), ReadAgain, 500),
             (KvError::NoSpace.into(), FreeSpace, 507),
             (limit(LimitKind::Keys, 10).into(), FreeSpace, 507),
             (Error::Stopped(StopCause::Closed), Restart, 503),

@@ -16,7 +16,7 @@ impl Error {
     /// | 410 | `ReadAgain` | a compacted revision |
     /// | 413 | `FixRequest` | too many bytes or operations |
     /// | 422 | `FixRequest` | a reused idempotency key; a value that cannot be stored |
-    /// | 429 | `Retry` | the rate or the watches of a prefix |
+    /// | 429 | `Retry` | the rate or the watches of a prefix; `GetPermission` if the limit is 0 |
     /// | 503 | `Retry`, `RetryIfIdempotent` | all else that may pass |
     /// | 503 | `Restart`, `StopWork` | a stopped member; a lost session or leadership |
     /// | 507 | `FreeSpace` | the quota, or the space of a prefix |

@@ -145,6 +145,9 @@ impl Drop for WorkGuard {
 /// The default time of handlers after a signal. It ends before that of Kubernetes.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
+/// The time after the deadline in which a runner drops its handler and ends the claim itself.
+pub(crate) const DROP_TIME: Duration = Duration::from_millis(100);
+
 /// The time after the deadline in which claims are given back. Without a quorum they expire.
 pub(crate) const RETURN_TIME: Duration = Duration::from_millis(1_500);
 

@@ -16,13 +16,14 @@ use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
 use super::{Delivery, is_temporary};
 use crate::client::base::backend::TaskKind;
-use crate::client::base::background::RETRY_INTERVAL;
+use crate::client::base::background::{RETRY_INTERVAL, unless};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::watch::Watch;
 use crate::client::work::runner::claim::AttemptEnd;
 use crate::client::work::runner::interruption::call_handler;
+use crate::client::work::stop::RETURN_TIME;
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
 pub(crate) type EventHandler =
@@ -48,7 +49,10 @@ impl Consumer {
             return Err(super::RecipeError::invalid("timeout", "it is zero"));
         }
         while !is_stopped(&delivery) {
-            match consumer.take_consumer_turn(&delivery, &mut is_created).await {
+            // Without a quorum, the last requests of the turn would outlast the grace period.
+            let turn = consumer.take_consumer_turn(&delivery, &mut is_created);
+            let end = unless(delivery.stop.overdue(RETURN_TIME), Box::pin(turn)).await;
+            match end.unwrap_or(Err(End::Stopped)) {
                 Ok(()) | Err(End::Stopped) => break,
                 Err(End::Failed(error)) if !is_temporary(&error) => {
                     consumer.entry.set_ended(&error);

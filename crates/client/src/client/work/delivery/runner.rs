@@ -11,14 +11,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use parking_lot::Mutex;
 use quorate_kv_api::Event;
 use tracing::{Instrument as _, Span};
 
 use super::Delivery;
 use super::consumer::{Consumer, EventHandler};
-use crate::client::base::background::unless;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_call::LazyCall;
 use crate::client::work::runner::failure::{WorkFailure, failure_of};
@@ -71,8 +70,9 @@ impl DeliveryRunner {
     /// dropped at the timeout, which counts as a failure. It is also dropped when the session is
     /// lost and at the end of the grace period; the next consumer then gets the same change.
     ///
-    /// After the signal it returns when it has handed over. After a shutdown it returns when the
-    /// replica has stopped. Dropping the call ends the consumer like a crash.
+    /// After the signal it returns when it has handed over; without a quorum, at most 1.5 s after
+    /// the grace period. After a shutdown it returns when the replica has stopped. Dropping the
+    /// call ends the consumer like a crash.
     ///
     /// ```
     /// # use quorate::Error;
@@ -109,9 +109,13 @@ impl DeliveryRunner {
                     ControlFlow::Continue(call) => call,
                     ControlFlow::Break(result) => return result,
                 };
-                let call = pin!(handler.clone()(&event));
+                // A handler may panic before it has returned its future.
+                let own = handler.clone();
+                let call = pin!(async { own(&event).await });
+                let handled = pin!(failure_of(call).instrument(span));
                 let given_up = poll_fn(|context| consumer.poll_given_up(context));
-                if let Some(failure) = unless(given_up, failure_of(call).instrument(span)).await {
+                // The handler is polled first, so its result counts if this task was held up.
+                if let Either::Left((failure, _)) = select(handled, given_up).await {
                     consumer.respond(failure);
                 }
             }

@@ -20,7 +20,7 @@ use crate::client::base::features::Feature;
 use crate::client::keys::lease::whole_seconds;
 use crate::client::locks::limit::TimeLimit;
 use crate::client::locks::session::Session;
-use crate::client::work::stop::WorkGuard;
+use crate::client::work::stop::{DROP_TIME, WorkGuard};
 
 /// The turn of a consumer. Dropping it lets another one take over.
 pub(super) struct ConsumerTurn<'a> {
@@ -69,7 +69,8 @@ impl<'a> ConsumerTurn<'a> {
         let stop = delivery.stop.clone();
         let lease = session.lease();
         let keeper = async move {
-            stop.overdue(Duration::ZERO).await;
+            // The consumer stores its position first, unless its handler blocks.
+            stop.overdue(DROP_TIME).await;
             persist(&stop.client, || stop.client.lease_revoke(lease)).await;
             drop(guard);
         };

@@ -19,7 +19,7 @@ use crate::client::base::background::{RETRY_INTERVAL, in_background, unless};
 use crate::client::base::refusals::refusal_in;
 
 use crate::client::base::work_report::{AttemptOutcome, RunningAttempt, WorkEntry};
-use crate::client::work::stop::{RETURN_TIME, WorkGuard, WorkStop};
+use crate::client::work::stop::{DROP_TIME, RETURN_TIME, WorkGuard, WorkStop};
 
 /// What the attempts of a runner share.
 pub(crate) struct RunContext {
@@ -59,7 +59,8 @@ where
     let attempt = async move {
         let claim = work.0.claim();
         let end = {
-            let call = pin!(handler(&item));
+            // A handler may panic before it has returned its future.
+            let call = pin!(async { handler(&item).await });
             let mut handled = pin!(failure_of(call));
             let mut failure = None;
             // The handler is polled first, so it sees its interruption before it is dropped.
@@ -213,6 +214,5 @@ pub(crate) async fn end_claim(work: &AnyWorkClaim, end: &AttemptEnd) -> AttemptO
     }
 }
 
-const DROP_TIME: Duration = Duration::from_millis(100);
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::api::TxnOp;
+use quorate::api::{AddOp, TxnOp};
 use quorate::error::KvError;
 use quorate::recipes::RateLimit;
 use quorate::{Client, Error, Range, add, delete, put, put_next, put_with_ttl, version};
@@ -56,7 +56,10 @@ fn step(me: &Actor) -> Outcome {
 fn any_operation(me: &Actor, key: String) -> TxnOp {
     let ttl = millis(me.random(1..1_500));
     match me.random(0..12) {
-        0..3 => add(key, me.random(0..5) as i64 - 1).at_least(0).at_most(9).ttl(ttl).into(),
+        0..3 => {
+            let addition: AddOp = add(key, me.random(0..5) as i64 - 1);
+            addition.at_least(0).at_most(9).ttl(ttl).into()
+        }
         3 => add(key, i64::MAX).into(),
         4..7 => put_with_ttl(key, "1", ttl),
         7 => put_next("s/next/", ""),
