@@ -53,7 +53,7 @@ fn only_a_connection_that_owes_a_header_times_out() {
 }
 
 /// Returns the status and the text of a response.
-async fn fetch(env: Env, path: &str) -> (u16, String) {
+async fn fetch(env: Env, path: &'static str) -> (u16, String) {
     let response = env.request("GET", format!("http://web{path}")).await.expect("it serves");
     (response.status, response.text().trim().to_owned())
 }
@@ -104,4 +104,33 @@ fn a_failure_or_a_signal_during_the_opening_shuts_the_replica_down() {
         pending().await
     });
     sim.faults(Faults::none()).run_for(secs(60)).seeds(0..2).must_reach("stopped").run();
+}
+
+#[test]
+fn probes_are_served_during_the_shutdown() {
+    let sim = Sim::new("web").replicas(1, async |env| {
+        let replica = Replica::start(env.replica_config(), env.replicas())?;
+        let probes = Router::new().route("/live", get("running"));
+        let app = Router::new().route("/slow", get(async || sleep(secs(8)).await));
+        let open = async { Ok::<_, Error>(app) };
+        replica.open_and_serve(env.listener(80), probes, open, sleep(secs(20))).await?;
+        let _again = Replica::start(env.replica_config(), env.replicas())?;
+        pending().await
+    });
+    let sim = sim.clients(1, async |env| {
+        sleep(secs(5)).await;
+        // Each request prolongs the shutdown that begins during it.
+        loop {
+            let slow = tokio::spawn(fetch(env, "/slow"));
+            sleep(secs(1)).await;
+            assert_eq!(fetch(env, "/live").await.0, 200);
+            if slow.is_finished() {
+                assert_eq!(slow.await?.0, 503);
+                env.reached("checked");
+                sleep(secs(30)).await;
+                return Ok(());
+            }
+        }
+    });
+    sim.faults(Faults::none()).run_for(secs(40)).seeds(0..2).must_reach("checked").run();
 }

@@ -115,7 +115,8 @@ impl Node {
             client.work_ended().await;
             self.close().await
         };
-        serve_with(entrance, listener, app, signal, deadlines, close).await
+        serve_with(entrance, listener, ServedRoutes { app, probes: None }, signal, deadlines, close)
+            .await
     }
 
     fn entrance(&self) -> Entrance {
@@ -177,11 +178,19 @@ impl Entrance {
     }
 }
 
+/// The routes of an application.
+pub(crate) struct ServedRoutes {
+    /// A shutdown refuses their new requests, and waits for the running ones.
+    pub(crate) app: Router,
+    /// They come first, and respond until the server stops.
+    pub(crate) probes: Option<Router>,
+}
+
 /// Does what [`Node::serve`] describes.
 pub(crate) async fn serve_with(
     entrance: Entrance,
     listener: impl Listener<Addr: fmt::Debug>,
-    app: Router,
+    routes: ServedRoutes,
     shutdown: impl Future<Output = ()>,
     deadlines: StopDeadlines,
     close: impl Future<Output = Result<(), Error>>,
@@ -191,7 +200,7 @@ pub(crate) async fn serve_with(
     // Each running handler holds a receiver.
     let draining = watch::Sender::new(false);
     let (stop, stopped) = oneshot::channel::<()>();
-    let app = with_member(app, entrance, &draining);
+    let app = with_member(routes, entrance, &draining);
     let app = app.into_make_service_with_connect_info::<HttpCaller>();
     let listener = LimitedListener::new(listener, DEVICES.get().is_none().then(Share::now));
     let server = axum::serve(listener, app).with_graceful_shutdown(async {
@@ -209,8 +218,11 @@ pub(crate) async fn serve_with(
 }
 
 /// Adds the member's route to an application, and the layers that watch and drain its requests.
-fn with_member(app: Router, entrance: Entrance, draining: &watch::Sender<bool>) -> Router {
-    let app = app.layer(middleware::from_fn_with_state(draining.clone(), admit));
+fn with_member(routes: ServedRoutes, entrance: Entrance, draining: &watch::Sender<bool>) -> Router {
+    let mut app = routes.app.layer(middleware::from_fn_with_state(draining.clone(), admit));
+    if let Some(probes) = routes.probes {
+        app = probes.fallback_service(app);
+    }
     // A merged router would bring a fallback without the layer.
     let app = app.route(UPGRADE_PATH, get(upgrade).with_state(entrance));
     app.layer(middleware::from_fn(watch_connection))

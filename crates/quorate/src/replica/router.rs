@@ -14,7 +14,7 @@ use axum::serve::Listener;
 use tower_service::Service as _;
 
 use crate::error::Error;
-use crate::member::router::{Entrance, serve_with};
+use crate::member::router::{Entrance, ServedRoutes, serve_with};
 use crate::replica::Replica;
 
 impl Replica {
@@ -60,24 +60,17 @@ impl Replica {
     where
         L: Listener<Addr: fmt::Debug>,
     {
-        let signal = async {
-            either(self.on_stop(), shutdown).await;
-            self.shared().note_signal();
-        };
-        serve_with(self.entrance(), listener, app, signal, self.shared().deadlines, async {
-            self.shutdown().await
-        })
-        .await
+        self.serve_routes(listener, ServedRoutes { app, probes: None }, shutdown).await
     }
 
     /// Serves as [`Self::serve`] does, for a service that must use the store before it takes
     /// requests: to load its settings, or to fill a cache. Needs the feature `axum`.
     ///
-    /// The routes of `probes` are served at once. When the replica is [ready](Self::on_ready),
-    /// `open` is awaited, and its router then gets all other paths. Until then, these get the
-    /// status 503. So put the liveness probe and the metrics into `probes`, and the readiness probe
-    /// into the router of `open`. A path of `probes` is its own for all methods, and its fallback
-    /// is never used.
+    /// The routes of `probes` are served at once, and all through the shutdown. When the replica is
+    /// [ready](Self::on_ready), `open` is awaited, and its router then gets all other paths. Until
+    /// then, these get the status 503. So put the liveness probe and the metrics into `probes`, and
+    /// the readiness probe into the router of `open`. A path of `probes` is its own for all
+    /// methods, and its fallback is never used.
     ///
     /// If the shutdown begins before `open` has completed, that is dropped.
     ///
@@ -95,8 +88,8 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// The error of `open`, after the replica has shut down in order. Otherwise those of
-    /// [`Self::serve`].
+    /// The error of `open`, which is logged at once, after the replica has shut down in order.
+    /// Otherwise those of [`Self::serve`].
     ///
     /// # Panics
     ///
@@ -110,32 +103,51 @@ impl Replica {
     ) -> Result<(), E>
     where
         L: Listener<Addr: fmt::Debug>,
-        E: From<Error>,
+        E: From<Error> + fmt::Display,
     {
         let opened = Arc::new(OnceLock::new());
-        let app = self.with_later_routes(probes, opened.clone());
+        let routes = ServedRoutes { app: self.later_routes(opened.clone()), probes: Some(probes) };
         let mut failure = None;
         // It completes only if `open` fails. If the replica stops, `serve` reports the cause.
         let opening = async {
             if self.on_ready().await.is_ok() {
                 match open.await {
                     Ok(routes) => _ = opened.set(routes),
-                    Err(error) => return failure = Some(error),
+                    Err(error) => {
+                        // The shutdown may take most of the grace period.
+                        tracing::error!("cannot open the service, so it stops: {error:#}");
+                        failure = Some(error);
+                        return;
+                    }
                 }
             }
             pending().await
         };
-        let served = self.serve(listener, app, either(shutdown, opening)).await;
+        let served = self.serve_routes(listener, routes, either(shutdown, opening)).await;
         match failure {
             Some(error) => Err(error),
             None => Ok(served?),
         }
     }
 
-    /// Passes the paths that `probes` lacks to the router in `opened`, once there is one.
-    fn with_later_routes(&self, probes: Router, opened: Arc<OnceLock<Router>>) -> Router {
+    async fn serve_routes(
+        &self,
+        listener: impl Listener<Addr: fmt::Debug>,
+        routes: ServedRoutes,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let signal = async {
+            either(self.on_stop(), shutdown).await;
+            self.shared().note_signal();
+        };
+        let close = async { self.shutdown().await };
+        serve_with(self.entrance(), listener, routes, signal, self.shared().deadlines, close).await
+    }
+
+    /// Returns a router that passes all requests to the one in `opened`, once there is one.
+    fn later_routes(&self, opened: Arc<OnceLock<Router>>) -> Router {
         let replica = self.0.0.clone();
-        probes.fallback(async move |request: Request| {
+        Router::new().fallback(async move |request: Request| {
             if let Some(routes) = opened.get() {
                 // A router is always ready.
                 return routes.clone().call(request).await.into_response();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, SERIES, StateMark, TAKEN, decode_state};
 use quorate_kv_api::{CommandRequest as _, KeyValue, KvError, TxnResponse};
 use quorate_types::backports::floor_char_boundary;
+use tracing::warn;
 
 use super::{JobQueue, id_in, send_step};
 use crate::client::IN_KIND;
@@ -133,6 +134,14 @@ impl JobClaim {
     pub(super) fn end_as_asked(&self, ending: JobEnding) -> Pending<()> {
         if let Err(invalid) = self.check(&ending) {
             return Pending::ready(Err(invalid.into()));
+        }
+        if let JobEnding::Retry(_, reason) | JobEnding::Bury(reason) = &ending {
+            warn!(
+                name = self.queue.name(),
+                id = self.id,
+                reason,
+                "a handler has reported a failure"
+            );
         }
         self.claim.prepare_ending();
         self.ending.lock().get_or_insert(ending.clone());
