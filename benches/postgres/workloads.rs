@@ -125,7 +125,7 @@ impl Sale {
     async fn in_command(self, db: &Client, jobs: &Jobs<String>) -> Result<(), Error> {
         let Self { orders, id, order, stock, key } = self;
         let txn = db.txn().then(add(stock, -1)).then_insert(&orders, &id, &order);
-        txn.then_enqueue(&jobs, &id)?.run_once(key).await.map(drop)
+        txn.then_enqueue(jobs, &id)?.run_once(key).await.map(drop)
     }
 }
 

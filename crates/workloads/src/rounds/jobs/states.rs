@@ -36,7 +36,7 @@ async fn enqueue(db: &Client, jobs: &Jobs<u8>, options: &JobOptions) -> Tried<(S
         let done = db.transact(async |tx| tx.enqueue_with(jobs, &0, options).await).await?;
         return Ok((done.value.id(done.revision), done.value.is_new()));
     }
-    let txn = db.txn().then(put_next("other/", "")).then_enqueue_with(&jobs, &0, options)?;
+    let txn = db.txn().then(put_next("other/", "")).then_enqueue_with(jobs, &0, options)?;
     Ok(EnqueuedJob::of(&txn.commit().await?, 1).map(|it| (it.id, it.is_new)).unwrap_or_default())
 }
 
