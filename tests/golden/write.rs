@@ -230,7 +230,7 @@ fn write_history(node: &Node) -> Outcome {
     wait_for_time_marks(node)
 }
 
-#[allow(deprecated, clippy::allow_attributes, reason = "releases compile this, too")]
+#[expect(deprecated, reason = "releases compile this, too")]
 fn deliver_one(node: &Node) -> Outcome {
     let delivery = history::delivery(node);
     let control = delivery.clone();

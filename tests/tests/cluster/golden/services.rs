@@ -1,6 +1,6 @@
 //! Timers, jobs and results of idempotency keys, which a text of the content does not show.
 
-#![allow(deprecated, clippy::allow_attributes, reason = "releases compile this, too")]
+#![expect(deprecated, reason = "releases compile this, too")]
 
 use std::time::Duration;
 
