@@ -87,23 +87,8 @@ impl KvError {
             | Self::LimitExceeded { .. }
             | Self::TooManyPrefixes { .. }
             | Self::TooManyHolds { .. } => ErrorKind::FreeSpace,
-            Self::Auth(cause) if cause.is_denial() => ErrorKind::GetPermission,
-            Self::Auth(
-                AuthError::UserExists { .. }
-                | AuthError::UserNotFound { .. }
-                | AuthError::RoleExists { .. }
-                | AuthError::RoleNotFound { .. }
-                | AuthError::RoleNotGranted { .. }
-                | AuthError::PermissionNotGranted { .. }
-                | AuthError::Changed,
-            ) => ErrorKind::ReadAgain,
-            Self::Auth(_) => ErrorKind::FixRequest,
-            Self::Tree(cause) => match cause.kind {
-                V2ErrorKind::RootReadOnly | V2ErrorKind::InvalidPath | V2ErrorKind::TooDeep => {
-                    ErrorKind::FixRequest
-                }
-                _ => ErrorKind::ReadAgain,
-            },
+            Self::Auth(cause) => of_auth(cause),
+            Self::Tree(cause) => of_v2(cause.kind),
             Self::Corrupt
             | Self::MemberDataLost { .. }
             | Self::MembersNotKept
@@ -113,5 +98,28 @@ impl KvError {
             | Self::Receipt(_)
             | Self::Unrecognized(_) => ErrorKind::Investigate,
         }
+    }
+}
+
+fn of_auth(cause: &AuthError) -> ErrorKind {
+    match cause {
+        _ if cause.is_denial() => ErrorKind::GetPermission,
+        AuthError::UserExists { .. }
+        | AuthError::UserNotFound { .. }
+        | AuthError::RoleExists { .. }
+        | AuthError::RoleNotFound { .. }
+        | AuthError::RoleNotGranted { .. }
+        | AuthError::PermissionNotGranted { .. }
+        | AuthError::Changed => ErrorKind::ReadAgain,
+        _ => ErrorKind::FixRequest,
+    }
+}
+
+fn of_v2(cause: V2ErrorKind) -> ErrorKind {
+    match cause {
+        V2ErrorKind::RootReadOnly | V2ErrorKind::InvalidPath | V2ErrorKind::TooDeep => {
+            ErrorKind::FixRequest
+        }
+        _ => ErrorKind::ReadAgain,
     }
 }
