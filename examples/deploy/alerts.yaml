@@ -210,7 +210,7 @@ groups:
         for: 1m
         annotations:
           summary: "The cluster has started empty, although there are backups."
-          description: "Stop the replicas and run `quorate archive restore FOLDER`, or move the backups away if they are of no use."
+          description: "Stop the replicas, set their data aside, and run `quorate restore` with the backup that the log names; or move the backups away if they are of no use."
       - alert: QuorateJobsDead
         expr: quorate_problem{problem="jobs_dead"} == 1
         for: 1m

@@ -336,7 +336,7 @@ pub(crate) struct WireHealthReport {
     pub(crate) last: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) members: Vec<WireMemberReport>,
-    /// The last membership change that a quorum has applied.
+    /// The last membership change that a quorum knows to be committed.
     #[prost(uint64, optional, tag = "3")]
     pub(crate) known_change: Option<u64>,
     /// What the leader and the members that have responded use.

@@ -12,6 +12,7 @@ mod ownership;
 #[path = "../../../../tests/common/ports.rs"]
 mod ports;
 mod program;
+mod remedies;
 mod round_trips;
 mod running;
 mod servers;

@@ -184,8 +184,8 @@ problems! {
         "give their folder room and the permission to write; the log names the cause";
     StartedEmpty: "started_empty", Critical after 0,
         "The cluster has started empty, although there are backups",
-        "stop the replicas and run `quorate archive restore FOLDER`, or move the backups away if \
-         they are of no use";
+        "stop the replicas, set their data aside, and run `quorate restore` with the backup that \
+         the log names; or move the backups away if they are of no use";
 
     // Jobs, schedules, deliveries and indexes
     JobsDead: "jobs_dead", Warning after 0,

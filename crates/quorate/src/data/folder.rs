@@ -284,7 +284,7 @@ fn identify(config: &Config, held: &HeldData) -> Result<(Identity, LogOwner), Op
     if let Some(data_id) = found.as_ref().and_then(|file| file.data_id) {
         return Ok((identity, owner(data_id)));
     }
-    // The watermark is written first: a folder with an id but without a watermark has lost data.
+    // The watermark is written first: a folder with an id, but neither it nor a log, has lost data.
     let owner = owner(draw_data_id());
     owner.found()?;
     let file = IdentityFile { identity, data_id: Some(owner.data_id) };

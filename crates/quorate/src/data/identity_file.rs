@@ -1,6 +1,6 @@
 //! The file that names the member to which a data folder belongs: `DATA/IDENTITY`.
 //!
-//! It is a small text file, written once when the member enters its cluster. See
+//! It is a small text file, written when the member enters its cluster. See
 //! `docs/disk_format.md`.
 
 use std::path::Path;
