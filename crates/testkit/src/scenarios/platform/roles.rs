@@ -175,9 +175,19 @@ pub(super) async fn settle_since(time: Duration) {
     let limit = (SHAPE.get().replace_after() * 2 + SETTLED_WITHIN).saturating_sub(now() - time);
     heal().await;
     await_roles(limit).await;
+    // A voter that has fallen behind keeps its role for the time of an election.
+    let have_arrived = reaches(SETTLED_WITHIN, || awaiting_snapshots().is_empty()).await;
+    ensure(have_arrived, "members that lack purged entries get a snapshot", awaiting_snapshots());
     sleep(secs(1)).await;
     await_roles(SETTLED_WITHIN).await;
     ledger::check_writes(leader().unwrap_or_default()).await;
+}
+
+/// Returns the pods whose logs end before that of the leader starts.
+fn awaiting_snapshots() -> Vec<usize> {
+    let start = leader().and_then(pods::member).map(|it| it.consensus.log_start.index);
+    let lacking = pods::members().into_iter().filter(|it| Some(it.consensus.log_last) < start);
+    lacking.map(|it| it.pod).collect()
 }
 
 /// Does what the replicas advise, if a quorum of the data is gone. Returns the time of the
