@@ -260,6 +260,8 @@ fn drop_claims(me: &Actor, db: &Client) -> Outcome {
         half(me, call, ending);
     }
     half(me, "jobs::status", jobs.status(&id));
+    half(me, "jobs::result", jobs.result::<i64>(&id));
+    half(me, "jobs::list", jobs.list("", 1));
     half(me, "jobs::dead", jobs.dead("", 1));
     half(me, "jobs::revive", jobs.revive(&id));
     ensure!(jobs.status(&id).wait()?.is_some(), "{id} is gone without an acknowledgement");
