@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::Duration;
 
 use axum::extract::Path;
 use axum::routing::post;
@@ -142,7 +143,7 @@ const TARIFF: u64 = 7;
 /// searches only if `likely_seed` no longer finds the bug.
 fn finds(bug: Bug, likely_seed: u64, checker: &str, text: &str) {
     if sampling::is_whole() {
-        let finding = assert_found(simulation(bug), checker, text);
+        let finding = assert_found(simulation(bug).shrink_timeout(Duration::MAX), checker, text);
         // An update and its rollback are one fault of the plan.
         let planned = finding.timeline.faults.iter().filter(|it| it.text != "a rollback begins");
         assert!(planned.count() <= 3, "{finding}");

@@ -26,6 +26,8 @@ pub struct ServiceSim {
     pub(crate) common: Sim,
     pub(crate) scenario: Scenario,
     pub(super) conditions: Vec<String>,
+    /// The real time after which shrinking ends.
+    pub(super) shrink_timeout: Duration,
 }
 
 /// What all runs of a test have in common.
@@ -110,7 +112,8 @@ impl Sim {
             #[cfg(feature = "mutants")]
             bug: quorate_types::mutants::inherit(),
         };
-        ServiceSim { common: self, scenario, conditions: Vec::new() }
+        let shrink_timeout = super::shrink::TIME_MAX;
+        ServiceSim { common: self, scenario, conditions: Vec::new(), shrink_timeout }
     }
 }
 
@@ -260,6 +263,13 @@ impl ServiceSim {
     /// Sets the folder for the plan and the timeline of a failing seed; by default there is none.
     pub fn export(self, folder: impl Into<PathBuf>) -> Self {
         Self { common: self.common.export(folder), ..self }
+    }
+
+    /// Sets the real time after which shrinking ends. With [`Duration::MAX`] only the number of
+    /// runs limits it, so its result does not depend on the speed of the machine.
+    #[doc(hidden)]
+    pub fn shrink_timeout(self, shrink_timeout: Duration) -> Self {
+        Self { shrink_timeout, ..self }
     }
 }
 

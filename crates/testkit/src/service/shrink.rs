@@ -20,7 +20,7 @@ pub(super) struct Smallest {
 struct PlanSearch<'a> {
     sim: &'a ServiceSim,
     best: Smallest,
-    deadline: Instant,
+    began: Instant,
     progress: ProgressLines,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
         sim.common.name
     ));
     let progress = ProgressLines::new();
-    let mut search = PlanSearch { sim, best, progress, deadline: Instant::now() + TIME_MAX };
+    let mut search = PlanSearch { sim, best, progress, began: Instant::now() };
     search.accepts(|plan| vec![ServicePlan { outage: None, ..plan.clone() }], 1);
     // Without a fault the rest of a run differs, so a small plan often needs other noise.
     for (noises, enough) in [(1, 0), (4, 1), (16, 3)] {
@@ -74,8 +74,8 @@ impl PlanSearch<'_> {
             if number >= count {
                 plan.noise = split_mix(plan.noise ^ number ^ noises << 32);
             }
-            let journal =
-                (Instant::now() < self.deadline).then(|| run(&self.sim.scenario, &plan, false))?;
+            let has_time = self.began.elapsed() < self.sim.shrink_timeout;
+            let journal = has_time.then(|| run(&self.sim.scenario, &plan, false))?;
             let runs = self.best.runs + number + 1;
             let name = &plan.name;
             let left = self.best.plan.fault_count();
@@ -131,4 +131,4 @@ fn shorter(plan: &ServicePlan) -> Vec<ServicePlan> {
 const SHORT_MS: u32 = 1_000;
 
 const RUNS_MAX: u64 = 1_000;
-const TIME_MAX: Duration = Duration::from_secs(300);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(300);
