@@ -60,8 +60,9 @@ fn replicas_keep_their_promises() {
     for report in sampling::seeds(0..120).map(|seed| check(seed, None)).chain(stateless) {
         unchecked.retain(|promise| !report.features.contains_key(&promise[..]));
     }
-    // Few runs reach all checks of a fork, of a return, or of a full store.
-    let episodes = ["return after a purge", "set a quorum back", "fill the store"];
+    // Few runs reach all checks of a fork, of a return, of a full store, or of unseen pods.
+    let episodes =
+        ["return after a purge", "set a quorum back", "fill the store", "pods that run on unseen"];
     let aimed = (0..30).flat_map(|seed| episodes.map(|episode| (2 * seed + 1, Some(episode))));
     for (seed, episode) in [(SEED_OF_KEPT_FORK, Some("set a quorum back"))].into_iter().chain(aimed)
     {
