@@ -15,6 +15,7 @@ fn hidden_types_keep_their_auto_traits() {
     movable::<quorate::seam::Promise>();
     shareable::<quorate::seam::Request>();
     shareable::<quorate::seam::Response>();
+    shareable::<quorate::simulation::MaintenanceWork>();
     shareable::<quorate_kv_api::Command>();
     shareable::<quorate_kv_api::CommandKind>();
     shareable::<quorate_kv_api::CommandResponse>();
