@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate::error::{CoreError, StopCause};
+use quorate::members::MemberChange;
 use quorate::monitoring::Problem;
 use quorate::{Cluster, Config, Error, Node, OpenError, Security, repair};
 use tempfile::TempDir;
@@ -44,13 +45,18 @@ impl Site {
         nodes.iter().for_each(write);
         drop(nodes);
         let copy = Self::new();
-        for file in files(site.folder.path(), "") {
+        NAMES.into_iter().for_each(|name| copy.copy_from(&site, name));
+        (site, copy)
+    }
+
+    /// Copies the folder of a closed member.
+    fn copy_from(&self, site: &Self, name: &str) {
+        for file in files(&site.folder.path().join(name), "") {
             let inner = file.strip_prefix(site.folder.path()).expect("it is inside");
-            let target = copy.folder.path().join(inner);
+            let target = self.folder.path().join(inner);
             std::fs::create_dir_all(target.parent().unwrap_or(Path::new(""))).expect("writable");
             std::fs::copy(&file, target).expect("copied");
         }
-        (site, copy)
     }
 }
 
@@ -221,6 +227,32 @@ fn copy_with_the_address_of_its_original_stops() {
     let copied = open(&copy.config(0).at(&site.addresses[0]).listen(listen));
     assert!(matches!(stop_cause(&copied), CoreError::Copy { .. }));
     let _other = site.open(1, 3);
+    write(&original);
+}
+
+/// Platforms reuse addresses, so the outdated state of a copy may have the copy's own.
+#[test]
+fn copy_at_a_former_address_of_its_original_stops() {
+    let (site, copy) = (Site::new(), Site::new());
+    let [first, others @ ..] = [0, 1, 2].map(|slot| site.open(slot, 3));
+    write(&first);
+    let id = first.member_id();
+    drop(first);
+    let move_to = |address: &str| {
+        let change = || MemberChange::Move(id, vec![address.to_owned()]);
+        wait_for("the move", || others[0].change_members([change()]).wait().ok());
+    };
+
+    move_to(&copy.addresses[0]);
+    let moved = open(&site.listing(0, 3).listen(copy.addresses[0].trim_start_matches("http://")));
+    write(&moved);
+    moved.close().wait().expect("closed");
+    copy.copy_from(&site, NAMES[0]);
+    move_to(&site.addresses[0]);
+    let original = site.open(0, 3);
+    write(&original);
+
+    assert!(matches!(stop_cause(&open(&copy.config(0))), CoreError::Copy { .. }));
     write(&original);
 }
 

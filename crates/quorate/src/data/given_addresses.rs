@@ -184,8 +184,14 @@ impl GivenAddresses {
         }
     }
 
-    /// Checks whether the state has the member's own address. A quorum must know these members:
-    /// otherwise all could restart with the former address, and this member would not correct it.
+    /// Returns whether the member has a new address that its data folder does not record yet.
+    pub(crate) fn is_moving(&self) -> bool {
+        !matches!(*self.own.lock(), AddressState::Settled)
+    }
+
+    /// Checks whether the state has the member's own address. These members must be the last ones
+    /// that a quorum knows. Earlier ones may have the address from a former stay. With later ones,
+    /// all could restart with the former address, and this member would not correct it.
     pub(crate) fn look(&self, members: &Members) {
         let mut own = self.own.lock();
         if let (AddressState::New(address), Some(known)) = (&*own, members.get(self.member.get()))

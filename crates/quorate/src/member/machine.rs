@@ -102,7 +102,6 @@ impl StoreMachine {
         let members = self.store.reader().members();
         let is_known = self.target.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, &members));
         if !is_known && members.are_kept() {
-            self.given.iter().for_each(|given| given.look(&members));
             let target = Arc::new(target_of(&members, self.given.as_deref()));
             self.target = Some((members, target));
         }

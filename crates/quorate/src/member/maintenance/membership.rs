@@ -68,7 +68,8 @@ impl MembershipMaintenance {
         let moved = self.given.as_ref().and_then(|given| given.publication(&members));
         let publications: Vec<Command> = self.publish(&members).into_iter().chain(moved).collect();
         let may_rise = leads && members.version() < COMMANDS_VERSION && now < began + RISING_WITHIN;
-        if !publications.is_empty() || !members.are_kept() || may_rise {
+        let is_moving = self.given.as_ref().is_some_and(|given| given.is_moving());
+        if !publications.is_empty() || is_moving || !members.are_kept() || may_rise {
             // Clients or other members cannot find this one yet, or wait for the version.
             self.next = now + BEGINNING_INTERVAL;
         }
