@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::Duration;
 
-use parking_lot::{MappedRwLockReadGuard, Mutex};
+use parking_lot::{MappedRecursiveRwLockReadGuard, Mutex};
 use quorate_kv_api::protocol::{Command, CommandResponse, Response};
 use quorate_kv_api::{KvError, Limits};
 use quorate_mvcc::{Reader, RequestError, StoreError};
@@ -164,7 +164,7 @@ impl Member {
 
     /// Returns the state, unless the member was closed. The state stays open until the guard is
     /// dropped.
-    pub(crate) fn reader(&self) -> Result<MappedRwLockReadGuard<'_, Reader>, Error> {
+    pub(crate) fn reader(&self) -> Result<MappedRecursiveRwLockReadGuard<'_, Reader>, Error> {
         self.store.read().ok_or_else(|| self.stopped())
     }
 

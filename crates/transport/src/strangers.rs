@@ -26,7 +26,7 @@ impl ContactLimit {
     /// Takes a slot, if one is free.
     pub(crate) fn enter(self: &Arc<Self>) -> Option<ContactPermit> {
         let one_more = |taken| (taken < CONTACT_COUNT_MAX).then_some(taken + 1);
-        self.taken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more).ok()?;
+        self.taken.try_update(Ordering::SeqCst, Ordering::SeqCst, one_more).ok()?;
         Some(ContactPermit { strangers: Arc::clone(self) })
     }
 }

@@ -80,7 +80,12 @@ fn transactions_that_are_split_show_an_anomaly() {
 fn unknown_operations_may_count_and_failed_ones_may_not() {
     let sim = |is_failed: bool| {
         calm().check(Check::linearizable(Counter)).clients(1, async move |env| {
-            Some(env.invoke(1_u64)).filter(|_| is_failed).into_iter().for_each(|it| it.failed());
+            let call = env.invoke(1_u64);
+            if is_failed {
+                call.failed()
+            } else {
+                drop(call)
+            }
             env.invoke(5_u64).of("another").ok(5_u64);
             env.invoke(0_u64).ok(1_u64);
             Ok(())

@@ -112,7 +112,7 @@ async fn mock(env: Env) -> ServiceResult {
 async fn call_mock(env: Env) -> ServiceResult {
     let http = http_client(None);
     let mut last_success = Instant::now();
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         match http.post(format!("http://mock/{number}")).timeout(secs(2)).send().await {
             Ok(_) => last_success = Instant::now(),
             Err(error) if env.shared(|last: &mut u64| *last == number) => {

@@ -168,7 +168,7 @@ fn live() {
 }
 
 fn write(client: &quorate::Client, writer: usize, first: u64) {
-    for number in first.. {
+    for number in first..=u64::MAX {
         let key = format!("{writer}/{number:08}");
         // A put with an unknown outcome is repeated: a writer does not skip a number.
         let response = loop {
@@ -183,7 +183,7 @@ fn write(client: &quorate::Client, writer: usize, first: u64) {
 /// Writes over a few keys, on a lease each time, deletes some, and compacts, so that kills happen
 /// during garbage collection.
 fn churn(client: &quorate::Client) {
-    for round in 0.. {
+    for round in 0..=u64::MAX {
         let _unknown = churn_once(client, round).map(|revision| {
             say(&format!("compacted {revision}"));
         });

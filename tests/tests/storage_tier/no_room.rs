@@ -87,7 +87,7 @@ fn mount_three(size: &str) -> Option<Vec<Disk>> {
 fn value(size: usize, seed: u64) -> Vec<u8> {
     let mut random = SplitMix64::new(seed);
     let mut value = vec![0; size];
-    value.chunks_exact_mut(8).for_each(|it| it.copy_from_slice(&random.draw().to_le_bytes()));
+    value.as_chunks_mut().0.fill_with(|| random.draw().to_le_bytes());
     value
 }
 

@@ -72,7 +72,7 @@ impl RemoteBackend {
         let mut request = Request::new(body, self.caller.clone(), start + timeout, promise);
         request.since = since;
         let (id, must_notify) = dispatcher.with_session(|session, _| {
-            let id = session.requests.add(request, Some(start).filter(|_| !delay.is_zero()));
+            let id = session.requests.add(request, (!delay.is_zero()).then_some(start));
             (id, session.gathering.add(may_wait))
         });
         if must_notify {

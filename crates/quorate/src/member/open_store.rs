@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{
+    MappedRecursiveRwLockReadGuard, Mutex, RecursiveRwLock, RecursiveRwLockReadGuard,
+};
 use quorate_mvcc::Reader;
 
 /// The state of a member. Clients that outlive the member do not keep it open.
 pub(crate) struct OpenStore {
     /// `None` once it is closed. A reader may already hold it.
-    reader: RwLock<Option<Reader>>,
+    reader: RecursiveRwLock<Option<Reader>>,
     /// Set first, so that new readers cannot delay closing forever.
     is_closing: AtomicBool,
     loans: Arc<Mutex<OpenReads>>,
@@ -37,16 +39,16 @@ impl<W: Send> ReadHolder for Mutex<Option<W>> {
 
 impl OpenStore {
     pub(crate) fn new(reader: Reader) -> Self {
-        let reader = RwLock::new(Some(reader));
+        let reader = RecursiveRwLock::new(Some(reader));
         Self { reader, is_closing: AtomicBool::new(false), loans: Arc::default() }
     }
 
     /// Returns the state, unless it is being closed. It stays open until the guard is dropped.
-    pub(crate) fn read(&self) -> Option<MappedRwLockReadGuard<'_, Reader>> {
+    pub(crate) fn read(&self) -> Option<MappedRecursiveRwLockReadGuard<'_, Reader>> {
         if self.is_closing.load(Ordering::Relaxed) {
             return None;
         }
-        RwLockReadGuard::try_map(self.reader.read_recursive(), Option::as_ref).ok()
+        RecursiveRwLockReadGuard::try_map(self.reader.read(), Option::as_ref).ok()
     }
 
     /// Keeps a read between two steps. The read may never continue, so it is cancelled when the
@@ -113,7 +115,8 @@ mod tests {
     #[test]
     fn closing_waits_for_a_read_that_is_being_dropped() {
         let is_closing = AtomicBool::new(false);
-        let store = OpenStore { reader: RwLock::new(None), is_closing, loans: Arc::default() };
+        let store =
+            OpenStore { reader: RecursiveRwLock::new(None), is_closing, loans: Arc::default() };
         let (sender, steps) = mpsc::channel();
         let read = store.lend(SlowRead(sender));
         let dropping = std::thread::spawn(move || drop(read));

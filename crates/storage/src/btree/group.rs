@@ -58,6 +58,7 @@ impl BTree {
         let mut hints = [PathHint::END; GROUP_MAX];
         let mut values = [None; GROUP_MAX];
         let children = &mut [&self.root; GROUP_MAX][..rows.len()];
+        #[expect(clippy::needless_range_loop, reason = "each level is an index in all hints")]
         for level in 0..PathHint::END.0.len() {
             let is_last = matches!(*children[0].node, BTreeNode::Leaf(_));
             for (number, (key, _)) in rows.iter().enumerate() {

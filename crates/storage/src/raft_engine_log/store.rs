@@ -248,7 +248,7 @@ impl RaftEngineLog {
             return Err(latch.failure());
         }
         match result {
-            Ok(Ok(size)) => self.spare = Some(batch).filter(|_| size <= SPARE_SIZE_MAX),
+            Ok(Ok(size)) => self.spare = (size <= SPARE_SIZE_MAX).then_some(batch),
             Ok(Err(error)) => return Err(latch.stop(self.shared.translate("write", error))),
             Err(panic) => return Err(latch.stop(self.shared.panicked(&*panic))),
         }

@@ -377,13 +377,12 @@ pub(crate) fn hash_entry(entry: &LogEntry) -> u64 {
 /// Returns a hash of bytes; it is not safe against an adversary.
 pub(crate) fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
     let mut hash = mix(seed ^ (bytes.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
-        let word: [u8; 8] = chunk.try_into().expect("chunks of eight bytes");
-        hash = mix(hash ^ u64::from_le_bytes(word));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        hash = mix(hash ^ u64::from_le_bytes(*word));
     }
     let mut word = [0; 8];
-    word[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+    word[..rest.len()].copy_from_slice(rest);
     mix(hash ^ u64::from_le_bytes(word))
 }
 

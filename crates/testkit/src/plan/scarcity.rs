@@ -28,8 +28,8 @@ impl Scarcity {
         let from = Instant::ZERO + stream.duration(Duration::ZERO, plan.duration);
         let filled = (stream.index(members), from..from + plan.duration / 4);
         Some(Self {
-            small_disk: Some(small_disk).filter(|_| stream.below(3) > 0),
-            filled: Some(filled).filter(|_| stream.below(4) == 0),
+            small_disk: (stream.below(3) > 0).then_some(small_disk),
+            filled: (stream.below(4) == 0).then_some(filled),
             compacts_when_full: stream.below(3) > 0,
         })
     }

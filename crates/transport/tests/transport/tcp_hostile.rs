@@ -412,7 +412,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream, flip_at: usize, flips_left: &At
         }
         if (carried..carried + count).contains(&flip_at)
             && flips_left
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
                 .is_ok()
         {
             buffer[flip_at - carried] ^= 1;

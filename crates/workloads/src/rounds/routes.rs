@@ -59,7 +59,8 @@ pub(super) async fn change(me: &Caller) -> Tried {
         } else if number % 3 == 2 && chance(20) {
             owner.0.set_route(None);
         }
-        awaited.extend(Some(db.put_next("next/", number.to_string())).filter(|_| chance(50)));
+        let write = db.put_next("next/", number.to_string());
+        awaited.extend(chance(50).then_some(write));
         // The next writes are alone on their route, which may be older than a timeout by then.
         if number % 3 == 0 {
             for write in awaited.drain(..) {

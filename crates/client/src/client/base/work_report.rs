@@ -148,7 +148,7 @@ impl Client {
     /// it, from memory. Those of a member include them; this call also serves workers, and replicas
     /// without data. A restricted handle gets an empty report.
     pub fn work_report(&self) -> WorkReport {
-        let board = Some(&**self.work_board()).filter(|_| self.backend.caller().is_application());
+        let board = self.backend.caller().is_application().then_some(&**self.work_board());
         board.into_iter().collect()
     }
 

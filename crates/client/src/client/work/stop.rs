@@ -109,7 +109,9 @@ impl WorkStop {
 
     /// Returns a guard for a claim that is about to be sent; `None` once the stop has begun.
     pub(crate) fn admit(&self) -> Option<WorkGuard> {
-        Some(WorkGuard::new(&self.client)).filter(|_| !self.has_begun())
+        // The guard comes first, so that a stop that begins after the check waits for it.
+        let guard = WorkGuard::new(&self.client);
+        (!self.has_begun()).then_some(guard)
     }
 
     async fn changed(&self, known: Option<Instant>) -> Instant {

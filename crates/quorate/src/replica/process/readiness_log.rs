@@ -39,7 +39,7 @@ impl ReadinessLog {
         let kind = Problem::of_wait(cause).kind();
         self.problem.take_if(|(known, _)| *known != kind);
         let (_, since) = *self.problem.get_or_insert((kind, now));
-        let problem = Some(kind.row()).filter(|_| now >= since + kind.row().after);
+        let problem = (now >= since + kind.row().after).then(|| kind.row());
         let is_due = self.logged.as_ref().is_none_or(|logged| {
             let is_news = is_new || logged.is_warning != problem.is_some();
             now >= logged.at + if is_news { QUIET_TIME } else { REPETITION_INTERVAL }

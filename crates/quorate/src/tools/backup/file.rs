@@ -109,8 +109,7 @@ impl End {
 }
 
 fn numbers(bytes: &[u8]) -> impl Iterator<Item = u64> {
-    let number = |chunk: &[u8]| chunk.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
-    bytes.chunks_exact(8).map(number)
+    bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub(super) fn head<R: Read + Seek>(file: &EtcdFile<R>) -> Result<Head, BackupErr
     let origin = file.summary().origin.unwrap_or_default();
     Loader::check_format(origin.format).map_err(BackupError::Store)?;
     // A database that has members was in use by an etcd since its export.
-    let exported = Some(origin).filter(|_| file.members().is_empty()).unwrap_or_default();
+    let exported = if file.members().is_empty() { origin } else { Default::default() };
     let cluster_id = file.log_tail().map_or(exported.cluster_id, |tail| tail.cluster_id);
     Ok(Head {
         cluster_id: ClusterId::from_u64(cluster_id).unwrap_or(BackupInfo::UNKNOWN_CLUSTER),

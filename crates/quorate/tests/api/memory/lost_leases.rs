@@ -9,6 +9,7 @@ use quorate::{Config, MemoryData, Node};
 
 struct Idle;
 
+#[expect(clippy::manual_noop_waker, reason = "its copies are counted")]
 impl Wake for Idle {
     fn wake(self: Arc<Self>) {}
 }

@@ -148,7 +148,8 @@ pub(super) async fn shut_down(replica: &Replica) -> Tried {
     let first = replica.shutdown();
     // It goes on without its handle, and a further call does not prolong it.
     let repeats = pods::chance(50);
-    let mut ending = pin!(Some(first).filter(|_| repeats).unwrap_or_else(|| replica.on_stop()));
+    let kept = repeats.then_some(first);
+    let mut ending = pin!(kept.unwrap_or_else(|| replica.on_stop()));
     loop {
         let said = replica.readiness();
         let shows = matches!(said, Readiness::Stopping | Readiness::Stopped);

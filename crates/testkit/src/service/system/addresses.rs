@@ -34,9 +34,8 @@ pub(super) fn encode(address: SocketAddr) -> Vec<u8> {
 pub(super) fn look_up(port: u16, call: &mut SystemCall) -> CallResult {
     let ips = names::look_up(&String::from_utf8_lossy(until_zero(call.bytes())));
     let mut count = 0;
-    for (record, ip) in
-        call.bytes().chunks_exact_mut(RECORD_SIZE).zip(ips.map_err(CallError::Refused)?)
-    {
+    let (records, _) = call.bytes().as_chunks_mut::<RECORD_SIZE>();
+    for (record, ip) in records.iter_mut().zip(ips.map_err(CallError::Refused)?) {
         let address = encode((ip, port).into());
         record[..address.len()].copy_from_slice(&address);
         count += 1;

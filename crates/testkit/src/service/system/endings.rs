@@ -20,8 +20,8 @@ pub(super) fn end_process(name: &[u8], call: &mut SystemCall) {
     let is_abort = name == b"abort";
     let status = if is_abort { ABORT_STATUS } else { call.arguments[0] as u8 };
     let of_std = if is_abort { process::abort as *const () } else { process::exit as *const () };
-    let mut callers = call.bytes().chunks_exact(size_of::<usize>());
-    let is_of_std = callers.any(|caller| caller == of_std.addr().to_ne_bytes());
+    let (callers, _) = call.bytes().as_chunks();
+    let is_of_std = callers.contains(&of_std.addr().to_ne_bytes());
     match name {
         // The status of this exit is lost, so the run begins again.
         b"pause" if is_of_std => JOURNAL.with_borrow_mut(|journal| journal.is_disturbed = true),

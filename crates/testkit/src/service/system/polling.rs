@@ -94,7 +94,7 @@ impl PollSet {
     /// Writes pairs of events and tokens, and returns their count.
     fn collect(&self, output: &mut [u8]) -> i64 {
         let mut reported = Vec::new();
-        for slot in output.chunks_exact_mut(16) {
+        for slot in output.as_chunks_mut::<16>().0 {
             let changed = std::iter::from_fn(|| self.changes.lock().descriptors.pop_front());
             let mut changed = changed.filter(|it| !reported.contains(it));
             let Some((descriptor, pair)) = changed.find_map(|it| Some((it, self.check(it)?)))
@@ -125,12 +125,13 @@ impl PollSet {
 
 /// Takes a list of `pollfd`. It leaves one with only real descriptors to the kernel.
 pub(super) fn poll(list: &mut [u8], timeout: Option<Duration>) -> CallResult {
-    let number = |it: &[u8]| i64::from(i32::from_ne_bytes([it[0], it[1], it[2], it[3]]));
-    if !list.chunks_exact(8).map(number).any(descriptors::is_simulated) {
+    let (list, _) = list.as_chunks_mut();
+    let number = |it: &[u8; 8]| i64::from(i32::from_ne_bytes([it[0], it[1], it[2], it[3]]));
+    if !list.iter().map(number).any(descriptors::is_simulated) {
         return Err(Errno::NotFound.into());
     }
     let mut entries = Vec::new();
-    for entry in list.chunks_exact_mut(8).filter(|it| number(it) >= 0) {
+    for entry in list.iter_mut().filter(|it| number(it) >= 0) {
         entries.push((Description::of(number(entry))?, entry));
     }
     let mut look = |waker: &Waker| {

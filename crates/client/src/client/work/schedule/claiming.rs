@@ -34,8 +34,8 @@ impl Schedule {
             let time_ms = self.choose(start_ms, &state)?;
             let mut due_ms = time_ms;
             if backs_off && state.token.is_none() && state.record.tick_ms == time_ms {
-                let gap_ms = Some(self.cadence.gap_ms(time_ms))
-                    .filter(|_| self.missed != MissedTicks::RunAll);
+                let gap_ms =
+                    (self.missed != MissedTicks::RunAll).then(|| self.cadence.gap_ms(time_ms));
                 due_ms = state
                     .record
                     .retry_ms
