@@ -15,8 +15,14 @@ def lowest(requirement: str) -> str:
     return ".".join((numbers + ["0", "0"])[:3])
 
 
+def series(version: str) -> str:
+    """Returns what compatible versions have in common. A program has one version of each series."""
+    major, minor, _ = version.split(".")
+    return f"0-{minor}" if major == "0" else major
+
+
 def main() -> None:
-    pins: dict[str, str] = {}
+    pins: dict[tuple[str, str], str] = {}
     for package in json.load(sys.stdin)["packages"]:
         if package["publish"] == [] or package["name"] in PROGRAMS:
             continue
@@ -24,10 +30,11 @@ def main() -> None:
             name: str = dependency["name"]
             if dependency["source"] and dependency["kind"] != "dev" and name not in UNPINNED:
                 version: str = lowest(dependency["req"])
-                if pins.setdefault(name, version) != version:
-                    sys.exit(f"{package['name']} needs {name} {version}, but another crate {pins[name]}")
-    for name, version in sorted(pins.items()):
-        print(f'{name} = {{ version = "={version}", default-features = false }}')
+                pinned: str = pins.setdefault((name, series(version)), version)
+                if pinned != version:
+                    sys.exit(f"{package['name']} needs {name} {version}, but another crate {pinned}")
+    for (name, suffix), version in sorted(pins.items()):
+        print(f'{name}-{suffix} = {{ package = "{name}", version = "={version}", default-features = false }}')
 
 
 main()
