@@ -33,8 +33,10 @@ def main() -> None:
                 pinned: str = pins.setdefault((name, series(version)), version)
                 if pinned != version:
                     sys.exit(f"{package['name']} needs {name} {version}, but another crate {pinned}")
+    names: list[str] = [name for name, _ in pins]
     for (name, suffix), version in sorted(pins.items()):
-        print(f'{name}-{suffix} = {{ package = "{name}", version = "={version}", default-features = false }}')
+        key: str = name if names.count(name) == 1 else f"{name}-{suffix}"
+        print(f'{key} = {{ package = "{name}", version = "={version}", default-features = false }}')
 
 
 main()
