@@ -46,6 +46,7 @@ pub(super) fn on_exit(status: u8, line: &str) {
     machines::finish(process, text.clone(), (status != 0).then_some(text));
 }
 
+#[cfg(tokio_unstable)]
 pub(super) fn allows_any_panic() -> bool {
     ALLOWED.with_borrow(|allowed| !allowed.panics.is_empty())
 }
