@@ -1,7 +1,7 @@
 //! The threads of services.
 
 use std::collections::BTreeSet;
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::thread;
@@ -54,6 +54,24 @@ fn each_way_to_wait_takes_virtual_time() {
         let begun = Instant::now();
         spawn_blocking(waits[env.number()]).await?;
         assert_eq!(begun.elapsed().as_secs(), 20);
+        Ok(())
+    });
+    sim.run();
+}
+
+#[test]
+fn a_timer_fires_after_the_thread_that_has_set_it_has_ended() {
+    let sim = calm().clients(1, async |_| {
+        let begun = Instant::now();
+        let timer = Arc::new(Mutex::new(Box::pin(sleep(secs(100)))));
+        let (own, runtime) = (timer.clone(), Handle::current());
+        thread::spawn(move || {
+            thread::sleep(secs(1));
+            let _entered = runtime.enter();
+            own.lock().unwrap().as_mut().reset((begun + secs(5)).into());
+        });
+        poll_fn(|context| timer.lock().unwrap().as_mut().poll(context)).await;
+        assert_eq!(begun.elapsed().as_secs(), 5);
         Ok(())
     });
     sim.run();

@@ -171,8 +171,7 @@ pub(super) fn use_counter(number: i64, is_write: bool, call: &mut SystemCall) ->
             let taken = description.attempt(None, |_| if_any(count.take() as i64).map(Ok))?;
             call.set_output(&taken.to_ne_bytes());
         }
-        // The executor notices woken tasks by itself, but not the timer of a guest.
-        _ if guests::is_calling() => runtime::wake(description.process),
+        // The executor notices woken tasks and the timers of guests by itself.
         _ => {}
     }
     Ok(8)
