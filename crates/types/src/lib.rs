@@ -16,8 +16,6 @@ compile_error!(
 pub mod addresses;
 mod backoff;
 #[doc(hidden)]
-pub mod backports;
-#[doc(hidden)]
 pub mod codec;
 mod command;
 mod compat;

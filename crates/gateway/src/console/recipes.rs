@@ -11,7 +11,6 @@ use quorate::recipes::{Delivery, Jobs, Lag};
 use quorate::{Client, Error, KeyValue, Range};
 use quorate_kv_api::protocol::{Query, Response, ViewQuery};
 use quorate_kv_api::{KvError, bookkeeping, delivery, jobs};
-use quorate_types::backports::floor_char_boundary;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -49,7 +48,7 @@ pub(super) async fn queue(client: &Client, name: String) -> Result<Value, Error>
         json!({
             "id": job.id,
             "attempts": job.attempts,
-            "reason": job.reason[..floor_char_boundary(&job.reason, EXCERPT_SIZE_MAX)],
+            "reason": job.reason[..job.reason.floor_char_boundary(EXCERPT_SIZE_MAX)],
             "payload": wire::excerpt(&job.payload, EXCERPT_SIZE_MAX),
         })
     });

@@ -9,7 +9,6 @@ use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, ReceiptFault, WriteTag};
 use quorate_kv_api::{KvError, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
-use quorate_types::backports::pop_front_if;
 use quorate_types::codec;
 
 use crate::keys::response::STORED_SIZE_MAX;
@@ -191,7 +190,7 @@ impl ClientReceipts {
 
     fn raise_floor(&mut self, floor: u64, spare: &mut Vec<Vec<u8>>) {
         self.floor = self.floor.max(floor);
-        while let Some((_, result)) = pop_front_if(&mut self.results, |first| first.0 < floor) {
+        while let Some((_, result)) = self.results.pop_front_if(|first| first.0 < floor) {
             self.results_size -= result.len();
             if result.capacity() == SPARE_SIZE && spare.len() < SPARE_COUNT_MAX {
                 spare.push(result);

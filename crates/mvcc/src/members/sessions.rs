@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_storage::{StorageError, WriteBatch};
-use quorate_types::backports::extract_if;
 use quorate_types::{CommandId, LogIndex, MemberId};
 
 use super::membership::Members;
@@ -96,8 +95,8 @@ impl SessionTable {
     pub(crate) fn prune(&mut self, members: &Members, index: LogIndex) {
         let is_changed = members.changed() == index.get();
         let Some(known) = is_changed.then(|| members.remembered()).flatten() else { return };
-        let others = extract_if(&mut self.sessions, |member, _| !known.contains(&member.get()));
-        self.touched.extend(others.into_iter().map(|(member, _)| member));
+        let others = self.sessions.extract_if(.., |member, _| !known.contains(&member.get()));
+        self.touched.extend(others.map(|(member, _)| member));
     }
 
     /// Appends the sessions changed since the last call to `batch`.

@@ -7,7 +7,6 @@ use prost::Message;
 use quorate_kv_api::V2Event;
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::ByteSize;
-use quorate_types::backports::pop_front_if;
 
 use crate::lease::Lease;
 use crate::tables::shared::SharedTables;
@@ -119,7 +118,7 @@ impl V2Writer {
             || (self.head.history_size > size_max.bytes() && self.head.events_count() > 1)
         {
             let oldest = self.head.oldest;
-            let record = match pop_front_if(&mut self.events, |(index, _)| *index == oldest) {
+            let record = match self.events.pop_front_if(|(index, _)| *index == oldest) {
                 Some((_, record)) => {
                     self.events_size -= record.len() as u64;
                     record

@@ -12,7 +12,6 @@ mod mutations;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_types::backports::pop_front_if;
 use quorate_types::{Instant, LogIndex, MemberId};
 
 use super::CoreError;
@@ -216,8 +215,7 @@ impl<T> ReadQueue<T> {
         if response.incarnation != self.incarnation || response.id >= self.next_request {
             return Ok(());
         }
-        while let Some(request) = pop_front_if(&mut self.requests, |first| first.id <= response.id)
-        {
+        while let Some(request) = self.requests.pop_front_if(|first| first.id <= response.id) {
             let committed = request.committed;
             let last = LogIndex::new(response.index);
             if last < committed {

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_transport::{BulkSource, TransportError};
-use quorate_types::backports::extract_if;
 use quorate_types::{ByteSize, LogPosition, MemberId};
 
 use self::blocks::read_block;
@@ -145,7 +144,7 @@ impl<R> SnapshotExchange<R> {
         let mut shelf = self.shelf.lock();
         let opened = std::mem::take(&mut shelf.opened);
         // A complete snapshot may be about to be installed.
-        let parts = extract_if(&mut shelf.received, |_, received| received.transit.is_some());
+        let parts: Vec<_> = shelf.received.extract_if(.., |_, it| it.transit.is_some()).collect();
         drop(shelf);
         drop((opened, parts));
     }

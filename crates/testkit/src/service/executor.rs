@@ -10,8 +10,6 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use quorate_types::backports::extract_if;
-
 use super::idle;
 use super::local::run_local;
 use super::system::{self, SystemInput, on_run_thread};
@@ -235,7 +233,7 @@ pub(super) fn pause_until(process: ProcessId, until: Duration) {
 /// Drops the tasks of some processes.
 pub(super) fn cancel(is_meant: impl Fn(ProcessId) -> bool) {
     let tasks: Vec<_> = EXECUTOR.with_borrow_mut(|Executor { tasks, timers, .. }| {
-        let meant = extract_if(tasks, |_, task| is_meant(task.process)).into_iter();
+        let meant = tasks.extract_if(.., |_, task| is_meant(task.process));
         meant.inspect(|(number, task)| _ = timers.remove(&(task.due, *number))).collect()
     });
     // Their destructors may use the executor.

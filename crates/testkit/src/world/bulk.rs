@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_raft_node::core::{Input, OfferReply, SnapshotEnd};
 use quorate_raft_node::go_on_after;
-use quorate_types::backports::extract_if;
 use quorate_types::{MemberId, SnapshotPart};
 
 use super::World;
@@ -273,7 +272,7 @@ impl World<'_> {
     /// Ends what a receiver still gets from a sender that opens a newer stream, as transports do.
     fn break_older(&mut self, from: usize, to: usize) {
         let is_older = |it: &Transfer| (it.from, it.to) == (from, to) && !it.has_ended;
-        let older = extract_if(&mut self.transfers, |_, it| is_older(it));
+        let older: Vec<_> = self.transfers.extract_if(.., |_, it| is_older(it)).collect();
         older.into_iter().for_each(|(id, transfer)| self.break_off(id, transfer));
         self.notice_broken(from, to);
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_raft_node::core::{Fetch, Input};
 use quorate_raft_node::{LogGroup, StateMachine, committed_entry};
 use quorate_storage::{LogBatch, LogEntry, LogStore, StorageError};
-use quorate_types::backports::pop_front_if;
 use quorate_types::{CommittedEntry, LogIndex, LogPosition};
 
 use super::World;
@@ -248,7 +247,7 @@ impl World<'_> {
         let Some(running) = &mut member.running else { return Ok(None) };
         while (takes_all || noise.chance(MILLION / 2))
             && let Some(ApplyTask::Apply(more)) =
-                pop_front_if(&mut running.apply_queue, |task| matches!(task, ApplyTask::Apply(_)))
+                running.apply_queue.pop_front_if(|task| matches!(task, ApplyTask::Apply(_)))
         {
             entries.extend(more);
         }

@@ -5,7 +5,6 @@
 //! does no I/O.
 
 use bytes::Bytes;
-use quorate_types::backports::floor_char_boundary;
 use quorate_types::{ClusterId, MemberId};
 
 /// The version of this protocol. Any change of the bytes below needs a new one.
@@ -321,7 +320,7 @@ pub(crate) fn encode_verdict(verdict: &Result<(), String>) -> Vec<u8> {
 }
 
 fn encode_refusal(reason: &str) -> Vec<u8> {
-    let end = floor_char_boundary(reason, REASON_SIZE_MAX);
+    let end = reason.floor_char_boundary(REASON_SIZE_MAX);
     [&[1], &reason.as_bytes()[..end]].concat()
 }
 

@@ -6,7 +6,6 @@ use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_raft_node::{Membership, committed_entry};
 use quorate_storage::LogEntry;
 use quorate_types::LogIndex;
-use quorate_types::backports::floor_char_boundary;
 use quorate_types::lineage::Era;
 
 use crate::failure::Failure;
@@ -57,7 +56,7 @@ fn commands(entry: LogEntry) -> Vec<Record> {
 }
 
 fn shortened(text: &str) -> String {
-    let end = floor_char_boundary(text, DETAILS_SIZE_MAX);
+    let end = text.floor_char_boundary(DETAILS_SIZE_MAX);
     format!("{}{}", &text[..end], if end < text.len() { "…" } else { "" })
 }
 

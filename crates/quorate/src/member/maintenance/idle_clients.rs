@@ -7,7 +7,6 @@ use quorate_kv_api::protocol::Command;
 use quorate_kv_api::receipts::ForgetClientsRequest;
 use quorate_mvcc::Reader;
 use quorate_types::Instant;
-use quorate_types::backports::pop_front_if;
 
 /// Remembers how far the log was at earlier times. A wrong clock can make an outcome unknown, but
 /// cannot make a write happen twice.
@@ -24,8 +23,7 @@ impl IdleClients {
             return None;
         }
         self.looks.push_back((now, reader.applied().index.get()));
-        let (_, last_index) =
-            pop_front_if(&mut self.looks, |(at, _)| now >= *at + RECEIPTS_KEPT_FOR)?;
+        let (_, last_index) = self.looks.pop_front_if(|(at, _)| now >= *at + RECEIPTS_KEPT_FOR)?;
         let is_due = leads && reader.oldest_receipt().is_some_and(|oldest| oldest <= last_index);
         is_due.then(|| ForgetClientsRequest { last_index }.into())
     }

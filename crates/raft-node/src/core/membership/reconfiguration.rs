@@ -21,7 +21,6 @@
 
 use std::collections::VecDeque;
 
-use quorate_types::backports::pop_front_if;
 use quorate_types::{Instant, LogIndex, MemberId};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
@@ -93,7 +92,7 @@ impl Reconfiguration {
         &mut self,
         applied: LogIndex,
     ) -> Option<(LogIndex, MembershipChange, Membership)> {
-        pop_front_if(&mut self.handed_out, |(index, ..)| *index <= applied)
+        self.handed_out.pop_front_if(|(index, ..)| *index <= applied)
     }
 }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_storage::LogEntry;
-use quorate_types::backports::extract_if;
 use quorate_types::{CommandId, Instant, LoggedCommand, MemberId};
 use raft::eraftpb::{Entry, EntryType};
 use raft::{GetEntriesContext, Storage as _};
@@ -129,10 +128,11 @@ impl<T, R> Core<T, R> {
 
     /// Serves the commands that have waited long enough, and notices a late state machine.
     pub(in crate::core) fn pump_early_responses(&mut self, now: Instant) {
-        let is_over = |id: &CommandId, (due, _): &(Instant, R)| {
+        let is_over = |id: &CommandId, (due, _): &mut (Instant, R)| {
             *due <= now || self.proposals.sent_payload(*id).is_none()
         };
-        for (id, (_, response)) in extract_if(&mut self.early.received, is_over) {
+        let over: Vec<_> = self.early.received.extract_if(.., is_over).collect();
+        for (id, (_, response)) in over {
             let ticket = self.proposals.finish(id);
             self.outputs.answers.extend(ticket.map(|ticket| (ticket, Ok(response))));
         }

@@ -8,7 +8,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_types::backports::pop_front_if;
 use quorate_types::{Instant, LogIndex};
 
 use crate::core::config::Tuning;
@@ -57,7 +56,7 @@ impl ProposalPacer {
 
     /// Notes that everything up to `index` is applied, and adjusts the limit.
     pub(crate) fn applied(&mut self, index: LogIndex, now: Instant, tuning: &Tuning) {
-        while let Some(proposed) = pop_front_if(&mut self.under_way, |first| first.last <= index) {
+        while let Some(proposed) = self.under_way.pop_front_if(|first| first.last <= index) {
             self.count -= proposed.count;
             let took = now.saturating_since(proposed.at).max(SHORTEST);
             let fits = u128::from(proposed.ahead) * time_max(tuning).as_nanos() / took.as_nanos();

@@ -6,7 +6,6 @@ use quorate_kv_api::KvError;
 use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, ReceiptFault, WriteTag};
 use quorate_types::CommandId;
-use quorate_types::backports::extract_if;
 
 use super::{CommandEffect, Model};
 
@@ -61,7 +60,7 @@ impl ModelReceipts {
     }
 
     fn forget(&mut self, last_index: u64) {
-        for (_, idle) in extract_if(&mut self.clients, |_, it| it.last_index <= last_index) {
+        for (_, idle) in self.clients.extract_if(.., |_, it| it.last_index <= last_index) {
             self.forgotten = self.forgotten.max(idle.last_index);
         }
     }

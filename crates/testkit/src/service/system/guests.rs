@@ -9,7 +9,6 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use quorate::simulation::machine::set_observer;
-use quorate_types::backports::extract_if;
 use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 
 use super::calls::{CallResult, Errno};
@@ -167,10 +166,9 @@ pub(super) fn wait_for_futex(address: i64, timeout: Option<Duration>) -> CallRes
     }
 }
 
-pub(super) fn wake_futex(address: i64, mut count: usize) -> CallResult {
-    let is_meant = |it: &FutexWaiter| it.address == address;
+pub(super) fn wake_futex(address: i64, count: usize) -> CallResult {
     let woken = WAITERS.with_borrow_mut(|all| {
-        extract_if(all, |_, it| is_meant(it) && count.checked_sub(1).map(|it| count = it).is_some())
+        Vec::from_iter(all.extract_if(.., |_, it| it.address == address).take(count))
     });
     woken.iter().for_each(|(_, it)| it.waker.wake_by_ref());
     if woken.iter().any(|(_, it)| it.process != current()) && is_alive() {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{KvError, TxnResponse};
-use quorate_types::backports::extract_if;
 use quorate_types::errors::StopCause;
 
 use super::layout::ShardLayout;
@@ -242,12 +241,11 @@ impl Participant {
         let mut state = self.state.lock();
         state.owners = owners;
         state.guard = (layout.replicas.len() > 1).then(|| WorkGuard::new(&self.assignment.client));
-        let is_lost = |number: &u32, shard: &Shard| {
+        let is_lost = |number: &u32, shard: &mut Shard| {
             let owner = layout.owners.get(number).map(|kv| (kv.create_revision, kv.lease));
             owner != Some((shard.token(), session.lease()))
         };
-        let mut ended: Vec<Shard> =
-            extract_if(&mut state.owned, is_lost).into_iter().map(|it| it.1).collect();
+        let mut ended: Vec<Shard> = state.owned.extract_if(.., is_lost).map(|it| it.1).collect();
         for (number, owner) in &layout.owners {
             if owner.lease == session.lease() && !state.owned.contains_key(number) {
                 state.owned.insert(*number, Shard::new(*number, owner, session.clone()));

@@ -5,7 +5,6 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::{Event, KeyValue};
-use quorate_types::backports::floor_char_boundary;
 
 use crate::client::base::error::Error;
 use crate::client::base::recipe_error::RecipeError;
@@ -61,7 +60,7 @@ impl FailedChange {
             event.kv.value = Bytes::new();
             event.prev_kv = None;
         }
-        let error = error[..floor_char_boundary(error, TEXT_SIZE_MAX)].to_owned();
+        let error = error[..error.floor_char_boundary(TEXT_SIZE_MAX)].to_owned();
         FailedRecord { event, error, is_truncated }.encode_to_vec()
     }
 

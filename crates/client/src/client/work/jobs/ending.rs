@@ -7,7 +7,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, SERIES, StateMark, TAKEN, decode_state};
 use quorate_kv_api::{CommandRequest as _, KeyValue, KvError, TxnResponse};
-use quorate_types::backports::floor_char_boundary;
 use tracing::warn;
 
 use super::{JobQueue, id_in, send_step};
@@ -242,7 +241,7 @@ impl JobClaim {
 
 fn shortened(reason: impl Display) -> String {
     let mut reason = reason.to_string();
-    reason.truncate(floor_char_boundary(&reason, REASON_SIZE_MAX));
+    reason.truncate(reason.floor_char_boundary(REASON_SIZE_MAX));
     reason
 }
 
