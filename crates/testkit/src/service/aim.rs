@@ -95,11 +95,13 @@ pub(super) fn springs_trap(
         {
             return false;
         }
+        let is_outsider = state.is_outsider(process.machine);
         let rights = state.rights.entry(process).or_default();
         // A stall matters most between a look and an action, in the task that holds the right.
         let is_holder = is_of_service && task.is_none_or(|it| rights.tasks.contains(&it));
         let is_write = ["put ", "delete ", "lease "].iter().any(|it| call.contains(it));
         let share = 1_000_000 / if is_holder { 1 } else { 4 } / if is_write { 3 } else { 1 };
+        let share = share / if is_outsider { 16 } else { 1 };
         let held = rights
             .draw()
             .filter(|_| executor::with_process(SIMULATION, |it| it.random.chance(share)));
@@ -130,13 +132,16 @@ pub(super) fn note_grant(lease: GrantedLease) {
 
 /// Returns the oldest lease that still has keys.
 pub(super) fn oldest_lease() -> Option<GrantedLease> {
+    STATE.with_borrow(|state| first_with_keys(state.leases.iter()))
+}
+
+fn first_with_keys<'a>(leases: impl Iterator<Item = &'a GrantedLease>) -> Option<GrantedLease> {
     let reader = machines::replica(platform::leader()?)?.reader()?;
-    let has_keys = |lease: &GrantedLease| {
+    leases.copied().find(|lease| {
         let request = LeaseTimeToLiveRequest { id: lease.id, keys: true };
         let found = reader.time_to_live(&request, quorate_types::Instant::ZERO);
         found.is_ok_and(|found| !found.keys.is_empty())
-    };
-    STATE.with_borrow(|state| state.leases.iter().copied().find(has_keys))
+    })
 }
 
 pub(super) fn note_claim(process: ProcessId, timeout: Duration, endings: Weak<AtomicU32>) {
@@ -187,6 +192,13 @@ pub(super) fn note_expired_rights() {
 }
 
 impl AimState {
+    /// Returns whether a machine is a client of etcd whose last lease has no keys. It most likely
+    /// holds no right: it has lost a campaign, or given its former lease up.
+    fn is_outsider(&self, machine: usize) -> bool {
+        let last = || self.leases.iter().rfind(|lease| lease.holder == machine);
+        names::has_etcd() && first_with_keys(last().into_iter()).is_none()
+    }
+
     fn rights_taken_by(&mut self, process: ProcessId) -> &mut HeldRights {
         let rights = self.rights.entry(process).or_default();
         if let Some(task) = task::try_id().filter(|it| !rights.tasks.contains(it)) {
