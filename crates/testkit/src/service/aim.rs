@@ -236,7 +236,7 @@ impl HeldRights {
     }
 }
 
-/// The API of etcd does not say which process holds a lease, so each may hold any.
+/// Returns the times to live of all leases. A client of etcd may use one that another has got.
 fn leases_of_etcd() -> Option<Vec<Duration>> {
     let reader = machines::replica(platform::leader().filter(|_| names::has_etcd())?)?.reader()?;
     let time = quorate_types::Instant::ZERO;
