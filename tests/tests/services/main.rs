@@ -8,6 +8,7 @@ mod depot;
 mod determinism;
 mod endings;
 mod etcd;
+mod etcd_client;
 mod gateways;
 mod idle;
 mod memory;

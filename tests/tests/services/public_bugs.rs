@@ -2,7 +2,6 @@
 //! same mistake, and its corrected form.
 
 mod caches;
-mod etcd;
 mod leaders;
 mod registrations;
 

@@ -7,8 +7,8 @@ use quorate_testkit::service::{Env, ServiceResult, ServiceSim};
 use quorate_testkit::{FaultClass, Sim, secs};
 use tokio::time::{sleep, timeout};
 
-use super::etcd::{Etcd, EtcdResult, Watch, timed};
 use super::{Form, check};
+use crate::etcd_client::{Etcd, EtcdResult, Watch, timed};
 
 const PREFIX: &str = "routes/";
 

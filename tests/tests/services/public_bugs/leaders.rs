@@ -10,8 +10,8 @@ use quorate_testkit::service::{Env, ServiceResult, ServiceSim};
 use quorate_testkit::{FaultClass, Sim, millis, secs};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::etcd::{Etcd, EtcdResult, timed};
 use super::{Form, check};
+use crate::etcd_client::{Etcd, EtcdResult, timed};
 
 const TTL: Duration = secs(5);
 

@@ -4,8 +4,8 @@ use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{FaultClass, Sim, secs};
 use tokio::time::sleep;
 
-use super::etcd::{Etcd, EtcdResult, timed};
 use super::{Form, check};
+use crate::etcd_client::{Etcd, EtcdResult, timed};
 
 /// Registers the worker, and returns when its renewals have ended.
 async fn register(env: Env, lease: &mut Option<i64>, form: Form) -> EtcdResult<()> {

@@ -20,22 +20,22 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
-pub(super) type EtcdResult<T> = Result<T, Box<dyn Error>>;
+pub(crate) type EtcdResult<T> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone)]
-pub(super) struct Etcd {
+pub(crate) struct Etcd {
     channel: Channel,
-    pub(super) requires_leader: bool,
+    pub(crate) requires_leader: bool,
 }
 
 /// The stream on which one lease is renewed.
-pub(super) struct Renewals {
+pub(crate) struct Renewals {
     id: i64,
     requests: mpsc::Sender<LeaseKeepAliveRequest>,
     responses: Streaming<LeaseKeepAliveResponse>,
 }
 
-pub(super) struct Watch {
+pub(crate) struct Watch {
     _requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
 }
@@ -57,19 +57,19 @@ struct WatchCreateRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct WatchResponse {
+pub(crate) struct WatchResponse {
     #[prost(bool, tag = "4")]
-    pub(super) canceled: bool,
+    pub(crate) canceled: bool,
     #[prost(message, repeated, tag = "11")]
-    pub(super) events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 impl Etcd {
-    pub(super) fn connect() -> Self {
+    pub(crate) fn connect() -> Self {
         Self { channel: Endpoint::from_static(URL).connect_lazy(), requires_leader: false }
     }
 
-    pub(super) fn connect_with_pings() -> Self {
+    pub(crate) fn connect_with_pings() -> Self {
         let endpoint = Endpoint::from_static(URL).connect_timeout(secs(10));
         let endpoint = endpoint.http2_keep_alive_interval(secs(15)).keep_alive_timeout(secs(5));
         Self {
@@ -78,24 +78,24 @@ impl Etcd {
         }
     }
 
-    pub(super) async fn range(&self, request: RangeRequest) -> EtcdResult<RangeResponse> {
+    pub(crate) async fn range(&self, request: RangeRequest) -> EtcdResult<RangeResponse> {
         self.call("/etcdserverpb.KV/Range", request).await
     }
 
-    pub(super) async fn list(&self, prefix: &'static str) -> EtcdResult<RangeResponse> {
+    pub(crate) async fn list(&self, prefix: &'static str) -> EtcdResult<RangeResponse> {
         let range_end = prefix_end(prefix.as_bytes());
         self.range(RangeRequest { range_end, ..RangeRequest::key(prefix) }).await
     }
 
     /// Returns the revision.
-    pub(super) async fn put(&self, key: String, lease: i64) -> EtcdResult<i64> {
+    pub(crate) async fn put(&self, key: String, lease: i64) -> EtcdResult<i64> {
         let request = PutRequest { lease, ..PutRequest::new(key, "") };
         let response: PutResponse = self.call("/etcdserverpb.KV/Put", request).await?;
         Ok(response.header.revision)
     }
 
     /// Returns the revision, unless the key exists.
-    pub(super) async fn create(
+    pub(crate) async fn create(
         &self,
         key: &'static str,
         value: String,
@@ -110,18 +110,18 @@ impl Etcd {
         Ok(response.succeeded.then_some(response.header.revision))
     }
 
-    pub(super) async fn grant(&self, ttl: Duration) -> EtcdResult<i64> {
+    pub(crate) async fn grant(&self, ttl: Duration) -> EtcdResult<i64> {
         let request = LeaseGrantRequest { ttl: ttl.as_secs().try_into()?, id: 0 };
         let lease: LeaseGrantResponse =
             self.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
         Ok(lease.id)
     }
 
-    pub(super) async fn revoke(&self, id: i64) -> EtcdResult<()> {
+    pub(crate) async fn revoke(&self, id: i64) -> EtcdResult<()> {
         self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRevokeRequest { id }).await
     }
 
-    pub(super) async fn is_alive(&self, id: i64) -> EtcdResult<bool> {
+    pub(crate) async fn is_alive(&self, id: i64) -> EtcdResult<bool> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let found: LeaseTimeToLiveResponse =
             self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
@@ -129,7 +129,7 @@ impl Etcd {
     }
 
     /// Opens the stream, and renews the lease once.
-    pub(super) async fn renewals(&self, id: i64) -> EtcdResult<Renewals> {
+    pub(crate) async fn renewals(&self, id: i64) -> EtcdResult<Renewals> {
         let path = "/etcdserverpb.Lease/LeaseKeepAlive";
         let (requests, responses) = self.open(path, LeaseKeepAliveRequest { id }).await?;
         let mut renewals = Renewals { id, requests, responses };
@@ -137,7 +137,7 @@ impl Etcd {
         Ok(renewals)
     }
 
-    pub(super) async fn watch(
+    pub(crate) async fn watch(
         &self,
         prefix: &'static str,
         start_revision: i64,
@@ -186,7 +186,7 @@ impl Etcd {
 
 impl Renewals {
     /// Fails if the stream or the lease has ended.
-    pub(super) async fn renew(&mut self) -> EtcdResult<()> {
+    pub(crate) async fn renew(&mut self) -> EtcdResult<()> {
         self.requests.send(LeaseKeepAliveRequest { id: self.id }).await?;
         self.await_response().await
     }
@@ -200,13 +200,13 @@ impl Renewals {
 }
 
 impl Watch {
-    pub(super) async fn next(&mut self) -> EtcdResult<WatchResponse> {
+    pub(crate) async fn next(&mut self) -> EtcdResult<WatchResponse> {
         Ok(self.responses.message().await?.ok_or("the watch has ended")?)
     }
 }
 
 /// Fails if a call takes longer than 2 s.
-pub(super) async fn timed<T>(call: impl Future<Output = EtcdResult<T>>) -> EtcdResult<T> {
+pub(crate) async fn timed<T>(call: impl Future<Output = EtcdResult<T>>) -> EtcdResult<T> {
     tokio::time::timeout(secs(2), call).await?
 }
 
