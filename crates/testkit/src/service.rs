@@ -43,7 +43,7 @@
 //! | `Crashes`, `CrashesOfAll` | Replicas and workers are killed or lose power |
 //! | `Pauses` | One stands still, for up to 80 s |
 //! | `CrashesAtSteps` | One crashes just before it sees the result of a call |
-//! | `ActorStalls` | One stands still at such a moment, until its lease or claim has expired |
+//! | `ActorStalls` | One stands still until its lease or claim has expired; see [below](#stalls) |
 //! | `SlowThreads` | Single tasks get the results of the store up to 2 s late |
 //! | `LostResponses` | A request or a write has its effect, and its caller gets an error |
 //! | `Duplicates` | A request seems to fail, and arrives together with its retry |
@@ -68,7 +68,18 @@
 //! `Partitions` or `PartialPartitions`.
 //!
 //! Most seeds mix several classes. One in five has a single class, because one fault can hide the
-//! effect of another.
+//! effect of another. A further one in ten has only stalls, so that a successor can take over
+//! undisturbed.
+//!
+//! # Stalls
+//!
+//! A stall aims at a process that holds a right: a claim, or a lease with keys, such as a lock, a
+//! leadership or a registration. A lease belongs to the processes that have got or renewed it, also
+//! through the API of etcd. A lease without keys counts only while no process holds a right.
+//!
+//! The stall waits up to 10 s for a call of a holder, and else takes one that is idle. It lasts for
+//! the time to live of the right, and for 1 to 12 s more. One stall in ten pauses any busy process
+//! instead, for up to 15 s.
 //!
 //! # Outages
 //!
@@ -120,6 +131,7 @@ mod progress;
 mod remote_client;
 mod remote_server;
 mod repetition;
+mod rights;
 pub(crate) mod run;
 mod runtime;
 mod search;

@@ -25,6 +25,7 @@ mod runners;
 mod sampling;
 mod serving;
 mod sockets;
+mod stalls;
 mod surroundings;
 mod threads;
 mod watches;

@@ -18,7 +18,7 @@ use super::runtime::{MainFuture, ProcessRuntime};
 use super::summary::Occurrence;
 use super::system::variables;
 use super::transport::MemberPort;
-use super::{connection, folders, journal, names, nemesis, shared_ports};
+use super::{connection, folders, journal, names, nemesis, rights, shared_ports};
 use crate::sim::{millis, secs};
 use crate::timeline::{MarkKind, StateKind};
 use crate::violation::Violation;
@@ -387,7 +387,7 @@ pub(crate) fn end(index: usize, cause: EndCause, text: String, down: Duration) {
     let is_crash = matches!(cause, EndCause::Kill | EndCause::PowerLoss);
     if is_crash {
         Occurrence::Crash.note();
-        super::aim::note_crash(process.id);
+        rights::note_crash(process.id);
     }
     if is_wanted || process.replica.is_some() {
         journal::mark(index, if is_crash { MarkKind::Crashed } else { MarkKind::Stopped }, text);

@@ -22,6 +22,8 @@ struct FaultState {
     has_begun: bool,
     unfinished: usize,
     stalls: usize,
+    /// When the latest fault has ended.
+    last_end: Option<Duration>,
     /// Whether the clients may end.
     is_over: bool,
     /// Since when all machines are back and ready.
@@ -100,6 +102,7 @@ pub(super) fn open_span(text: String) -> usize {
 }
 
 pub(super) fn close_span(position: usize) {
+    STATE.with_borrow_mut(|state| state.last_end = Some(now()));
     JOURNAL.with_borrow_mut(|journal| journal.timeline.faults[position].to = Some(nanos(now())));
 }
 
@@ -193,7 +196,7 @@ async fn disturb_surroundings(action: FaultAction, lasting: Duration) {
 /// Pauses or isolates a process until a right that it holds has expired, and for `margin` more.
 async fn stall(action: fn(Victim) -> FaultAction, nth: u8, margin: Duration) {
     STATE.with_borrow_mut(|state| state.stalls += 1);
-    let caught = aim::catch(true).await;
+    let caught = aim::catch_holder().await;
     let (machine, lasting) = match caught {
         Some(caught) => (caught.machine, margin + caught.holds_for),
         None if aim::spares_replicas() => return STATE.with_borrow_mut(|state| state.stalls -= 1),
@@ -211,6 +214,14 @@ async fn stall(action: fn(Victim) -> FaultAction, nth: u8, margin: Duration) {
 /// Returns whether the faults have ended whose length no plan knows.
 pub(super) fn are_stalls_over() -> bool {
     STATE.with_borrow(|state| state.stalls == 0)
+}
+
+/// Waits until the latest fault has had time to take effect. A paused process makes its mistake
+/// only when it runs again, and a delayed write does harm only when it arrives.
+pub(super) async fn await_aftermath() {
+    if let Some(end) = STATE.with_borrow(|state| state.last_end) {
+        sleep((end + AFTERMATH_TIME).saturating_sub(now())).await;
+    }
 }
 
 async fn fail_disk(machine: usize, operation: u8, lasting: Duration) {
@@ -235,7 +246,7 @@ pub(super) fn victims() -> Vec<usize> {
 
 async fn choose(victim: Victim) -> usize {
     if let Victim::Caller(_) = victim
-        && let Some(caught) = aim::catch(false).await
+        && let Some(caught) = aim::catch_caller().await
     {
         return caught.machine;
     }
@@ -314,6 +325,9 @@ async fn compact(lasting: Duration) {
     };
     during(format!("all history is compacted every second for {lasting:?}"), compactions).await;
 }
+
+/// Enough for a process to connect again and to make a few calls.
+const AFTERMATH_TIME: Duration = secs(2);
 
 /// For how long a fault waits for a busy process.
 const TRAP_TIMEOUT: Duration = secs(3);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::executor::{self, SIMULATION, sleep};
 use super::local::run_local;
 use super::machines::{self, EndCause, MachineKind};
-use super::{aim, connection, links, names, nemesis, platform};
+use super::{connection, links, names, nemesis, platform, rights};
 use crate::rng::Stream;
 use crate::sim::{millis, secs};
 
@@ -90,7 +90,7 @@ impl PlannedOutage {
             replicas.clear();
         }
         let workers = workers_with_twins();
-        let holder = aim::oldest_lease().filter(|_| self.is_aimed);
+        let holder = rights::oldest_lease().filter(|_| self.is_aimed);
         let (aimed, first, second) = match self.victim {
             OutageVictim::Caller => (holder.map(|lease| lease.holder), &workers, &replicas),
             OutageVictim::Member => {

@@ -43,6 +43,7 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
     }
     sleep(millis(ends.fold(plan.duration_ms, u32::max).into()) - half).await;
     until(nemesis::are_stalls_over).await;
+    nemesis::await_aftermath().await;
     // The changes of the platform wait for each other, and for one machine after the other.
     let changes = plan.faults.iter().map(|fault| platform::restarts_max(fault.action)).sum();
     await_ready("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;

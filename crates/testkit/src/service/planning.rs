@@ -32,7 +32,7 @@ impl ServicePlan {
             faults: Vec::new(),
             outage: draw_outage(seed, faults),
         };
-        let single = single_class(seed, scenario);
+        let single = single_class(seed, scenario, faults);
         // Under all faults at once, a service would do little else than wait.
         let class_ppm = [120_000, 250_000, 450_000][shape.index(3)];
         for class in FaultClass::all() {
@@ -78,7 +78,14 @@ impl ServicePlan {
 
 /// Returns the only class that a seed draws, if it is one of those. A fault may hide the effect of
 /// another one, as a crash ends a connection that hangs. The classes take turns.
-fn single_class(seed: u64, scenario: &Scenario) -> Option<FaultClass> {
+///
+/// Stalls have further seeds. One shows a bug only if a successor takes the right over and uses it
+/// meanwhile, and nearly any other fault prevents that.
+fn single_class(seed: u64, scenario: &Scenario, faults: &Faults) -> Option<FaultClass> {
+    let has_stalls = faults.fixed_level(FaultClass::ActorStalls) != Some(Level::Off);
+    if has_stalls && seed % STALLS_EVERY == STALLS_SEED {
+        return Some(FaultClass::ActorStalls);
+    }
     if seed % SPECIAL_EVERY != SINGLE_CLASS_SEED {
         return None;
     }
@@ -221,5 +228,41 @@ const SPECIAL_EVERY: u64 = 5;
 const OUTAGE_SEED: u64 = 3;
 const SINGLE_CLASS_SEED: u64 = 4;
 
+/// Of so many seeds, a further one has only stalls.
+const STALLS_EVERY: u64 = 10;
+const STALLS_SEED: u64 = 7;
+
 /// A level says how many faults of a class happen in this time.
 const PERIOD_MS: u32 = 20_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::{Sim, secs};
+
+    /// Returns how many of the first hundred seeds have pauses, and no other fault.
+    fn count_seeds_of_pauses(faults: &Faults) -> usize {
+        let sim = Sim::new("idle").replicas(3, async |_| std::future::pending().await);
+        let has_only_pauses = |plan: &ServicePlan| {
+            let is_pause = |fault: &PlannedFault| matches!(fault.action, FaultAction::Pause(_));
+            plan.outage.is_none() && plan.faults.len() >= 2 && plan.faults.iter().all(is_pause)
+        };
+        let plans = (0..100).map(|seed| ServicePlan::draw(seed, &sim.scenario, faults, secs(20)));
+        plans.filter(has_only_pauses).count()
+    }
+
+    #[test]
+    fn one_seed_in_ten_has_only_stalls() {
+        assert!(count_seeds_of_pauses(&Faults::swarm()) >= 10);
+    }
+
+    #[test]
+    fn those_seeds_have_other_faults_if_stalls_are_off() {
+        let sim = Sim::new("idle").replicas(3, async |_| std::future::pending().await);
+        let faults = Faults::swarm().without(FaultClass::ActorStalls);
+        for seed in (STALLS_SEED..100).step_by(STALLS_EVERY as usize) {
+            let plan = ServicePlan::draw(seed, &sim.scenario, &faults, secs(20));
+            assert!(!plan.faults.is_empty(), "seed {seed} has no fault");
+        }
+    }
+}

@@ -11,7 +11,7 @@ use super::machines::{self, EndCause, Machine, MachineKind, name};
 use super::nemesis::{self, during};
 use super::plan::FaultAction;
 use super::summary::Occurrence;
-use super::{aim, idle, journal, listener, outage, shared_ports, store_events};
+use super::{idle, journal, listener, outage, rights, shared_ports, store_events};
 use crate::exemptions::Exemption;
 use crate::sim::{millis, secs};
 use crate::timeline::{MarkKind, StateKind};
@@ -82,7 +82,7 @@ pub(super) async fn observe_changes() {
     let mut last_revision = None;
     loop {
         store_events::follow_changes();
-        aim::note_expired_rights();
+        rights::note_expired();
         let leader = leader();
         if let Some(leader) = leader
             && let Some(present) = consensus(leader)

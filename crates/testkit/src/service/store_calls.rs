@@ -10,10 +10,10 @@ use quorate::{Error, Pending};
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, WatchQuery};
 
-use super::aim::GrantedLease;
 use super::executor::{self, ProcessId, current, now};
 use super::journal::{self, JOURNAL};
 use super::mishaps::{self, MishapKind};
+use super::rights::{self, GrantedLease};
 use super::store_events::CallOrigin;
 use super::summary::Occurrence;
 use super::system::guests;
@@ -49,7 +49,7 @@ impl ClientObserver for CallObserver {
     fn note(&self, incident: RecipeIncident) {
         match incident {
             _ if !machines::is_running(current()) => {}
-            RecipeIncident::Claim(timeout, flag) => aim::note_claim(current(), timeout, flag),
+            RecipeIncident::Claim(timeout, flag) => rights::note_claim(current(), timeout, flag),
             RecipeIncident::LostClaim => Occurrence::LostClaim.note(),
             RecipeIncident::FailedAttempt => Occurrence::FailedHandler.note(),
             RecipeIncident::Conflict => Occurrence::Conflict.note(),
@@ -61,6 +61,12 @@ impl ObservedBackend {
     fn origin(&self) -> CallOrigin {
         let caller = CALLER.try_with(|caller| *caller).ok().flatten();
         CallOrigin { process: self.process, caller: caller.unwrap_or(self.process.machine) }
+    }
+
+    /// Returns the process that holds the leases of the present call. A gateway calls for others.
+    fn holder(&self) -> ProcessId {
+        let caller = CALLER.try_with(|caller| *caller).ok().flatten();
+        caller.and_then(machines::process).unwrap_or(self.process)
     }
 
     /// Notes the start and the end of a watch.
@@ -101,7 +107,7 @@ impl ObservedBackend {
         let is_sent = !is_lost || executor::with_process(process, |it| it.random.chance(700_000));
         let sent = if is_sent { send() } else { Pending::ready(Err(error.clone())) };
         let is_of_service = is_service_running();
-        let caller = self.origin().caller;
+        let holder = self.holder();
         let begun = now();
         Pending::steps(runtime.clone(), async move {
             let mut awaited = AwaitedCall { process, event };
@@ -113,9 +119,13 @@ impl ObservedBackend {
             store_events::end_call(event, &result, is_lost && is_sent);
             count_call(if is_lost { Err(&error) } else { result.as_ref() });
             if let Ok(Response::Command(CommandResponse::LeaseGrant(lease))) = &result {
-                aim::note_grant(GrantedLease { id: lease.id, holder: caller, member: machine });
+                rights::note_grant(GrantedLease {
+                    id: lease.id,
+                    holder: holder.machine,
+                    member: machine,
+                });
             }
-            note_result(process, &result, is_lost && is_write);
+            note_result(holder, &result, is_lost && is_write);
             // Any wait lets the fault come first.
             let is_caught = result.is_ok() && aim::springs_trap(process, &text, 0, is_of_service);
             if is_caught {
@@ -165,9 +175,8 @@ fn count_call(result: Result<&Response, &Error>) {
     });
 }
 
-fn note_result(process: ProcessId, result: &Result<Response, Error>, is_unknown: bool) {
-    let renew =
-        |id, ttl: i64| aim::note_renewal(process, Some(id), secs(ttl.max(0).unsigned_abs()));
+fn note_result(holder: ProcessId, result: &Result<Response, Error>, is_unknown: bool) {
+    let renew = |id, ttl: i64| rights::note_lease(holder, id, secs(ttl.max(0).unsigned_abs()));
     match result {
         _ if is_unknown => Occurrence::UnknownOutcome.note(),
         Err(error) if error.is_outcome_unknown() => Occurrence::UnknownOutcome.note(),
@@ -192,9 +201,9 @@ impl Backend for ObservedBackend {
         if let Some(ttl) =
             requests.iter().flat_map(|it| &it.options).filter_map(|it| it.ttl_ms).min()
         {
-            aim::note_renewal(self.process, None, millis(ttl));
+            rights::note_expiring_key(self.process, millis(ttl));
         } else if let Command::LeaseRevoke(revoked) = &command {
-            aim::note_renewal(self.process, Some(revoked.id), Duration::ZERO);
+            rights::note_lease(self.holder(), revoked.id, Duration::ZERO);
         }
         let is_running = machines::is_running(self.process);
         let event =
