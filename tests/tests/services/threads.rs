@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Instant;
 
 use quorate::Replica;
+use quorate::recipes::{self, Session};
 use quorate_testkit::{FaultClass, Sim, millis, secs};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::spawn_blocking;
@@ -59,19 +60,73 @@ fn each_way_to_wait_takes_virtual_time() {
     sim.run();
 }
 
+/// Returns a function that moves a distant timer to the fifth second, and a future that checks that
+/// it fires then.
+fn movable_timer() -> (impl Fn() + Send + Sync, impl Future<Output = ()>) {
+    let begun = Instant::now();
+    let timer = Arc::new(Mutex::new(Box::pin(sleep(secs(100)))));
+    let own = timer.clone();
+    let runtime = Handle::current();
+    let move_timer = move || {
+        let _entered = runtime.enter();
+        own.lock().unwrap().as_mut().reset((begun + secs(5)).into());
+    };
+    let fires_in_time = async move {
+        poll_fn(|context| timer.lock().unwrap().as_mut().poll(context)).await;
+        assert_eq!(begun.elapsed().as_secs(), 5);
+    };
+    (move_timer, fires_in_time)
+}
+
 #[test]
 fn a_timer_fires_after_the_thread_that_has_set_it_has_ended() {
     let sim = calm().clients(1, async |_| {
-        let begun = Instant::now();
-        let timer = Arc::new(Mutex::new(Box::pin(sleep(secs(100)))));
-        let (own, runtime) = (timer.clone(), Handle::current());
+        let (move_timer, fires_in_time) = movable_timer();
         thread::spawn(move || {
             thread::sleep(secs(1));
-            let _entered = runtime.enter();
-            own.lock().unwrap().as_mut().reset((begun + secs(5)).into());
+            move_timer();
         });
-        poll_fn(|context| timer.lock().unwrap().as_mut().poll(context)).await;
-        assert_eq!(begun.elapsed().as_secs(), 5);
+        fires_in_time.await;
+        Ok(())
+    });
+    sim.run();
+}
+
+#[test]
+fn a_timer_fires_while_the_thread_that_has_set_it_waits_for_the_store() {
+    let sim = calm().clients(1, async |env| {
+        let db = env.connect().await?;
+        let holder = Session::start(&db, secs(300)).await?;
+        let candidate = Session::start(&db, secs(300)).await?;
+        let _guard = recipes::Mutex::new(&holder, "lock").lock().await?;
+        let (move_timer, fires_in_time) = movable_timer();
+        thread::spawn(move || {
+            thread::sleep(secs(1));
+            move_timer();
+            let _ended = recipes::Mutex::new(&candidate, "lock").lock().wait();
+        });
+        fires_in_time.await;
+        Ok(())
+    });
+    sim.run();
+}
+
+#[test]
+fn a_timer_fires_that_a_parser_has_set_on_a_thread_of_the_client() {
+    let sim = calm().clients(1, async |env| {
+        let db = env.connect().await?;
+        let (move_timer, fires_in_time) = movable_timer();
+        let parse = move |_: &_| {
+            move_timer();
+            Ok::<_, String>(())
+        };
+        let _cache = db.cached_with("config/", parse).await?;
+        fires_in_time.await;
+        Ok(())
+    });
+    let sim = sim.clients(1, async |env| {
+        sleep(secs(1)).await;
+        env.connect().await?.put("config/a", "1").await?;
         Ok(())
     });
     sim.run();

@@ -13,9 +13,9 @@ use quorate_runtime::threads::Scheduler;
 use quorate_runtime::wakers::contain;
 
 use super::executor::{self, ProcessId};
-use super::idle;
 use super::system::on_run_thread;
 use super::system::refusal::refuse;
+use super::{idle, runtime};
 
 pub(super) struct Coroutines;
 
@@ -29,7 +29,14 @@ thread_local! {
 
 impl Scheduler for Coroutines {
     fn spawn(&self, name: &str, body: Box<dyn FnOnce() + Send>) {
-        on_run_thread(|| idle::note_thread(name, spawn(executor::current(), body)));
+        on_run_thread(|| {
+            let process = executor::current();
+            let task = match name {
+                CALLBACK_THREAD => spawn_for_service(process, body),
+                _ => spawn(process, body),
+            };
+            idle::note_thread(name, task);
+        });
     }
 
     fn block(&self, key: usize, timeout: Duration) {
@@ -77,6 +84,25 @@ impl Scheduler for Coroutines {
 
 /// Returns the number of its task.
 pub(crate) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) -> u64 {
+    executor::add_task(process, Box::pin(poll_fn(turns_of(body))))
+}
+
+/// Spawns a thread that runs code of the service, and returns the number of its task.
+///
+/// That code may set a timer of tokio. Tokio reports a timer only to a runtime that is parked, and
+/// none is between two steps. So the runtime looks for timers after each turn of the thread.
+pub(super) fn spawn_for_service(process: ProcessId, body: impl FnOnce() + Send + 'static) -> u64 {
+    let mut take_turn = turns_of(body);
+    let thread = poll_fn(move |context| {
+        let progress = take_turn(context);
+        runtime::wake(process);
+        progress
+    });
+    executor::add_task(process, Box::pin(thread))
+}
+
+/// Returns a function that runs `body` until it blocks or ends.
+fn turns_of(body: impl FnOnce() + Send + 'static) -> impl FnMut(&mut Context<'_>) -> Poll<()> {
     // The panic hook reports a panic.
     let body = || _ = contain(body);
     let mut coroutine = Coroutine(Some(match SPARE.with_borrow_mut(Vec::pop) {
@@ -87,15 +113,14 @@ pub(crate) fn spawn(process: ProcessId, body: impl FnOnce() + Send + 'static) ->
         None => Gn::new_opt(STACK_WORDS, body),
     }));
     let mut state = ThreadState::default();
-    let resume = move |context: &mut Context<'_>| {
+    move |context: &mut Context<'_>| {
         RUNNING.set(Some(context.waker().clone()));
         state.swap();
         let progress = coroutine.resume();
         state.swap();
         RUNNING.set(None);
         progress
-    };
-    executor::add_task(process, Box::pin(poll_fn(resume)))
+    }
 }
 
 pub(super) fn is_coroutine() -> bool {
@@ -147,6 +172,9 @@ impl Drop for Coroutine {
         std::mem::forget(self.0.take());
     }
 }
+
+/// The thread on which Quorate calls the functions of an application, such as a parser.
+const CALLBACK_THREAD: &str = "quorate-foreign";
 
 const FOREIGN_CLIENT: &str =
     "uses a `Client` of another process. Pass it as an argument, not in a static or shared value";

@@ -15,7 +15,7 @@ use super::calls::{CallResult, Errno};
 use super::{IS_GUEST, Order, direct, on_run_thread};
 use crate::service::executor::{self, ProcessId, clock, current};
 use crate::service::store_calls::CallObserver;
-use crate::service::{exits, journal, machines, run, runtime, threads};
+use crate::service::{exits, journal, machines, run, threads};
 use crate::sim::{millis, secs};
 
 struct GuestThread {
@@ -59,10 +59,9 @@ pub(super) fn start(id: i64, handle: u64) {
         journal::escape(LEAKS);
     }
     let process = current();
-    let task = threads::spawn(process, move || {
+    let task = threads::spawn_for_service(process, move || {
         await_processor();
         direct(Order::Resume, [handle, 0, 0, 0]);
-        end_turn();
         let ended = GUESTS.with_borrow_mut(|all| all.remove(&executor::current_task()));
         ended.and_then(|it| it.joiner).into_iter().for_each(Waker::wake);
     });
@@ -213,7 +212,6 @@ fn wait<T>(
     is_sleep: bool,
     mut poll: impl FnMut(&Waker) -> Poll<T>,
 ) -> Option<T> {
-    end_turn();
     let deadline = timeout.map(|it| clock().saturating_add(it));
     let result = threads::block_on(poll_fn(|context| {
         // For a process that has ended, time passes only while a destructor waits.
@@ -235,12 +233,6 @@ fn wait<T>(
     with_own(|guest| guest.due = None);
     note_progress();
     result
-}
-
-/// Lets the runtime of the process look for timers that the present guest has set. Tokio reports a
-/// timer only to a runtime that is parked, and none is between two steps.
-fn end_turn() {
-    runtime::wake(current());
 }
 
 /// Runs the guests while the main thread of their process waits. Nothing else can run within a
