@@ -73,13 +73,22 @@
 //!
 //! # Stalls
 //!
-//! A stall aims at a process that holds a right: a claim, or a lease with keys, such as a lock, a
-//! leadership or a registration. A lease belongs to the processes that have got or renewed it, also
-//! through the API of etcd. A lease without keys counts only while no process holds a right.
+//! A stall aims at a process that holds a right: a claim, or a lease that has the oldest leased key
+//! of a folder, as that of a lock or a leadership. A lease belongs to the processes that have got
+//! or renewed it, also through the API of etcd. The stalls are about equally divided:
 //!
-//! The stall waits up to 10 s for a call of a holder, and else takes one that is idle. It lasts for
-//! the time to live of the right, and for 1 to 12 s more. One stall in ten pauses any busy process
-//! instead, for up to 15 s.
+//! | victim | moment |
+//! |---|---|
+//! | a holder | just before it gets the result of a call |
+//! | a holder | just before it sends a write to the store, or a request on a socket |
+//! | a holder, even an idle one | any; only if its right lives for at most two minutes |
+//! | any process with a lease, such as a candidate that waits | just before it gets a result |
+//!
+//! A stall lasts for the time to live of one of the victim's rights, and for some seconds more. The
+//! time to live of the last key that the victim has put may count, too. If no call fits within
+//! 10 s, the stall takes an idle holder, or else any process with a lease, or else it briefly
+//! pauses any caller. One stall in ten ignores rights, and pauses any busy process. No right
+//! expires while the replicas lack a quorum.
 //!
 //! # Outages
 //!

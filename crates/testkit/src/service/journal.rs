@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Level};
 
+use super::aim::CallMoment;
 use super::executor::{self, now};
 use super::history::RecordedOperation;
 use super::local::run_local;
@@ -131,8 +132,12 @@ pub(super) fn set_state(machine: usize, kind: StateKind, term: u64) {
     });
 }
 
-pub(super) fn note_interruption(machine: usize, call: &str) {
-    mark(machine, MarkKind::Stopped, format!("suffers a fault just after: {call}"));
+pub(super) fn note_interruption(machine: usize, moment: CallMoment, call: &str) {
+    let when = match moment {
+        CallMoment::Request => "before",
+        CallMoment::Result => "after",
+    };
+    mark(machine, MarkKind::Stopped, format!("suffers a fault just {when}: {call}"));
     JOURNAL.with_borrow_mut(|journal| journal.interrupted.push(call.to_owned()));
 }
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::aim::{self, StallAim};
 use super::executor::{self, SIMULATION, now, sleep};
 use super::journal::{self, JOURNAL};
 use super::links::{self, LINKS, Links};
 use super::local::run_local;
 use super::machines::{self, EndCause, MachineKind, name};
 use super::plan::{FaultAction, PlannedFault, Victim};
-use super::{aim, mishaps, outage, platform};
+use super::{mishaps, outage, platform};
 use crate::rng::nanos;
 use crate::sim::{millis, secs};
 use crate::timeline::FaultSpan;
@@ -123,9 +124,11 @@ pub(crate) async fn carry_out(action: FaultAction, lasting: Duration) {
             let machine = choose(victim).await;
             during(format!("{} is restarted", name(machine)), machines::stop(machine)).await;
         }
-        FaultAction::Pause(Victim::Holder(nth)) => stall(FaultAction::Pause, nth, lasting).await,
+        FaultAction::Pause(Victim::Holder(nth)) => {
+            stall(FaultAction::Pause, &PAUSE_AIMS, nth, lasting).await
+        }
         FaultAction::Isolate(Victim::Holder(nth)) => {
-            stall(FaultAction::Isolate, nth, lasting).await
+            stall(FaultAction::Isolate, &ISOLATION_AIMS, nth, lasting).await
         }
         FaultAction::Pause(victim) => {
             let Some(process) = machines::process(choose(victim).await) else { return };
@@ -194,11 +197,11 @@ async fn disturb_surroundings(action: FaultAction, lasting: Duration) {
 }
 
 /// Pauses or isolates a process until a right that it holds has expired, and for `margin` more.
-async fn stall(action: fn(Victim) -> FaultAction, nth: u8, margin: Duration) {
+async fn stall(action: fn(Victim) -> FaultAction, aims: &[StallAim], nth: u8, margin: Duration) {
+    let aim = aims[usize::from(nth) % aims.len()];
     STATE.with_borrow_mut(|state| state.stalls += 1);
-    let caught = aim::catch_holder().await;
-    let (machine, lasting) = match caught {
-        Some(caught) => (caught.machine, margin + caught.holds_for),
+    let (machine, lasting) = match aim::catch_holder(aim, margin).await {
+        Some(caught) => (caught.machine, caught.lasting),
         None if aim::spares_replicas() => return STATE.with_borrow_mut(|state| state.stalls -= 1),
         None => (choose(Victim::Caller(nth)).await, margin),
     };
@@ -325,6 +328,12 @@ async fn compact(lasting: Duration) {
     };
     during(format!("all history is compacted every second for {lasting:?}"), compactions).await;
 }
+
+const PAUSE_AIMS: [StallAim; 4] =
+    [StallAim::Idle, StallAim::Candidate, StallAim::Request, StallAim::Result];
+
+/// A process that goes on running would notice that its request is held back.
+const ISOLATION_AIMS: [StallAim; 3] = [StallAim::Idle, StallAim::Candidate, StallAim::Result];
 
 /// Enough for a process to connect again and to make a few calls.
 const AFTERMATH_TIME: Duration = secs(2);

@@ -43,10 +43,9 @@ pub(super) async fn play(scenario: &Scenario, plan: &ServicePlan) -> Checked {
     }
     sleep(millis(ends.fold(plan.duration_ms, u32::max).into()) - half).await;
     until(nemesis::are_stalls_over).await;
-    nemesis::await_aftermath().await;
     // The changes of the platform wait for each other, and for one machine after the other.
     let changes = plan.faults.iter().map(|fault| platform::restarts_max(fault.action)).sum();
-    await_ready("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;
+    await_recovery("the faults", PROGRESS_TIME + RESTART_TIME * changes).await?;
     if let Some(outage) = plan.outage {
         outage.play().await;
     }
@@ -75,7 +74,15 @@ async fn check(scenario: &Scenario) -> Checked {
 }
 
 async fn end_outage() -> Checked {
-    if outage::end() { await_ready("the outage", PROGRESS_TIME).await } else { Ok(()) }
+    if outage::end() { await_recovery("the outage", PROGRESS_TIME).await } else { Ok(()) }
+}
+
+/// Waits until the faults have ended and taken effect, and all processes are ready.
+async fn await_recovery(after: &str, time: Duration) -> Checked {
+    await_ready(after, time).await?;
+    nemesis::await_aftermath().await;
+    // A process may have ended meanwhile, for example because it has noticed a lost lock.
+    await_ready(after, PROGRESS_TIME).await
 }
 
 async fn await_ready(after: &str, time: Duration) -> Checked {

@@ -152,7 +152,8 @@ pub(crate) enum Victim {
     Busy(u8),
     /// One that is about to get the result of a call, and else a busy one.
     Caller(u8),
-    /// Such a one that holds a lease or a claim. Its time to live is added to the fault.
+    /// One that holds a lease or a claim, whose time to live is added to the fault. The number
+    /// selects the aim.
     Holder(u8),
 }
 

@@ -1,13 +1,17 @@
-//! The rights of processes: their claims, and their leases that have keys. Such a key is a lock, a
-//! leadership or a registration. Faults aim at the holders, and last until a right has expired.
+//! The rights of processes. Faults aim at their holders, and last until a right has expired.
+//!
+//! A right is a claim, or a lease that has the oldest leased key of a folder. Such a key is a lock
+//! or a leadership. The later keys of that folder most often belong to candidates that wait.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use quorate_kv_api::LeaseTimeToLiveRequest;
+use bytes::Bytes;
+use quorate_kv_api::{LeaseTimeToLiveRequest, RangeRequest};
+use quorate_mvcc::Reader;
 use tokio::task;
 
 use super::executor::{self, ProcessId, SIMULATION, now};
@@ -33,6 +37,21 @@ pub(super) struct GrantedLease {
     pub(super) member: usize,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Right {
+    pub(super) holder: ProcessId,
+    pub(super) ttl: Duration,
+}
+
+/// The leases that a stall may outlast.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LeaseChoice {
+    /// Only those that are rights.
+    Rights,
+    /// Also those of candidates, which wait or keep losing.
+    All,
+}
+
 #[derive(Default)]
 struct HeldRights {
     /// The leases that the process has got or renewed.
@@ -55,36 +74,34 @@ run_local! {
     static STATE: RefCell<RightsState>;
 }
 
-/// Returns the processes of the service that hold a right, each with its longest time to live.
-pub(super) fn holders() -> Vec<(ProcessId, Duration)> {
+/// Returns the rights of the running processes of the service that a stall can outlast.
+pub(super) fn held(choice: LeaseChoice) -> BTreeSet<Right> {
+    let mut rights = BTreeSet::new();
+    let mut leases = Vec::new();
     STATE.with_borrow(|state| {
-        let mut holders = Vec::new();
-        for (process, rights) in &state.processes {
-            if machines::is_running(*process)
-                && machines::is_of_service(process.machine)
-                && let Some(ttl) = rights.longest_right()
-            {
-                holders.push((*process, ttl));
+        for (&holder, own) in &state.processes {
+            if machines::is_running(holder) && machines::is_of_service(holder.machine) {
+                rights.extend(own.claim_timeouts().map(|ttl| Right { holder, ttl }));
+                leases.extend(own.live_leases().map(|(id, ttl)| (id, Right { holder, ttl })));
             }
         }
-        holders
-    })
+    });
+    if choice == LeaseChoice::Rights {
+        let first = first_in_a_folder(leases.iter().map(|(id, _)| *id));
+        leases.retain(|(id, _)| first.contains(id));
+    }
+    rights.extend(leases.into_iter().map(|(_, right)| right));
+    rights.retain(|right| right.ttl <= RIGHT_TIME_MAX);
+    rights
 }
 
 /// Draws one of the times to live that a stall of this process can outlast.
-///
-/// A lease without keys counts only while no process holds a right. Otherwise most stalls would
-/// hit the candidates that keep losing, and not their leader.
-pub(super) fn draw_ttl(process: ProcessId) -> Option<Duration> {
-    let counts_empty_leases = holders().is_empty();
-    let mut times = Vec::new();
-    STATE.with_borrow(|state| {
-        let Some(rights) = state.processes.get(&process) else { return };
-        times.extend(rights.claim_timeouts());
-        times.extend(rights.expiring_key.filter(Expiry::is_ahead).map(|key| key.ttl));
-        let leases = rights.live_leases().filter(|(id, _)| counts_empty_leases || has_keys(*id));
-        times.extend(leases.map(|(_, ttl)| ttl));
-    });
+pub(super) fn draw_ttl(process: ProcessId, choice: LeaseChoice) -> Option<Duration> {
+    let mut rights = held(choice);
+    rights.retain(|right| right.holder == process);
+    let mut times = Vec::from_iter(rights.iter().map(|right| right.ttl));
+    let key = STATE.with_borrow(|state| state.processes.get(&process)?.expiring_key);
+    times.extend(key.filter(Expiry::is_ahead).map(|key| key.ttl));
     times.retain(|time| *time <= RIGHT_TIME_MAX);
     times.sort();
     times.dedup();
@@ -103,7 +120,9 @@ pub(super) fn is_taken_by(process: ProcessId, task: task::Id) -> bool {
 
 /// Returns the oldest lease that still has keys.
 pub(super) fn oldest_lease() -> Option<GrantedLease> {
-    STATE.with_borrow(|state| state.grants.iter().copied().find(|lease| has_keys(lease.id)))
+    let reader = reader_of_leader()?;
+    let has_keys = |lease: &GrantedLease| !keys_of(&reader, lease.id).is_empty();
+    STATE.with_borrow(|state| state.grants.iter().copied().find(has_keys))
 }
 
 pub(super) fn note_grant(lease: GrantedLease) {
@@ -170,12 +189,6 @@ impl RightsState {
 }
 
 impl HeldRights {
-    /// Returns the longest time to live of a right that a stall can outlast.
-    fn longest_right(&self) -> Option<Duration> {
-        let leases = self.live_leases().filter(|(id, _)| has_keys(*id)).map(|(_, ttl)| ttl);
-        self.claim_timeouts().chain(leases).filter(|ttl| *ttl <= RIGHT_TIME_MAX).max()
-    }
-
     /// Returns the timeouts of the claims that have not ended.
     fn claim_timeouts(&self) -> impl Iterator<Item = Duration> {
         let is_held = |endings: &Weak<AtomicU32>| {
@@ -206,14 +219,39 @@ impl Expiry {
     }
 }
 
-/// Returns whether a lease has keys at the leader. Without a leader it could not expire anyway.
-fn has_keys(id: i64) -> bool {
-    let leader = platform::leader().and_then(machines::replica);
-    let Some(reader) = leader.and_then(|replica| replica.reader()) else { return false };
-    let request = LeaseTimeToLiveRequest { id, keys: true };
-    let found = reader.time_to_live(&request, quorate_types::Instant::ZERO);
-    found.is_ok_and(|found| !found.keys.is_empty())
+/// Returns those of the leases that have the oldest of their keys in some folder. A folder is a key
+/// up to its last slash, or the whole key if it has none.
+fn first_in_a_folder(leases: impl Iterator<Item = i64>) -> BTreeSet<i64> {
+    // Without a leader no lease expires.
+    let Some(reader) = reader_of_leader() else { return BTreeSet::new() };
+    let mut oldest = BTreeMap::<Bytes, (i64, i64)>::new();
+    for lease in leases {
+        for key in keys_of(&reader, lease).into_iter().take(KEYS_MAX) {
+            let folder_size = key.iter().rposition(|byte| *byte == b'/').unwrap_or(key.len());
+            let folder = key.slice(..folder_size);
+            let Ok(found) = reader.range(&RangeRequest::key(key)) else { continue };
+            for pair in &found.kvs {
+                let own = (pair.create_revision, lease);
+                let first = oldest.entry(folder.clone()).or_insert(own);
+                *first = own.min(*first);
+            }
+        }
+    }
+    oldest.into_values().map(|(_, lease)| lease).collect()
 }
+
+fn keys_of(reader: &Reader, lease: i64) -> Vec<Bytes> {
+    let request = LeaseTimeToLiveRequest { id: lease, keys: true };
+    let found = reader.time_to_live(&request, quorate_types::Instant::ZERO);
+    found.map(|found| found.keys).unwrap_or_default()
+}
+
+fn reader_of_leader() -> Option<Reader> {
+    machines::replica(platform::leader()?)?.reader()
+}
+
+/// The keys of one lease that are compared. A session has only a few locks.
+const KEYS_MAX: usize = 64;
 
 const TASKS_MAX: usize = 256;
 

@@ -10,6 +10,7 @@ use quorate::{Error, Pending};
 use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
 use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, WatchQuery};
 
+use super::aim::{self, AimedCall, CallMoment};
 use super::executor::{self, ProcessId, current, now};
 use super::journal::{self, JOURNAL};
 use super::mishaps::{self, MishapKind};
@@ -17,7 +18,7 @@ use super::rights::{self, GrantedLease};
 use super::store_events::CallOrigin;
 use super::summary::Occurrence;
 use super::system::guests;
-use super::{aim, machines, store_events, threads};
+use super::{machines, store_events, threads};
 use crate::sim::{millis, secs};
 use crate::timeline::calls::{describe_command, describe_range, describe_txn};
 
@@ -83,6 +84,22 @@ impl ObservedBackend {
         })
     }
 
+    /// Lets a stall come before a write of the service. Returns for how long it lasts.
+    fn stall_before(&self, text: &str, event: Option<usize>) -> Duration {
+        let process = self.process;
+        let moment = CallMoment::Request;
+        let call = AimedCall { process, moment, text, variant: 0, is_of_service: true };
+        if machines::is_running(process)
+            && is_service_running()
+            && let Some(lasting) = aim::spring_trap(&call)
+        {
+            let shown = store_events::request_of(event);
+            journal::note_interruption(process.machine, moment, shown.as_deref().unwrap_or(text));
+            return lasting;
+        }
+        Duration::ZERO
+    }
+
     /// Lets faults hit a call. `event` is its position among the events of the store.
     fn observe(
         &self,
@@ -92,7 +109,6 @@ impl ObservedBackend {
         send: impl FnOnce() -> Pending<Response>,
     ) -> Pending<Response> {
         let Self { runtime, process, .. } = self.clone();
-        let text = abridge(text);
         if !machines::is_running(process) {
             return send();
         }
@@ -119,17 +135,17 @@ impl ObservedBackend {
             store_events::end_call(event, &result, is_lost && is_sent);
             count_call(if is_lost { Err(&error) } else { result.as_ref() });
             if let Ok(Response::Command(CommandResponse::LeaseGrant(lease))) = &result {
-                rights::note_grant(GrantedLease {
-                    id: lease.id,
-                    holder: holder.machine,
-                    member: machine,
-                });
+                let granted =
+                    GrantedLease { id: lease.id, holder: holder.machine, member: machine };
+                rights::note_grant(granted);
             }
             note_result(holder, &result, is_lost && is_write);
             // Any wait lets the fault come first.
-            let is_caught = result.is_ok() && aim::springs_trap(process, &text, 0, is_of_service);
+            let moment = CallMoment::Result;
+            let call = AimedCall { process, moment, text: &text, variant: 0, is_of_service };
+            let is_caught = result.is_ok() && aim::spring_trap(&call).is_some();
             if is_caught {
-                journal::note_interruption(machine, &shown.unwrap_or(text));
+                journal::note_interruption(machine, moment, &shown.unwrap_or(text));
             }
             let left = delay.map(|delay| delay.saturating_sub(now() - begun));
             if let Some(time) = is_caught.then_some(millis(1)).max(left) {
@@ -208,9 +224,10 @@ impl Backend for ObservedBackend {
         let is_running = machines::is_running(self.process);
         let event =
             is_running.then(|| store_events::begin_write(self.origin(), &command)).flatten();
-        self.observe(describe_command(command.clone()), event, true, || {
-            self.backend.submit(command, timeout)
-        })
+        let text = abridge(describe_command(command.clone()));
+        // The process has stalled before the call, so the stall does not count for its timeout.
+        let timeout = timeout.saturating_add(self.stall_before(&text, event));
+        self.observe(text, event, true, || self.backend.submit(command, timeout))
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
@@ -218,7 +235,7 @@ impl Backend for ObservedBackend {
         let text = match &query {
             Query::Watch(watch) if is_running => return self.observe_watch(watch.clone(), timeout),
             Query::Range(read) => describe_range(&read.range),
-            Query::ReadTxn(txn) => describe_txn(txn),
+            Query::ReadTxn(txn) => abridge(describe_txn(txn)),
             _ => return self.backend.query(query, timeout),
         };
         let event = is_running.then(|| store_events::begin_read(self.origin(), &query)).flatten();

@@ -7,11 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{CALLER, KEEPALIVE_TIME, Wire, WireEnd};
-use crate::service::executor::{self, sleep};
+use crate::service::aim::{self, AimedCall, CallMoment};
+use crate::service::executor::{self, ProcessId, sleep};
 use crate::service::mishaps::{self, MishapKind, strikes};
 use crate::service::summary::Occurrence;
-use crate::service::{aim, journal, links};
-use crate::sim::secs;
+use crate::service::{journal, links};
+use crate::sim::{millis, secs};
 
 /// What becomes of some bytes.
 enum PacketFate {
@@ -77,7 +78,10 @@ async fn travel(wire: &Mutex<Wire>, side: usize, size: usize) -> PacketFate {
         Some([caller, server]) if strikes(MishapKind::Down, caller, server).is_some() => {
             PacketFate::Broken
         }
-        Some(machines) if side == CALLER => hinder_request(wire, machines).await,
+        Some(machines) if side == CALLER => {
+            await_stall(wire, from, size).await;
+            hinder_request(wire, machines).await
+        }
         Some(machines) => hinder_response(wire, machines).await,
         None => PacketFate::Delivered,
     };
@@ -98,14 +102,34 @@ async fn travel(wire: &Mutex<Wire>, side: usize, size: usize) -> PacketFate {
         return PacketFate::Broken;
     }
     if of_call.is_some() && side != CALLER && matches!(fate, PacketFate::Delivered) {
-        // In other protocols, the size of a response is the only hint at its kind.
-        let other = || ("a call on a socket".to_owned(), (size as u64).pow(3).ilog2());
-        let (call, variant) = wire.calls.request().map_or_else(other, |request| (request, 0));
-        if aim::springs_trap(to, &call, variant, true) {
-            journal::note_interruption(to.machine, &call);
-        }
+        spring_trap(&wire, to, CallMoment::Result, size);
     }
     fate
+}
+
+/// Lets a fault interrupt the call of these bytes. Returns for how long the process then stalls.
+fn spring_trap(
+    wire: &Wire,
+    process: ProcessId,
+    moment: CallMoment,
+    size: usize,
+) -> Option<Duration> {
+    // In other protocols than HTTP/1, the size is the only hint at the kind of a call.
+    let other = || ("a call on a socket".to_owned(), (size as u64).pow(3).ilog2());
+    let (text, variant) = wire.calls.request().map_or_else(other, |request| (request, 0));
+    let call = AimedCall { process, moment, text: &text, variant, is_of_service: true };
+    let lasting = aim::spring_trap(&call)?;
+    journal::note_interruption(process.machine, moment, &text);
+    Some(lasting)
+}
+
+/// Lets a stall come before a request. That leaves shortly before its sender runs again, because
+/// the sender would find its timeout passed, and cancel the request.
+async fn await_stall(wire: &Mutex<Wire>, sender: ProcessId, size: usize) {
+    let stall = spring_trap(&wire.lock(), sender, CallMoment::Request, size);
+    if let Some(lasting) = stall {
+        sleep(lasting.saturating_sub(HEAD_START)).await;
+    }
 }
 
 async fn hinder_request(wire: &Mutex<Wire>, [caller, server]: [usize; 2]) -> PacketFate {
@@ -147,6 +171,9 @@ async fn hinder_response(wire: &Mutex<Wire>, [caller, server]: [usize; 2]) -> Pa
 
 /// That of TCP on Ethernet.
 const SEGMENT_SIZE: usize = 1_448;
+
+/// Enough for a request to arrive and to have its effect.
+const HEAD_START: Duration = millis(200);
 
 /// More than most timeouts, and than the default claim of a job.
 const LATENESS_MAX: Duration = secs(60);
