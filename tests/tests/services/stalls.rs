@@ -200,8 +200,8 @@ fn some_stalls_outlast_a_lease_without_keys() {
     sim.faults(only(FaultClass::ActorStalls)).seeds(0..8).must_reach(LOST).run();
 }
 
-/// Lets two workers take turns at a lock. The holder looks whether it still has that, and then calls
-/// `write` with its token.
+/// Lets two workers compete for a lock. The holder checks that it still has the lock, and then
+/// calls `write` with its token.
 fn checked_writers(
     write: impl AsyncFn(Env, &Client, i64) -> ServiceResult + Send + Sync + 'static,
 ) -> ServiceSim {
