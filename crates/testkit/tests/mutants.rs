@@ -1,6 +1,7 @@
 //! Tests that seeded bugs of the production code are found; they need the feature `mutants`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use quorate_testkit::mutants::{
     BugSearch, Class, Mutant, Row, Scenario, Selection, TABLE, measure, row,
@@ -41,7 +42,8 @@ fn bugs_of_replicas_are_found_and_shrunk() {
         let _selected = select(Selection::of(row.mutant));
         let sim =
             platform::simulation(platform::episode_for(row.mutant)).seeds(1..row.class.seeds());
-        match sim.try_run() {
+        // Only the count of runs limits shrinking, so that a busy machine gets the same result.
+        match sim.shrink_timeout(Duration::MAX).try_run() {
             Err(it)
                 if it.to_string().contains("Quorate promises") && it.timeline.faults.len() <= 4 => {
             }

@@ -1,6 +1,7 @@
 //! What a report shows.
 
 use std::cmp::Reverse;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::Path;
@@ -9,9 +10,9 @@ use axum::routing::post;
 use futures_util::{FutureExt as _, StreamExt as _};
 use quorate::recipes::Jobs;
 use quorate::{Client, Error, IdempotencyKey, Range, Replica, Watch, add, put, version};
-use quorate_testkit::{Faults, Sim, millis, secs};
+use quorate_testkit::{FaultClass, Faults, Sim, millis, secs};
 
-use crate::{assert_found, calm};
+use crate::{assert_found, calm, only};
 
 #[test]
 fn a_report_follows_a_name_to_its_key_and_to_the_request_that_has_overwritten_it() {
@@ -194,4 +195,23 @@ fn a_key_comes_with_its_last_read_and_with_all_jobs_that_carry_its_id() {
     });
     assert_eq!(report.matches("enqueue ride-7 in bills").count(), 2, "{report}");
     assert_shows(&report, &["read rides/ride-7 at one member"]);
+}
+
+#[test]
+fn a_bug_that_needs_time_and_no_fault_is_reported_without_faults() {
+    let sim = calm().workers(1, async |env| {
+        env.shared(|starts: &mut Vec<Instant>| starts.push(Instant::now()));
+        std::future::pending().await
+    });
+    // Only faults make a run so long. Removing some of them, but not all, hides the bug.
+    let sim = sim.check_end(async |env| {
+        let starts = env.shared(|starts: &mut Vec<Instant>| starts.clone());
+        let is_late = starts[0].elapsed() > secs(45);
+        let is_hidden = (2..=4).contains(&starts.len());
+        assert!(!is_late || is_hidden, "it is too late");
+        Ok(())
+    });
+    let sim = sim.faults(only(FaultClass::CrashesOfAll)).run_for(secs(40)).seeds(0..100);
+    let finding = assert_found(sim.shrink_timeout(Duration::MAX), "service-panic", "too late");
+    assert!(finding.timeline.faults.is_empty(), "{finding}");
 }

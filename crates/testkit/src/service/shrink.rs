@@ -35,9 +35,16 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
     let mut search = PlanSearch { sim, best, progress, began: Instant::now() };
     search.accepts(|plan| vec![ServicePlan { outage: None, ..plan.clone() }], 1);
     // Without a fault the rest of a run differs, so a small plan often needs other noise.
-    for (noises, enough) in [(1, 0), (4, 1), (16, 3)] {
-        while search.best.plan.faults.len() > enough && search.accepts(fewer_faults, noises) {}
+    search.remove_faults(0, 1);
+    search.remove_faults(1, 4);
+    if search.best.plan.faults.len() > FEW_FAULTS {
+        // A rare bug may need no fault, but only the time that the faults have added to the run.
+        let end_ms = search.best.journal.timeline.end / 1_000_000;
+        let duration_ms = u32::try_from(end_ms).unwrap_or(u32::MAX);
+        let calm = ServicePlan { faults: Vec::new(), duration_ms, ..search.best.plan.clone() };
+        search.accepts(|_| vec![calm.clone()], 8);
     }
+    search.remove_faults(FEW_FAULTS, 16);
     // A final check could fail for another cause if the clients do less.
     let may_do_less = (sim.scenario.end.is_empty() && sim.scenario.survivor_checks.is_empty())
         || search.best.journal.timeline.healed.is_none()
@@ -58,6 +65,11 @@ pub(super) fn shrink(sim: &ServiceSim, best: Smallest) -> Smallest {
 }
 
 impl PlanSearch<'_> {
+    /// Removes faults until only `enough` are left, or until no smaller plan fails.
+    fn remove_faults(&mut self, enough: usize, noises: u64) {
+        while self.best.plan.faults.len() > enough && self.accepts(fewer_faults, noises) {}
+    }
+
     /// Continues with the first candidate that fails with one of so many `noises`.
     fn accepts(
         &mut self,
@@ -126,6 +138,9 @@ fn shorter(plan: &ServicePlan) -> Vec<ServicePlan> {
     });
     [ServicePlan { duration_ms, ..plan.clone() }, earlier].into_iter().chain(briefer).collect()
 }
+
+/// A reader can follow so many, so a smaller plan is not worth many more runs.
+const FEW_FAULTS: usize = 3;
 
 /// Times are not reduced below this.
 const SHORT_MS: u32 = 1_000;
