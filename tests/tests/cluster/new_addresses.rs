@@ -76,6 +76,15 @@ impl TcpCluster {
     }
 }
 
+/// Opens a member, unless another program uses its port.
+fn open_if_free(config: Config) -> Option<Node> {
+    match Node::open(config) {
+        Ok(node) => Some(node),
+        Err(OpenError::Transport(_)) => None,
+        Err(error) => panic!("{error}"),
+    }
+}
+
 fn until(node: &Node, wanted: impl Fn(&Vec<Member>) -> bool) {
     node.member_changes().find(wanted).expect("the member runs");
 }
@@ -110,12 +119,7 @@ fn all_members_return_with_new_addresses() {
     town.nodes = NAMES.into_iter().map(open).collect();
     let joiner = wait_for("a free port", || {
         let [address] = free_addresses();
-        let config = town.config("d").at(address).join(&town.addresses[1]);
-        match Node::open(config) {
-            Ok(node) => Some(node),
-            Err(OpenError::Transport(_)) => None,
-            Err(error) => panic!("{error}"),
-        }
+        open_if_free(town.config("d").at(address).join(&town.addresses[1]))
     });
     until(&joiner, |members| members.iter().filter(|member| !member.is_learner).count() == 4);
     check_kept(&joiner);
@@ -140,16 +144,44 @@ fn one_member_returns_with_a_new_address_while_the_others_stay() {
         town.nodes.remove(slot).close().wait().expect("closed");
         let node = wait_for("a free port", || {
             let [address] = free_addresses();
-            match Node::open(town.config(NAMES[slot]).at(&address)) {
-                Ok(node) => Some((address, node)),
-                Err(OpenError::Transport(_)) => None,
-                Err(error) => panic!("{error}"),
-            }
+            let node = open_if_free(town.config(NAMES[slot]).at(&address))?;
+            Some((address, node))
         });
         town.addresses[slot] = node.0;
         town.nodes.insert(slot, node.1);
         check_kept(&town.nodes[slot]);
         town.until_reached_at(&town.addresses);
+    }
+}
+
+/// The member ends before it learns whether its move has taken effect.
+#[test]
+fn a_member_that_returns_from_an_unfinished_move_publishes_its_former_address() {
+    for has_taken_effect in [true, false] {
+        let mut town = TcpCluster::new();
+        let moved = town.nodes[2].member_id();
+        town.close_all();
+        let (elsewhere, without_quorum) = wait_for("a free port", || {
+            let [address] = free_addresses();
+            let node = open_if_free(town.config(NAMES[2]).at(&address))?;
+            Some((address, node))
+        });
+        without_quorum.close().wait().expect("closed");
+
+        let open_at_home = |slot: usize| {
+            let config = town.config(NAMES[slot]).at(&town.addresses[slot]);
+            wait_for("the port to be free", || open_if_free(config.clone()))
+        };
+        let others = [0, 1].map(open_at_home);
+        if has_taken_effect {
+            let change = || MemberChange::Move(moved, vec![elsewhere.clone()]);
+            wait_for("the move", || others[0].change_members([change()]).wait().ok());
+        }
+        let returned = open_at_home(2);
+        wait_for("a write", || returned.put("returned", "").wait().ok());
+        wait_for("the former address", || {
+            (known(&others[0], moved).peer_urls == [town.addresses[2].clone()]).then_some(())
+        });
     }
 }
 
@@ -168,11 +200,7 @@ fn an_outdated_description_changes_nothing() {
         let before = known(&town.nodes[0], moved).incarnation();
         let listen = town.addresses[2].strip_prefix("http://").expect("as given").to_owned();
         let config = town.config(NAMES[2]).cluster(first.clone()).listen(listen);
-        let node = wait_for("the port to be free", || match Node::open(config.clone()) {
-            Ok(node) => Some(node),
-            Err(OpenError::Transport(_)) => None,
-            Err(error) => panic!("{error}"),
-        });
+        let node = wait_for("the port to be free", || open_if_free(config.clone()));
         check_kept(&node);
         // A published incarnation would come with a published address.
         let is_published =

@@ -13,7 +13,8 @@
 //! 2. **The member itself.** Its configured address takes effect only if it differs from the
 //!    previously configured one. The member then publishes it as soon as there is a leader, and the
 //!    data folder records it. An unchanged setting has no effect, whatever the state contains by
-//!    then.
+//!    then. The folder also records that a move has begun. If the member ends before it is
+//!    published, the state may have either address, so the next opening publishes in any case.
 //! 3. **Until the address is published,** the member sends it to the peers from which it hears
 //!    nothing. Before that it makes sure that it is not a copy of a member that has stayed.
 
@@ -78,6 +79,9 @@ impl GivenAddresses {
         let others = others.map(|(name, address)| (name.clone(), address.clone())).collect();
         let own = config.given_address().filter(|_| !matches!(config.network, Network::None));
         let moved_to = own.filter(|own| is_new(own, identity, folder)).map(str::to_owned);
+        if moved_to.is_some() {
+            note(folder, &format!("{}{MOVING}", former_address(identity, folder)));
+        }
         Self::new(identity.member_id, others, moved_to)
     }
 
@@ -94,10 +98,8 @@ impl GivenAddresses {
         if !is_built_in && !contact::is_supported(transport) {
             return OwnAddress::default();
         }
-        let former = matches!(*self.own.lock(), AddressState::New(_)).then(|| {
-            let former = folder.advertised().or(identity.own_address().map(str::to_owned));
-            address::for_tcp(&former.unwrap_or_default())
-        });
+        let former = matches!(*self.own.lock(), AddressState::New(_))
+            .then(|| address::for_tcp(&former_address(identity, folder)));
         let own =
             address::for_tcp(config.given_address().or(identity.own_address()).unwrap_or_default());
         let direct = tcp
@@ -246,11 +248,12 @@ impl GivenAddresses {
     }
 }
 
-/// Returns whether the member's own address differs from the previously configured one.
+/// Returns whether the member's own address differs from the previously configured one, or the last
+/// move is unfinished.
 fn is_new(given: &str, identity: &Identity, folder: &HeldData) -> bool {
     let is_same = |before: &str| same_form(given) == same_form(before);
     if let Some(before) = folder.advertised() {
-        return !is_same(&before);
+        return before.ends_with(MOVING) || !is_same(&before);
     }
     if let Some(before) = identity.own_address() {
         return !is_same(before) && !are_same_addresses(given, before);
@@ -260,10 +263,20 @@ fn is_new(given: &str, identity: &Identity, folder: &HeldData) -> bool {
     false
 }
 
+/// Returns the address that the member had before its move; empty if that is unknown.
+fn former_address(identity: &Identity, folder: &HeldData) -> String {
+    let former = folder.advertised().or(identity.own_address().map(str::to_owned));
+    former.unwrap_or_default().trim_end_matches(MOVING).to_owned()
+}
+
 /// Records the previously configured address. If that fails, the address is published again after
 /// the next opening.
 fn remember(folder: &HeldData, address: &str) {
-    if let Err(error) = folder.note_advertised(address) {
+    note(folder, address.trim_end_matches(MOVING));
+}
+
+fn note(folder: &HeldData, text: &str) {
+    if let Err(error) = folder.note_advertised(text) {
         defer(Level::WARN, move || warn!(%error, "cannot record the address of this member"));
     }
 }
@@ -287,6 +300,10 @@ fn has(urls: &[String], address: &str) -> bool {
 fn same_form(addresses: &str) -> String {
     address::joined([address::for_tcp(addresses).as_str()])
 }
+
+/// Follows the recorded address while the member moves away from it. Earlier releases ignore it,
+/// as a separator with nothing after it.
+const MOVING: char = ',';
 
 #[cfg(test)]
 mod tests {
