@@ -1,6 +1,7 @@
 //! Delivery of every change of a prefix to a handler.
 
 pub(crate) mod consumer;
+mod keeper;
 mod monitor;
 mod records;
 mod runner;

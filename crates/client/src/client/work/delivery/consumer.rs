@@ -11,6 +11,7 @@ use quorate_kv_api::{Event, KvError};
 use quorate_types::ByteSize;
 use tracing::{Instrument as _, info_span, warn};
 
+use super::keeper::STORE_INTERVAL;
 use super::monitor::monitor;
 use super::records::FailedChange;
 use super::turn::{ConsumerTurn, End, is_stopped};
@@ -46,7 +47,9 @@ impl Consumer {
         let mut consumer = Self { handler, entry };
         let mut is_created = false;
         if delivery.timeout == Some(Duration::ZERO) {
-            return Err(super::RecipeError::invalid("timeout", "it is zero"));
+            let error = super::RecipeError::invalid("timeout", "it is zero");
+            consumer.entry.set_ended(&error);
+            return Err(error);
         }
         while !is_stopped(&delivery) {
             // Without a quorum, the last requests of the turn would outlast the grace period.
@@ -160,7 +163,7 @@ impl Consumer {
             turn.check_cluster().await?;
         }
         self.entry.count(AttemptOutcome::Done);
-        turn.position = after;
+        turn.note_handled(after);
         Ok(())
     }
 
@@ -221,9 +224,6 @@ async fn move_aside(
     warn!(%delivery, revision = after.revision, "no room to move a failing change aside");
     Ok(false)
 }
-
-/// The longest time between two stored positions while changes are handled.
-const STORE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The size of the events between two stored positions.
 const BATCH_SIZE: ByteSize = ByteSize::kib(256);

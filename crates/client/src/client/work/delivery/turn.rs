@@ -11,16 +11,14 @@ use quorate_kv_api::{LeaseGrantResponse, TxnResponse};
 use quorate_types::Instant;
 
 use super::Delivery;
+use super::keeper::TurnKeeper;
 use super::version_5::{self, ConsumerLock};
 use crate::client::IN_KIND;
-use crate::client::base::backend::{TaskHandle, TaskKind};
-use crate::client::base::background::persist;
 use crate::client::base::error::Error;
 use crate::client::base::features::Feature;
 use crate::client::keys::lease::whole_seconds;
 use crate::client::locks::limit::TimeLimit;
 use crate::client::locks::session::Session;
-use crate::client::work::stop::{DROP_TIME, WorkGuard};
 
 /// The turn of a consumer. Dropping it lets another one take over.
 pub(super) struct ConsumerTurn<'a> {
@@ -34,8 +32,7 @@ pub(super) struct ConsumerTurn<'a> {
     stored_at: Instant,
     /// The position from which on the cluster knew of no waiting change when the turn began.
     idle_from: Option<Position>,
-    /// Lets a shutdown wait for the turn, and ends that with the grace period.
-    _keeper: TaskHandle,
+    keeper: TurnKeeper,
 }
 
 /// The reason why a turn ends.
@@ -65,16 +62,7 @@ impl<'a> ConsumerTurn<'a> {
         } else {
             (claim(delivery).await?, None)
         };
-        let guard = WorkGuard::new(&delivery.client);
-        let stop = delivery.stop.clone();
-        let lease = session.lease();
-        let keeper = async move {
-            // The consumer stores its position first, unless its handler blocks.
-            stop.overdue(DROP_TIME).await;
-            persist(&stop.client, || stop.client.lease_revoke(lease)).await;
-            drop(guard);
-        };
-        let _keeper = delivery.client.runtime.spawn(TaskKind::Own, Box::pin(keeper));
+        let keeper = TurnKeeper::start(delivery, session.lease());
         let (position, state) = delivery.state().await?;
         let stored_at = delivery.client.now();
         let idle_from = state.last_change;
@@ -86,7 +74,7 @@ impl<'a> ConsumerTurn<'a> {
             stored: position,
             stored_at,
             idle_from,
-            _keeper,
+            keeper,
         };
         turn.check_cluster().await?;
         Ok(turn)
@@ -126,6 +114,15 @@ impl<'a> ConsumerTurn<'a> {
         if is_current { Ok(()) } else { Err(End::Displaced) }
     }
 
+    /// Notes the position after a change that was handled.
+    pub(super) fn note_handled(&mut self, after: Position) {
+        self.position = after;
+        // With a lock, each write of the position must follow the last one.
+        if self.lock.is_none() {
+            self.keeper.set_unstored(Some(after));
+        }
+    }
+
     /// Returns the time since the position was stored.
     pub(super) fn stored_since(&self) -> Duration {
         self.delivery.client.now().saturating_since(self.stored_at)
@@ -163,6 +160,7 @@ impl<'a> ConsumerTurn<'a> {
         }
         self.position = position;
         self.stored = position;
+        self.keeper.set_unstored(None);
         self.stored_at = self.delivery.client.now();
         Ok(())
     }
