@@ -37,6 +37,11 @@ pub trait Scheduler {
     fn refuse_handle(&self);
 }
 
+/// The payload of the panic with which a simulation unwinds the thread of an actor after its run.
+/// Code that catches the panics of an application passes this one on.
+#[derive(Debug)]
+pub struct RunOver;
+
 /// The simulated process that has created a handle, if any.
 #[derive(Debug)]
 pub struct HandleOwner(Option<u64>);

@@ -4,9 +4,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_runtime::threads::RunOver;
+
 use super::actor::{Actor, ActorError};
 use super::record::{HistoryLog, RunHistory};
-use super::stage::RunOver;
 use crate::oracle::facts::Facts;
 use quorate::Client;
 

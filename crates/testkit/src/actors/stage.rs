@@ -20,6 +20,7 @@ use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller};
 use quorate_mvcc::{LimitedPrefixes, Members};
 use quorate_raft_node::driver::Completer;
 use quorate_runtime::executor::TaskFuture;
+use quorate_runtime::threads::RunOver;
 use quorate_types::Instant;
 
 /// The state shared by the simulator and the actors of one run.
@@ -137,9 +138,6 @@ struct TurnState {
     /// Whether the run is over: actors that wait then end.
     over: bool,
 }
-
-/// Panic payload that unwinds the thread of an actor after the end of its run.
-pub(crate) struct RunOver;
 
 impl ActorHub {
     pub(crate) fn new(actors: usize) -> Self {

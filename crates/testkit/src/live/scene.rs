@@ -61,7 +61,7 @@ impl ActorEnv for LiveScene {
 
     fn sleep(&self, duration: Duration) {
         if self.world.over.load(Ordering::Relaxed) {
-            std::panic::resume_unwind(Box::new(crate::actors::stage::RunOver));
+            std::panic::resume_unwind(Box::new(quorate_runtime::threads::RunOver));
         }
         std::thread::sleep(duration);
     }

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::future::{Ready, pending};
 
 use quorate::Replica;
-use quorate::recipes::{Delivery, Jobs, RecipeError};
+use quorate::recipes::{Delivery, Jobs, RecipeError, WorkFault};
 use quorate::{Client, Error};
 use quorate_testkit::{Faults, Sim, millis, secs};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use super::{beside, check, take};
+use super::{beside, check, faults_after, take};
 
 /// Returns a delivery for which two changes wait.
 async fn behind(db: &Client) -> Result<Delivery, Error> {
@@ -95,6 +95,8 @@ fn a_timeout_and_a_panic_are_failed_calls() {
 
         let refused = delivery.runner().timeout(secs(0)).run(async |_| take(0).await).await;
         assert!(matches!(refused, Err(Error::Recipe(RecipeError::InvalidSetting { .. }))));
+        let faults = faults_after(&db, 0).await;
+        assert!(faults.iter().any(|fault| matches!(fault, WorkFault::Ended(_))), "{faults:?}");
         Ok(())
     });
 }
@@ -136,6 +138,27 @@ fn a_handler_that_panics_before_its_future_does_not_end_the_runner() {
 }
 
 #[test]
+fn a_panic_with_any_payload_is_a_failed_call() {
+    struct Poison;
+    async fn poisoned<T>(_: &T) -> Result<(), Error> {
+        std::panic::resume_unwind(Box::new(Poison))
+    }
+    check(async |db| {
+        let delivery = behind(&db).await?.attempts_max(1);
+        delivery.runner().until(sleep(secs(2))).run(poisoned).await?;
+        let failed = delivery.failed().await?;
+        assert_eq!(failed.len(), 2);
+        assert_eq!(failed[0].error, "the handler panicked");
+
+        let jobs = Jobs::new(&db, "jobs").attempts_max(1);
+        jobs.enqueue(&"".into()).await?;
+        jobs.runner().until(sleep(secs(2))).run(poisoned).await?;
+        assert_eq!(jobs.counts().await?.dead, 1);
+        Ok(())
+    });
+}
+
+#[test]
 fn a_result_counts_if_the_task_was_held_up_beyond_the_timeout() {
     check(async |db| {
         let delivery = behind(&db).await?.attempts_max(1);
@@ -165,9 +188,75 @@ fn the_position_is_stored_at_the_end_of_the_grace_period() {
     });
 }
 
+/// Handles the first change at once. Reports the call for the second one, which never returns.
+async fn hang_at_second(event: &quorate::Event, hangs: &Notify) -> Result<(), Error> {
+    if event.kv.key == "orders/2" {
+        hangs.notify_one();
+        pending::<()>().await;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_position_is_stored_while_the_next_call_blocks() {
+    check(async |db| {
+        let delivery = behind(&db).await?;
+        let hangs = Notify::new();
+        let mut running = delivery.runner().run(async |event| hang_at_second(event, &hangs).await);
+        beside(&mut running, hangs.notified()).await;
+        // The runner is not polled, as if its handler blocked.
+        sleep(millis(1_500)).await;
+        assert_eq!(delivery.lag().await?.changes, 1);
+        Ok(())
+    });
+}
+
+#[test]
+fn the_position_is_stored_if_a_call_blocks_beyond_the_grace_period() {
+    check(async |db| {
+        let delivery = behind(&db).await?;
+        let hangs = Notify::new();
+        let (stop, signal) = oneshot::channel();
+        let runner = delivery.runner().until(signal).grace_period(millis(50));
+        let mut running = runner.run(async |event| hang_at_second(event, &hangs).await);
+        beside(&mut running, hangs.notified()).await;
+        stop.send(()).expect("the runner waits for it");
+        beside(&mut running, sleep(millis(10))).await;
+        sleep(secs(3)).await;
+        assert_eq!(delivery.lag().await?.changes, 1);
+        Ok(())
+    });
+}
+
 #[test]
 fn without_a_quorum_a_runner_ends_soon_after_its_grace_period() {
-    let sim = Sim::new("outage").replicas(3, async |env| {
+    check_end_without_quorum(async |db, signal| {
+        let runner = behind(&db).await?.runner().until(signal).grace_period(millis(500));
+        runner.run(async |_| take(3).await).await
+    });
+}
+
+/// Its second claim is sent after the loss of the quorum, and gets no response.
+#[test]
+fn without_a_quorum_a_runner_of_jobs_ends_as_soon() {
+    check_end_without_quorum(async |db, signal| {
+        let jobs = Jobs::new(&db, "jobs");
+        jobs.enqueue(&"".into()).await?;
+        // It has now seen that its member keeps up, and looks for jobs without a quorum.
+        let first = jobs.claim().await?;
+        first.acknowledge().await?;
+        jobs.enqueue(&"".into()).await?;
+        tokio::time::sleep_until(signal.deadline() - millis(1_900)).await;
+        let runner = jobs.runner().until(signal).grace_period(millis(500));
+        runner.run(async |_| take(3).await).await
+    });
+}
+
+/// Starts `run` at second 18 and takes the quorum at second 20. The signal comes at second 22.
+fn check_end_without_quorum(
+    run: impl AsyncFn(Client, Sleep) -> Result<(), Error> + Send + Sync + 'static,
+) {
+    let sim = Sim::new("outage").replicas(3, async move |env| {
         let replica = Replica::start(env.replica_config(), env.replicas())?;
         let signal = sleep(secs(22));
         if env.number() > 0 {
@@ -179,9 +268,7 @@ fn without_a_quorum_a_runner_ends_soon_after_its_grace_period() {
         }
         let end = signal.deadline() + millis(2_100);
         sleep(secs(18)).await;
-        let delivery = behind(&replica.client()).await?;
-        let runner = delivery.runner().until(signal).grace_period(millis(500));
-        runner.run(async |_| take(3).await).await?;
+        run(replica.client(), signal).await?;
         assert!(Instant::now() <= end, "{:?} too late", end.elapsed());
         env.reached("ended");
         pending().await

@@ -1,5 +1,6 @@
 //! Calls the application's handlers, and describes their failures.
 
+use std::any::Any;
 use std::error::Error as StdError;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -7,6 +8,8 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use quorate_kv_api::KvError;
+use quorate_runtime::threads::RunOver;
+use quorate_runtime::wakers::contain;
 
 use crate::client::base::error::Error;
 use crate::client::base::refusals::{self, refusal_in};
@@ -39,14 +42,13 @@ pub(crate) fn failure_of<E: Into<Box<dyn StdError + Send + Sync>>>(
             }
             Err(panic) => panic,
         };
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        match text.or(panic.downcast_ref::<&str>().copied()) {
-            Some(text) => {
-                Poll::Ready(Some(WorkFailure::new(format!("the handler panicked: {text}"))))
-            }
-            // This unwinds on purpose, as a simulation does to end an actor.
-            None => resume_unwind(panic),
+        if panic.is::<RunOver>() {
+            resume_unwind(panic);
         }
+        let failure = WorkFailure::of_panic(&*panic);
+        // The payload is the application's, and may panic when it is dropped.
+        contain(|| drop(panic));
+        Poll::Ready(Some(failure))
     })
 }
 
@@ -66,6 +68,14 @@ impl WorkFailure {
                 format!("{name}/").as_bytes().starts_with(prefix)
             }
             other => matches!(other, Some(KvError::NoSpace | KvError::Corrupt)),
+        }
+    }
+
+    fn of_panic(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        match text.or(payload.downcast_ref::<&str>().copied()) {
+            Some(text) => Self::new(format!("the handler panicked: {text}")),
+            None => Self::new("the handler panicked"),
         }
     }
 

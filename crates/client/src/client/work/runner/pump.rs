@@ -20,7 +20,7 @@ use crate::client::base::local::ScopedKey;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals::refusal_in;
-use crate::client::work::stop::{GRACE_PERIOD, WorkStop};
+use crate::client::work::stop::{GRACE_PERIOD, RETURN_TIME, WorkStop};
 
 /// What the methods of a [`Runner`](super::Runner) have set.
 pub(crate) struct RunSettings {
@@ -149,8 +149,10 @@ async fn next_claim(
 ) -> Result<Option<(AnyItem, KeptWorkClaim)>, Error> {
     let RunContext { stop, entry, .. } = &*context;
     loop {
-        let claiming = source.claim(context.clone());
-        let error = match claiming.await {
+        // Without a quorum, a claim in flight would outlast the grace period. If it is dropped, the
+        // work that it may get is given back.
+        let claiming = unless(stop.overdue(RETURN_TIME), source.claim(context.clone()));
+        let error = match claiming.await.unwrap_or(Ok(None)) {
             Ok(Some((_, mut kept))) if stop.has_begun() => {
                 kept.record(AttemptEnd::Stopped).await;
                 return Ok(None);
