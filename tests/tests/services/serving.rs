@@ -8,11 +8,13 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::routing::get;
 use futures_util::stream;
+use quorate::recipes::Jobs;
+use quorate::replicas::Readiness;
 use quorate::{Error, Replica};
 use quorate_testkit::service::Env;
 use quorate_testkit::{Faults, Sim, secs};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// What a client sends, in parts, and whether its connection is closed then.
 const CASES: [(&[&str], bool); 6] = [
@@ -52,9 +54,9 @@ fn only_a_connection_that_owes_a_header_times_out() {
     sim.faults(Faults::none()).run_for(secs(95)).seeds(0..1).must_reach("checked").run();
 }
 
-/// Returns the status and the text of a response.
+/// Returns the status and the text of a response. Like a probe, it also reaches an unready replica.
 async fn fetch(env: Env, path: &'static str) -> (u16, String) {
-    let response = env.request("GET", format!("http://web{path}")).await.expect("it serves");
+    let response = env.request("GET", format!("http://replica-0{path}")).await.expect("it serves");
     (response.status, response.text().trim().to_owned())
 }
 
@@ -133,4 +135,38 @@ fn probes_are_served_during_the_shutdown() {
         }
     });
     sim.faults(Faults::none()).run_for(secs(40)).seeds(0..2).must_reach("checked").run();
+}
+
+/// The handler of a request and that of a job both use all their time.
+#[test]
+fn a_slow_shutdown_is_not_ready_and_fits_into_the_grace_period() {
+    let sim = Sim::new("web").replicas(1, async |env| {
+        let signal = sleep(secs(20));
+        let signalled = signal.deadline();
+        let replica = Replica::start(env.replica_config(), env.replicas().grace_period(secs(30)))?;
+        replica.on_ready().await?;
+        let jobs = Jobs::new(&replica.client(), "jobs");
+        jobs.enqueue(&"".into()).await?;
+        tokio::spawn(jobs.runner().run(async |_| pending::<Result<(), Error>>().await));
+
+        let app = Router::new().route("/poll", get(pending::<()>));
+        let draining = async {
+            tokio::time::sleep_until(signalled + secs(1)).await;
+            assert_eq!(replica.readiness(), Readiness::Stopping);
+            assert!(replica.metrics().render_prometheus().contains("\nquorate_ready 0\n"));
+        };
+        let (served, ()) = tokio::join!(replica.serve(env.listener(80), app, signal), draining);
+        served?;
+        let used = Instant::now() - signalled;
+        assert!((secs(25)..secs(30)).contains(&used), "{used:?}");
+        env.reached("ended");
+        let _again = Replica::start(env.replica_config(), env.replicas())?;
+        pending().await
+    });
+    let sim = sim.clients(1, async |env| {
+        sleep(secs(15)).await;
+        let _unanswered = env.request("GET", "http://web/poll").timeout(secs(50)).await;
+        Ok(())
+    });
+    sim.faults(Faults::none()).run_for(secs(70)).seeds(0..2).must_reach("ended").run();
 }

@@ -27,7 +27,7 @@ use quorate_transport::tcp::TcpTransport;
 use sha1::{Digest as _, Sha1};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::connection::WatchedStream;
 use self::listener::{HttpCaller, LimitedListener};
@@ -75,7 +75,8 @@ impl Node {
     ///
     /// 1. New requests to `app` get the status 503. Running handlers have 10 s to respond.
     /// 2. The member [closes](Self::close). It is reachable until it has transferred leadership.
-    /// 3. The server stops accepting. Responses that are still being sent have 10 s to end.
+    /// 3. The server stops accepting. Responses that are still being sent have 10 s to end, or
+    ///    less, so that the shutdown fits into 30 s.
     ///
     /// ```no_run
     /// # async fn run(config: quorate::Config) -> Result<(), Box<dyn std::error::Error>> {
@@ -208,12 +209,14 @@ pub(crate) async fn serve_with(
     });
     let server = tokio::spawn(server.into_future());
     shutdown.await;
+    let signalled = Instant::now();
     draining.send_replace(true);
     // Handlers that take longer get `Error::Stopped` from the member.
     let _late = timeout(drain_time, draining.closed()).await;
     let closed = close.await;
     drop(stop);
-    let _late = timeout(drain_time, server).await;
+    let time_left = deadlines.close().saturating_sub(signalled.elapsed());
+    let _late = timeout(drain_time.min(time_left), server).await;
     closed
 }
 

@@ -229,7 +229,11 @@ impl Shared {
     pub(crate) fn note_signal(&self) -> quorate_types::Instant {
         let now = self.client.now();
         self.client.stop_work(now + self.deadlines.work());
-        *self.state.lock().deadline.get_or_insert(now + self.deadlines.grace_period())
+        let mut state = self.state.lock();
+        if state.outcome.is_none() {
+            state.readiness = Readiness::Stopping;
+        }
+        *state.deadline.get_or_insert(now + self.deadlines.grace_period())
     }
 
     /// Returns whether the replica keeps its role for running handlers. It is killed at `deadline`.
@@ -285,8 +289,9 @@ impl Shared {
         state.waiting_since = matches!(readiness, Readiness::Waiting(_)).then_some(since);
         let awaiting =
             if is_ready { std::mem::take(&mut state.awaiting_ready) } else { Vec::new() };
-        // The shutdown shows from its call on, and until the folder is released.
-        state.readiness = if state.stop.is_some() { Readiness::Stopping } else { readiness };
+        // The shutdown shows from its signal or call on, and until the folder is released.
+        let is_stopping = state.deadline.is_some() || state.stop.is_some();
+        state.readiness = if is_stopping { Readiness::Stopping } else { readiness };
         drop(state);
         awaiting.into_iter().for_each(|promise| promise(Ok(Response::Done)));
     }

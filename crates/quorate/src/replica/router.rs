@@ -66,11 +66,11 @@ impl Replica {
     /// Serves as [`Self::serve`] does, for a service that must use the store before it takes
     /// requests: to load its settings, or to fill a cache. Needs the feature `axum`.
     ///
-    /// The routes of `probes` are served at once, and all through the shutdown. When the replica is
-    /// [ready](Self::on_ready), `open` is awaited, and its router then gets all other paths. Until
-    /// then, these get the status 503. So put the liveness probe and the metrics into `probes`, and
-    /// the readiness probe into the router of `open`. A path of `probes` is its own for all
-    /// methods, and its fallback is never used.
+    /// The routes of `probes` are served at once, and until the replica has stopped. When the
+    /// replica is [ready](Self::on_ready), `open` is awaited, and its router then gets all other
+    /// paths. Until then, these get the status 503. So put the liveness probe and the metrics into
+    /// `probes`, and the readiness probe into the router of `open`. A path of `probes` is its own
+    /// for all methods, and its fallback is never used.
     ///
     /// If the shutdown begins before `open` has completed, that is dropped.
     ///
