@@ -206,6 +206,36 @@ fn a_replica_without_the_key_of_the_newest_backup_stalls_an_update() {
 }
 
 #[test]
+fn a_key_that_is_dropped_too_early_is_reported_with_a_remedy() {
+    let folder = tempdir().unwrap();
+    let backups = || files(folder.path(), ".backup.age");
+    let start = |fleet: &mut Fleet, pod, keys: &str| {
+        let archive = Archive::folder(folder.path()).key(keys);
+        fleet.start_with(pod, |config, it| (config, it.archive(archive)));
+    };
+    let mut fleet = fleet_at(folder.path(), 1);
+    start(&mut fleet, 0, OLD_KEY);
+    fleet.client(0).put("k", "v").wait().unwrap();
+    eventually(backups, |all| !all.is_empty());
+    fleet.stop(0);
+    let of_old_key = backups();
+    start(&mut fleet, 1, &format!("{NEW_KEY}\n{OLD_KEY}"));
+    eventually(backups, |all| all.len() > of_old_key.len());
+    fleet.client(1).put("k", "w").wait().unwrap();
+    fleet.stop(1);
+
+    start(&mut fleet, 2, NEW_KEY);
+    let texts = || Vec::from_iter(problems(fleet.replica(2)).iter().map(Problem::to_string));
+    eventually(texts, |all| {
+        all.iter().any(|it| it.contains("backup is saved") && it.contains("delete that backup"))
+    });
+    of_old_key.iter().for_each(|backup| fs::remove_file(backup).unwrap());
+    fleet.stop(2);
+    start(&mut fleet, 3, NEW_KEY);
+    assert_eq!(fleet.client(3).get("k").wait().unwrap().unwrap().value, "w");
+}
+
+#[test]
 fn a_stalled_replica_without_the_key_saves_nothing_in_the_clear() {
     let folder = tempdir().unwrap();
     let mut fleet = fleet_at(folder.path(), 1);
