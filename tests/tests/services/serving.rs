@@ -165,7 +165,7 @@ fn a_slow_shutdown_is_not_ready_and_fits_into_the_grace_period() {
     });
     let sim = sim.clients(1, async |env| {
         sleep(secs(15)).await;
-        let _unanswered = env.request("GET", "http://web/poll").timeout(secs(50)).await;
+        let _cut_off = env.request("GET", "http://web/poll").timeout(secs(50)).await;
         Ok(())
     });
     sim.faults(Faults::none()).run_for(secs(70)).seeds(0..2).must_reach("ended").run();
