@@ -65,12 +65,15 @@ fn three(token: &str) -> Vec<Node> {
 fn lost_leader_is_logged_with_the_cause() {
     listen();
     let mut nodes = three("lost-leader");
-    nodes[0].put("k", "v").wait().expect("a majority answers");
+    // Two members can elect and write before the third one has heard of them.
+    for node in &nodes {
+        node.put("k", "v").wait().expect("a majority answers");
+    }
     let first = nodes[0].leader_changes().find_map(|leader| leader.member).expect("it runs");
     let slot = nodes.iter().position(|node| node.member_id() == first).expect("it is one of them");
     let leader = nodes.remove(slot);
     let mut changes = nodes[0].leader_changes();
-    assert_eq!(changes.next().and_then(|now| now.member), Some(first));
+    assert_eq!(changes.find_map(|now| now.member), Some(first));
     leader.kill();
     let next = changes.find_map(|leader| leader.member.filter(|next| *next != first));
     let next = next.expect("the others go on");
