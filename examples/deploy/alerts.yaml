@@ -199,6 +199,12 @@ groups:
         annotations:
           summary: "The archive lacks writes or is slow, so a stop or a crash of all pods may lose them."
           description: "Keep the replicas running, and correct the bucket, its credentials or its key; the log names the cause."
+      - alert: QuorateArchiveGrows
+        expr: quorate_problem{problem="archive_grows"} == 1
+        for: 1m
+        annotations:
+          summary: "The archive gets the writes, but its old objects are not deleted."
+          description: "If no key opens the backup that the log names, add its key below the present one, or delete that backup; otherwise let the bucket delete old objects."
       - alert: QuorateBackupOverdue
         expr: quorate_problem{problem="backup_overdue"} == 1
         for: 1m

@@ -179,6 +179,10 @@ problems! {
         "The archive lacks writes or is slow, so a stop or a crash of all pods may lose them",
         "keep the replicas running, and correct the bucket, its credentials or its key; the log \
          names the cause";
+    ArchiveGrows: "archive_grows", Warning after 0,
+        "The archive gets the writes, but its old objects are not deleted",
+        "if no key opens the backup that the log names, add its key below the present one, or \
+         delete that backup; otherwise let the bucket delete old objects";
     BackupOverdue: "backup_overdue", Warning after 0,
         "The regular backups fail or are late, so a loss of the volumes would cost more writes",
         "give their folder room and the permission to write; the log names the cause";

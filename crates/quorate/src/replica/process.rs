@@ -456,6 +456,8 @@ impl Runner {
         let mut health = ReplicaHealth { archive_age: age, ..ReplicaHealth::default() };
         if let Some(cause) = supervisor.archive_problem(now) {
             health.problems.push(Problem::ArchiveBehind { age, cause });
+        } else if let Some(cause) = supervisor.rotation_fault_at_leader(now) {
+            health.problems.push(Problem::ArchiveGrows { cause });
         }
         if let Some(backups) = &mut self.backups {
             backups.look(&self.config, node, supervisor.has_created());

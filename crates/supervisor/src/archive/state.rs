@@ -12,7 +12,7 @@ use super::inheritance::Inheritance;
 use super::lanes::{Failures, ProbeResults, ShippingLane};
 use super::lease::time_to_outwait;
 use super::start::ArchiveEnd;
-use crate::host::{ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Damage, ReplicaHost};
+use crate::host::{ArchiveOutcome, ArchiveTask, BackupKind, Damage, ReplicaHost};
 
 /// What a replica knows of its archive.
 #[derive(Default)]
@@ -96,6 +96,8 @@ struct BackupClock {
 struct TaskFailure {
     task: ArchiveTask,
     cause: String,
+    /// Whether it has saved its backup, and has only failed to delete old objects.
+    is_of_rotation: bool,
     at: Instant,
     backoff: Duration,
 }
@@ -231,9 +233,17 @@ impl ArchiveState {
         matches!(self.task, Some((ArchiveTask::Restore(..), _)))
     }
 
-    /// Returns why the last listing or the last other task has failed.
+    /// Returns why the last listing or the last other task has failed. A rotation does not count,
+    /// because no write depends on it.
     pub(crate) fn fault(&self) -> Option<String> {
-        self.list_fault.clone().or_else(|| Some(self.failure.as_ref()?.cause.clone()))
+        let failure = self.failure.as_ref().filter(|failure| !failure.is_of_rotation);
+        self.list_fault.clone().or_else(|| Some(failure?.cause.clone()))
+    }
+
+    /// Returns why old objects were not deleted after the last backup.
+    pub(crate) fn rotation_fault(&self) -> Option<String> {
+        let failure = self.failure.as_ref().filter(|failure| failure.is_of_rotation);
+        Some(failure?.cause.clone())
     }
 
     /// Returns when a task other than a listing or a probe has last failed, unless one has
@@ -296,9 +306,10 @@ impl ArchiveState {
     pub(crate) fn note_result(
         &mut self,
         (task, begun): (ArchiveTask, Instant),
-        result: Result<(), ArchiveFault>,
+        outcome: &ArchiveOutcome,
         now: Instant,
     ) {
+        let result = &outcome.result;
         if let ArchiveTask::Verify(plan) | ArchiveTask::Restore(Some(plan), _) = task {
             self.verified = result.is_ok().then_some(plan);
             match result.as_ref().err().and_then(|fault| fault.damage) {
@@ -320,7 +331,10 @@ impl ArchiveState {
                 Failures::note(&mut self.probes.failure, shortened(&fault.cause), begun, now);
             }
             (_, Ok(())) => self.failure = None,
-            (task, Err(fault)) => self.note_failure(task, &fault.cause, now),
+            (task, Err(fault)) => {
+                let is_of_rotation = outcome.backup.is_some();
+                self.note_failure(task, &fault.cause, is_of_rotation, now);
+            }
         }
         // A claim or a seal may arrive although its put has failed, and is then not repeated.
         let Some(catalog) = &self.last_catalog else { return };
@@ -341,7 +355,7 @@ impl ArchiveState {
         other.is_some_and(|other| (other.generation, other.index) == (plan.generation, plan.index))
     }
 
-    fn note_failure(&mut self, task: ArchiveTask, cause: &str, now: Instant) {
+    fn note_failure(&mut self, task: ArchiveTask, cause: &str, is_of_rotation: bool, now: Instant) {
         warn!(cause, "a task on the archive has failed");
         let backoff_max = match task {
             ArchiveTask::Backup { kind: BackupKind::Periodic, .. } => BACKUP_BACKOFF_MAX,
@@ -353,7 +367,8 @@ impl ArchiveState {
             Some(last) => Backoff::new(last.backoff, backoff_max).pause_at(1),
             None => BACKOFF_FIRST,
         };
-        self.failure = Some(TaskFailure { task, cause: shortened(cause), at: now, backoff });
+        let cause = shortened(cause);
+        self.failure = Some(TaskFailure { task, cause, is_of_rotation, at: now, backoff });
     }
 }
 

@@ -101,6 +101,9 @@ pub(crate) struct ArchiveHealth {
     /// Whether the leader refuses requests because its lease is not renewed.
     #[prost(bool, tag = "8")]
     pub(crate) lacks_lease: bool,
+    /// Why old objects were not deleted after the last backup, for people.
+    #[prost(string, optional, tag = "9")]
+    pub(crate) rotation_fault: Option<String>,
 }
 
 impl ArchiveHealth {

@@ -40,6 +40,7 @@ impl Supervisor {
             saved_revision: self.saved_plan().map_or(0, |plan| plan.revision),
             shipped_index: self.own_head().map(|head| head.last()),
             lacks_lease: self.lacks_lease(now),
+            rotation_fault: self.archive.rotation_fault(),
         })
     }
 
@@ -160,6 +161,11 @@ impl Supervisor {
         let own =
             || Some(format!("this replica cannot use it: {}", self.lasting_archive_fault(now)?));
         self.archive_fault_at_leader(now).or_else(own)
+    }
+
+    /// Returns why old objects of the archive are not deleted, as the leader says.
+    pub fn rotation_fault_at_leader(&self, now: Instant) -> Option<String> {
+        self.verdict(now)?.archive.as_ref()?.rotation_fault.clone()
     }
 
     /// Returns the time since the archive was last brought up to date, as the leader says.

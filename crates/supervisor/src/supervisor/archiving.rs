@@ -32,10 +32,10 @@ impl Supervisor {
                 segment.map(|segment| NewBackup { name, index, segment });
         }
         if matches!(task, ArchiveTask::Restore(..)) {
-            self.archive.restored = outcome.restored;
+            self.archive.restored.clone_from(&outcome.restored);
             self.end_restore(outcome.result.is_ok(), step);
         }
-        self.archive.note_result((task, begun), outcome.result, now);
+        self.archive.note_result((task, begun), &outcome, now);
     }
 
     /// Learns the generation of its cluster from its member, its note and the other replicas.

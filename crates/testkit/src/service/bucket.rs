@@ -19,6 +19,8 @@ pub(crate) struct Bucket {
     pub(crate) is_down: bool,
     /// Whether it refuses backups.
     pub(crate) is_full: bool,
+    /// Whether it refuses to delete backups, as with a retention lock.
+    pub(crate) locks_backups: bool,
     /// What single machines lack the permission for.
     pub(crate) denied: Vec<(usize, Operation)>,
     /// The machines whose requests get no response for now.
@@ -139,6 +141,10 @@ impl ArchiveStore for BucketClient {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
+        if name.ends_with(".backup") && bucket(|it| it.locks_backups) {
+            travel(Operation::Delete)?;
+            return Err(ErrorKind::PermissionDenied.into());
+        }
         call(Operation::Delete, |it| drop(it.objects.remove(name)))
     }
 }

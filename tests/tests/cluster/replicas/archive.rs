@@ -225,9 +225,12 @@ fn a_key_that_is_dropped_too_early_is_reported_with_a_remedy() {
     fleet.stop(1);
 
     start(&mut fleet, 2, NEW_KEY);
-    let texts = || Vec::from_iter(problems(fleet.replica(2)).iter().map(Problem::to_string));
-    eventually(texts, |all| {
-        all.iter().any(|it| it.contains("backup is saved") && it.contains("delete that backup"))
+    let named = |problem: &Problem| (problem.name(), problem.to_string());
+    let reported = || Vec::from_iter(problems(fleet.replica(2)).iter().map(named));
+    let old_name = of_old_key[0].file_name().unwrap().to_str().unwrap();
+    eventually(reported, |all| {
+        let [("archive_grows", text)] = &all[..] else { return false };
+        text.contains(old_name) && text.contains("delete that backup") && !text.contains("lose")
     });
     of_old_key.iter().for_each(|backup| fs::remove_file(backup).unwrap());
     fleet.stop(2);

@@ -140,6 +140,13 @@ pub enum Problem {
         /// The cause, for people.
         cause: String,
     },
+    /// The [archive](crate::Replicas::archive) gets the writes, but its old objects were not
+    /// deleted after the last backup. The next backup tries again.
+    #[non_exhaustive]
+    ArchiveGrows {
+        /// The cause, for people.
+        cause: String,
+    },
     /// This replica has created an empty cluster, although its [backups](crate::Replicas::backups)
     /// have data or cannot be read. It lasts until those are moved, or the process ends.
     #[non_exhaustive]
@@ -281,6 +288,7 @@ impl Problem {
             Self::Repaired(_) => Kind::Repaired,
             Self::NeedsBackup { .. } => Kind::NeedsBackup,
             Self::ArchiveBehind { .. } => Kind::ArchiveBehind,
+            Self::ArchiveGrows { .. } => Kind::ArchiveGrows,
             Self::BackupOverdue { .. } => Kind::BackupOverdue,
             Self::StartedEmpty { .. } => Kind::StartedEmpty,
             Self::Work(problem) => problem.cause.kind(),

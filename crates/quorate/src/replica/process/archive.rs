@@ -124,10 +124,7 @@ impl RunningTask<'_> {
             ArchiveTask::Claim(claim) => archive.claim(&claim, draw_number()).map_err(Into::into),
             ArchiveTask::Seal(seal) => archive.append(seal, &[]).map(drop).map_err(Into::into),
             ArchiveTask::Backup { generation, kind } => {
-                match self.back_up(source.expect("the member is open"), generation, kind) {
-                    Ok(name) => return archive.rotate(&name).map_err(rotation_fault),
-                    Err(error) => Err(error),
-                }
+                self.back_up(source.expect("the member is open"), generation, kind)
             }
             ArchiveTask::Verify(plan) => {
                 return self.read(plan, |reader| reader.verify().map(drop));
@@ -204,7 +201,7 @@ impl RunningTask<'_> {
         source: Source,
         generation: u64,
         kind: BackupKind,
-    ) -> Result<BackupName, RestoreError> {
+    ) -> Result<(), RestoreError> {
         let view = source.view()?;
         let index = view.head.applied.index.get();
         let name = BackupName {
@@ -219,21 +216,8 @@ impl RunningTask<'_> {
         let name = self.archive.write(name, content)?;
         info!(%name, "wrote a backup");
         self.backup = Some((name, index));
-        Ok(name)
+        Ok(self.archive.rotate(&name)?)
     }
-}
-
-/// Describes a failure to delete what a new backup has made old.
-fn rotation_fault(error: ArchiveError) -> ArchiveFault {
-    let remedy = match error {
-        ArchiveError::WrongKey { .. } => {
-            "; add that key below the present one, or delete that backup"
-        }
-        _ => "",
-    };
-    let cause =
-        format!("the new backup is saved, but old objects are not deleted: {error}{remedy}");
-    ArchiveFault { cause, damage: None }
 }
 
 /// Reads the start of the newest encrypted objects, until that has once succeeded.

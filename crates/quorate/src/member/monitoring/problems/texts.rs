@@ -51,6 +51,9 @@ impl Problem {
             Self::ArchiveBehind { cause, .. } => {
                 format!("the archive needs attention: {cause}; the end of all pods may lose writes")
             }
+            Self::ArchiveGrows { cause } => {
+                format!("the archive gets the writes, but old objects are not deleted: {cause}")
+            }
             Self::BackupOverdue { age: Some(age), cause } => {
                 format!("the newest backup is {} min old: {cause}", age.as_secs() / 60)
             }

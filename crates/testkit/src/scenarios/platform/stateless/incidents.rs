@@ -172,11 +172,7 @@ pub(super) async fn watch_backups() {
     let lists = chance(50);
     for is_down in [true, false] {
         bucket(|it| (it.is_down, it.is_full) = (is_down && !lists, is_down));
-        let says_so = |pod| {
-            let problems = machines::replica(pod).and_then(|it| Some(it.operator()?.problems()));
-            is_down
-                == problems.iter().flatten().any(|it| matches!(it, Problem::ArchiveBehind { .. }))
-        };
+        let says_so = |pod| is_down == archive_problems(pod).contains(&"archive_behind");
         let is_known =
             reaches(SHORT_INTERVAL * 2, || fleet::voters().into_iter().all(says_so)).await;
         ensure(is_known, "members report a problem while their archive fails", is_down);
@@ -185,10 +181,34 @@ pub(super) async fn watch_backups() {
     let before = backups().pop();
     let has_new = reaches(SHORT_INTERVAL + secs(5), || backups().pop() > before).await;
     ensure(has_new, "a leader writes a backup at each interval", before);
+    lock_backups().await;
     // Two recent ones, and the first of each ten minutes.
     let count_max = 4 + now().as_secs() as usize / 600;
     let is_thinned = reaches(secs(5), || (2..=count_max).contains(&backups().len())).await;
     ensure(is_thinned, "an archive keeps its last backups", backups());
+}
+
+/// Keeps old backups from being deleted. That loses no write, and must hide no fault that does.
+async fn lock_backups() {
+    let all_report = async |expected: &[&str], rule: &'static str| {
+        let reported = || Vec::from_iter(fleet::voters().into_iter().map(archive_problems));
+        let holds = || reported().iter().all(|names| names == expected);
+        ensure(reaches(SHORT_INTERVAL * 5, holds).await, rule, reported());
+    };
+    bucket(|it| it.locks_backups = true);
+    all_report(&["archive_grows"], "members report old backups that stay, and no loss").await;
+    await_saved(secs(10)).await;
+    bucket(|it| it.is_full = true);
+    all_report(&["archive_behind"], "old backups that stay hide no failure of the archive").await;
+    bucket(|it| (it.is_full, it.locks_backups) = (false, false));
+    all_report(&[], "the problems of the archive end with their causes").await;
+}
+
+/// Returns the names of the problems that a pod has with the archive.
+fn archive_problems(pod: usize) -> Vec<&'static str> {
+    let problems = machines::replica(pod).and_then(|it| Some(it.operator()?.problems()));
+    let names = problems.iter().flatten().map(Problem::name);
+    names.filter(|name| name.starts_with("archive_")).collect()
 }
 
 /// Lets `main` return in all pods.
