@@ -75,6 +75,10 @@ fn open() -> Node {
 
 /// Opens three members of one cluster.
 fn open_three() -> (Hub, [Node; 3]) {
+    open_three_with(Duration::from_millis(200))
+}
+
+fn open_three_with(election_timeout: Duration) -> (Hub, [Node; 3]) {
     let hub = Hub::new();
     let names = ["a", "b", "c"];
     let cluster = Cluster::of_names("test", names);
@@ -84,7 +88,7 @@ fn open_three() -> (Hub, [Node; 3]) {
             .cluster(cluster.clone())
             .in_process(&hub)
             .heartbeat_interval(Duration::from_millis(20))
-            .election_timeout(Duration::from_millis(200));
+            .election_timeout(election_timeout);
         Node::open(config).expect(OPENED)
     });
     (hub, nodes)

@@ -13,7 +13,7 @@ use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pendin
 use quorate_kv_api::protocol::Response;
 use quorate_runtime::executor::TaskFuture;
 
-use crate::memory::{attempts, eventually, open, open_three};
+use crate::memory::{attempts, eventually, open, open_three, open_three_with};
 
 #[test]
 fn timers_end_with_their_member() {
@@ -112,15 +112,16 @@ fn leadership_is_transferred() {
 
 #[test]
 fn leader_transfers_leadership_before_it_closes() {
-    let (_hub, nodes) = open_three();
+    // This is also the time that the transfer may take.
+    let (_hub, nodes) = open_three_with(Duration::from_secs(2));
     let from = leader(&nodes);
     let mut nodes = Vec::from(nodes);
     let id = nodes[from].member_id();
     nodes.remove(from).close().wait().unwrap();
-    for node in &nodes {
-        let leader = node.status().wait().unwrap().leader();
-        assert!(leader != Some(id), "{leader:?}");
-    }
+    // A successor leads already, but the third member may not have heard of that yet.
+    let statuses = Vec::from_iter(nodes.iter().map(|node| node.status().wait().unwrap()));
+    let leaders = Vec::from_iter(statuses.iter().map(|status| status.leader()));
+    assert!(statuses.iter().any(|status| status.is_leader()), "{id} has left {leaders:?}");
 }
 
 /// A runtime that counts the tasks of a member.
