@@ -204,7 +204,7 @@ groups:
         for: 1m
         annotations:
           summary: "The archive gets the writes, but its old objects are not deleted."
-          description: "If no key opens the backup that the log names, add its key below the present one, or delete that backup; otherwise let the bucket delete old objects."
+          description: "If the log names a missing key, add it below the present one; if that key is lost, delete its backups, which `quorate archive verify` lists when it has the present key; otherwise let the bucket delete old objects."
       - alert: QuorateBackupOverdue
         expr: quorate_problem{problem="backup_overdue"} == 1
         for: 1m

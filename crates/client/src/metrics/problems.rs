@@ -181,8 +181,9 @@ problems! {
          names the cause";
     ArchiveGrows: "archive_grows", Warning after 0,
         "The archive gets the writes, but its old objects are not deleted",
-        "if no key opens the backup that the log names, add its key below the present one, or \
-         delete that backup; otherwise let the bucket delete old objects";
+        "if the log names a missing key, add it below the present one; if that key is lost, delete \
+         its backups, which `quorate archive verify` lists when it has the present key; otherwise \
+         let the bucket delete old objects";
     BackupOverdue: "backup_overdue", Warning after 0,
         "The regular backups fail or are late, so a loss of the volumes would cost more writes",
         "give their folder room and the permission to write; the log names the cause";

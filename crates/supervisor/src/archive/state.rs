@@ -12,7 +12,7 @@ use super::inheritance::Inheritance;
 use super::lanes::{Failures, ProbeResults, ShippingLane};
 use super::lease::time_to_outwait;
 use super::start::ArchiveEnd;
-use crate::host::{ArchiveOutcome, ArchiveTask, BackupKind, Damage, ReplicaHost};
+use crate::host::{ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Damage, ReplicaHost};
 
 /// What a replica knows of its archive.
 #[derive(Default)]
@@ -39,6 +39,9 @@ pub(crate) struct ArchiveState {
     /// When the last task ended.
     pub(crate) task_ended: Instant,
     failure: Option<TaskFailure>,
+    /// Why old objects were not deleted after the replica's last backup, and when. No write depends
+    /// on that, so it delays no task.
+    rotation_failure: Option<(String, Instant)>,
     pub(crate) shipping: ShippingLane,
     pub(crate) probes: ProbeResults,
     /// The last backup of this replica.
@@ -96,8 +99,6 @@ struct BackupClock {
 struct TaskFailure {
     task: ArchiveTask,
     cause: String,
-    /// Whether it has saved its backup, and has only failed to delete old objects.
-    is_of_rotation: bool,
     at: Instant,
     backoff: Duration,
 }
@@ -233,17 +234,19 @@ impl ArchiveState {
         matches!(self.task, Some((ArchiveTask::Restore(..), _)))
     }
 
-    /// Returns why the last listing or the last other task has failed. A rotation does not count,
-    /// because no write depends on it.
+    /// Returns why the last listing or the last other task has failed.
     pub(crate) fn fault(&self) -> Option<String> {
-        let failure = self.failure.as_ref().filter(|failure| !failure.is_of_rotation);
-        self.list_fault.clone().or_else(|| Some(failure?.cause.clone()))
+        self.list_fault.clone().or_else(|| Some(self.failure.as_ref()?.cause.clone()))
     }
 
     /// Returns why old objects were not deleted after the last backup.
     pub(crate) fn rotation_fault(&self) -> Option<String> {
-        let failure = self.failure.as_ref().filter(|failure| failure.is_of_rotation);
-        Some(failure?.cause.clone())
+        self.rotation_failure.as_ref().map(|(cause, _)| cause.clone())
+    }
+
+    /// Returns when that was.
+    pub(crate) fn rotation_failed_at(&self) -> Option<Instant> {
+        self.rotation_failure.as_ref().map(|(_, at)| *at)
     }
 
     /// Returns when a task other than a listing or a probe has last failed, unless one has
@@ -255,6 +258,7 @@ impl ArchiveState {
     /// Forgets failed tasks and shipments, because the leader now does the work.
     pub(crate) fn forget_failures(&mut self) {
         self.failure = None;
+        self.rotation_failure = None;
         self.shipping.failure = None;
     }
 
@@ -330,11 +334,12 @@ impl ArchiveState {
             (ArchiveTask::Probe, Err(fault)) => {
                 Failures::note(&mut self.probes.failure, shortened(&fault.cause), begun, now);
             }
-            (_, Ok(())) => self.failure = None,
-            (task, Err(fault)) => {
-                let is_of_rotation = outcome.backup.is_some();
-                self.note_failure(task, &fault.cause, is_of_rotation, now);
+            (_, rotation) if outcome.backup.is_some() => {
+                self.failure = None;
+                self.note_rotation(rotation, now);
             }
+            (_, Ok(())) => self.failure = None,
+            (task, Err(fault)) => self.note_failure(task, &fault.cause, now),
         }
         // A claim or a seal may arrive although its put has failed, and is then not repeated.
         let Some(catalog) = &self.last_catalog else { return };
@@ -355,7 +360,15 @@ impl ArchiveState {
         other.is_some_and(|other| (other.generation, other.index) == (plan.generation, plan.index))
     }
 
-    fn note_failure(&mut self, task: ArchiveTask, cause: &str, is_of_rotation: bool, now: Instant) {
+    /// Takes the result of a task that has saved its backup. Only the rotation can have failed.
+    fn note_rotation(&mut self, result: &Result<(), ArchiveFault>, now: Instant) {
+        self.rotation_failure = result.as_ref().err().map(|fault| (shortened(&fault.cause), now));
+        if let Some((cause, _)) = &self.rotation_failure {
+            warn!(cause, "the backup is saved, but old objects of the archive are not deleted");
+        }
+    }
+
+    fn note_failure(&mut self, task: ArchiveTask, cause: &str, now: Instant) {
         warn!(cause, "a task on the archive has failed");
         let backoff_max = match task {
             ArchiveTask::Backup { kind: BackupKind::Periodic, .. } => BACKUP_BACKOFF_MAX,
@@ -367,8 +380,7 @@ impl ArchiveState {
             Some(last) => Backoff::new(last.backoff, backoff_max).pause_at(1),
             None => BACKOFF_FIRST,
         };
-        let cause = shortened(cause);
-        self.failure = Some(TaskFailure { task, cause, is_of_rotation, at: now, backoff });
+        self.failure = Some(TaskFailure { task, cause: shortened(cause), at: now, backoff });
     }
 }
 
@@ -410,3 +422,40 @@ const BACKUP_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// A damaged object is read again after this time, because the operator may have replaced it.
 const DAMAGE_MEMORY: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use super::super::cases::{OWN, backup, catalog};
+    use super::*;
+
+    #[test]
+    fn a_rotation_that_fails_delays_no_backup() {
+        let now = Instant::ZERO;
+        let task = ArchiveTask::Backup { generation: 3, kind: BackupKind::Periodic };
+        let end_backup = |state: &mut ArchiveState, is_saved: bool, cause: Option<&str>| {
+            let fault = cause.map(|cause| ArchiveFault { cause: cause.to_owned(), damage: None });
+            let outcome = ArchiveOutcome {
+                result: fault.map_or(Ok(()), Err),
+                backup: is_saved.then(|| (backup(3, OWN), 9)),
+                restored: None,
+                catalog: Ok(catalog("own 3")),
+                key_fault: None,
+            };
+            state.note_result((task.clone(), now), &outcome, now);
+        };
+        let mut state = ArchiveState::new(now);
+        for _ in 0..10 {
+            end_backup(&mut state, true, Some("locked"));
+        }
+        assert_eq!((state.fault(), state.rotation_fault()), (None, Some("locked".to_owned())));
+        assert!(!state.backs_off(&task, now));
+
+        end_backup(&mut state, false, Some("full"));
+        assert_eq!(state.fault().as_deref(), Some("full"));
+        assert!(state.backs_off(&task, now));
+        assert!(!state.backs_off(&task, now + BACKOFF_FIRST));
+
+        end_backup(&mut state, true, None);
+        assert_eq!((state.fault(), state.rotation_fault()), (None, None));
+    }
+}

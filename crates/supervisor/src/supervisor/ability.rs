@@ -167,6 +167,7 @@ impl Supervisor {
         // The work of a leader is its test, until that fails, or another replica does.
         let is_doubted = self.archive.shipping.delay(now) >= SHIPMENT_DOUBTED_AFTER
             || self.archive.failed_at() > probes.passed
+            || self.archive.rotation_failed_at() > probes.passed
             || self.of_cluster(FRESH, now).any(|other| other.ability == ArchiveAbility::Unable);
         probes.failure.is_some() || (is_doubted && is_old)
     }

@@ -230,7 +230,7 @@ fn a_key_that_is_dropped_too_early_is_reported_with_a_remedy() {
     let old_name = of_old_key[0].file_name().unwrap().to_str().unwrap();
     eventually(reported, |all| {
         let [("archive_grows", text)] = &all[..] else { return false };
-        text.contains(old_name) && text.contains("delete that backup") && !text.contains("lose")
+        text.contains(old_name) && text.contains("delete its backups") && !text.contains("lose")
     });
     of_old_key.iter().for_each(|backup| fs::remove_file(backup).unwrap());
     fleet.stop(2);
