@@ -224,10 +224,12 @@ pub(super) enum FlushJob {
     Asked(Completer<()>),
 }
 
-/// Runs flush jobs until the consensus thread has ended.
+/// Runs flush jobs until the consensus thread has ended. Those that it has taken and not finished
+/// are in `waiting`.
 pub(super) fn run_flush<R>(
     flusher: &dyn Flusher,
     jobs: &Receiver<FlushJob>,
+    waiting: &mut Vec<FlushJob>,
     reports: &Mailbox<R>,
     damage: &DamageReporter<R>,
 ) -> Result<(), StopCause> {
@@ -240,7 +242,6 @@ pub(super) fn run_flush<R>(
         }
     };
     report_size();
-    let mut waiting = Vec::new();
     while let Ok(job) = jobs.recv() {
         waiting.push(job);
         if !flusher.has_room() {

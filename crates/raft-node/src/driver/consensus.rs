@@ -1,6 +1,7 @@
 //! Runs the core and carries out its decisions.
 
 use std::collections::VecDeque;
+use std::iter;
 use std::sync::Arc;
 
 use quorate_runtime::clock::Deadline;
@@ -68,7 +69,8 @@ impl<R: Send + 'static> ActorWork<CoreEvent<R>> for ConsensusLoop<R> {
         loop {
             // All events have arrived before this time.
             let now = self.monitor.clock.now();
-            for event in events.drain(..events.len().min(EVENTS_BATCH_MAX)) {
+            // One by one: after a failure, the others must stay until the cause is set.
+            for event in iter::from_fn(|| events.pop_front()).take(EVENTS_BATCH_MAX) {
                 if matches!(event, CoreEvent::Stop) {
                     return Ok(None);
                 }

@@ -22,7 +22,7 @@ impl<R: Send + 'static> Driver<R> {
         let (sender, jobs) = channel::unbounded::<Vec<LogEntry>>();
         let reports = self.mailbox.clone();
         let clock = self.clock;
-        self.spawn("quorate-ahead", move || {
+        self.spawn_with("quorate-ahead", jobs, move |jobs| {
             while let Ok(entries) = jobs.recv() {
                 let entries: Result<Vec<_>, _> = entries.into_iter().map(committed_entry).collect();
                 let entries = entries.map_err(|detail| StopCause::CorruptEntry { detail })?;

@@ -208,8 +208,8 @@ impl<R: Send + 'static> Driver<R> {
         let sends = transport.clone();
         let watch = monitor();
         let applies = applying.clone();
-        self.spawn("quorate-log", move || {
-            log::run(log, &log_jobs, &*sends, &reports, &applies, &watch)
+        self.spawn_with("quorate-log", log_jobs, move |jobs| {
+            log::run(log, jobs, &*sends, &reports, &applies, &watch)
         })?;
         let damage = DamageReporter::of(&machine, mailbox);
         let applier = Applier::new(machine, snapshots.clone(), mailbox.clone(), monitor(), &core);
@@ -219,11 +219,13 @@ impl<R: Send + 'static> Driver<R> {
             Ok(())
         })?;
         let reports = mailbox.clone();
-        self.spawn("quorate-flush", move || {
-            apply::run_flush(&*flusher, &flush_jobs, &reports, &damage)
+        self.spawn_with("quorate-flush", (flush_jobs, Vec::new()), move |(jobs, waiting)| {
+            apply::run_flush(&*flusher, jobs, waiting, &reports, &damage)
         })?;
         let reports = mailbox.clone();
-        self.spawn("quorate-fetch", move || log::run_fetch(&*reader, &fetch_jobs, &reports))?;
+        self.spawn_with("quorate-fetch", fetch_jobs, move |jobs| {
+            log::run_fetch(&*reader, jobs, &reports)
+        })?;
         let inbox = Arc::new(inbox::MemberInbox::new(
             mailbox.clone(),
             snapshots.clone(),
@@ -260,16 +262,28 @@ impl<R: Send + 'static> Driver<R> {
         Ok(open)
     }
 
-    pub(super) fn spawn(
+    fn spawn(
         &self,
         thread: &'static str,
         body: impl FnOnce() -> Result<(), StopCause> + Send + 'static,
+    ) -> Result<(), StartError> {
+        self.spawn_with(thread, (), |()| body())
+    }
+
+    /// Starts a thread that works on `jobs`. Dropping them tells callers and other threads that it
+    /// has ended, so that happens only after the cause is set.
+    pub(super) fn spawn_with<J: Send + 'static>(
+        &self,
+        thread: &'static str,
+        mut jobs: J,
+        body: impl FnOnce(&mut J) -> Result<(), StopCause> + Send + 'static,
     ) -> Result<(), StartError> {
         let signal = self.signal.clone();
         let mailbox = self.mailbox.clone();
         let timers = self.timers.clone();
         let guarded = move || {
-            signal.guard(thread, body);
+            signal.guard(thread, || body(&mut jobs));
+            drop(jobs);
             mailbox.stop();
             // Whatever the cause of the stop, all waits for a time must end.
             timers.stop();

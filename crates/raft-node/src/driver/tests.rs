@@ -4,6 +4,7 @@
 mod actors;
 mod callers;
 mod completions;
+mod failures;
 mod runtime_model;
 
 use shuttle::scheduler::RandomScheduler;

@@ -17,13 +17,14 @@ use crate::driver::{Driver, DriverConfig, StopCause, completion};
 use crate::machine::{Flusher, MachineError, SnapshotSource, Staged, Stager, StateMachine};
 use crate::membership::Membership;
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Responds to each command with its length.
 #[derive(Default)]
 struct LengthMachine {
     applied: LogPosition,
     membership: Bytes,
+    flusher: Option<Arc<dyn Flusher>>,
 }
 
 impl StateMachine for LengthMachine {
@@ -50,7 +51,7 @@ impl StateMachine for LengthMachine {
     }
 
     fn flusher(&self) -> Arc<dyn Flusher> {
-        Arc::new(NullDevice)
+        self.flusher.clone().unwrap_or_else(|| Arc::new(NullDevice))
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
@@ -106,12 +107,22 @@ impl Transport for NullDevice {
     fn stop(&self) {}
 }
 
-fn open() -> Driver<usize> {
+pub(super) fn open() -> Driver<usize> {
     open_for(Tuning::default().commands_pending_max)
 }
 
 /// Opens a member that admits this many callers at a time.
 fn open_for(callers: usize) -> Driver<usize> {
+    start(callers, MemoryLog::new(), LengthMachine::default())
+}
+
+/// Opens a member whose disk the test controls.
+pub(super) fn open_on(log: MemoryLog, flusher: Option<Arc<dyn Flusher>>) -> Driver<usize> {
+    let machine = LengthMachine { flusher, ..LengthMachine::default() };
+    start(Tuning::default().commands_pending_max, log, machine)
+}
+
+fn start(callers: usize, log: MemoryLog, machine: LengthMachine) -> Driver<usize> {
     let member = MemberId::new(1);
     let config = DriverConfig {
         slow_request: TIMEOUT,
@@ -125,9 +136,7 @@ fn open_for(callers: usize) -> Driver<usize> {
         seed: 1,
         tuning: Tuning { commands_pending_max: callers, ..Tuning::default() },
     };
-    let log = Box::new(MemoryLog::new());
-    Driver::start(config, log, LengthMachine::default(), Arc::new(NullDevice))
-        .expect("a sound start")
+    Driver::start(config, Box::new(log), machine, Arc::new(NullDevice)).expect("a sound start")
 }
 
 #[test]
