@@ -32,14 +32,15 @@ pub mod base;
 pub mod recipes;
 
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::V2_VERSION;
 use quorate_kv_api::protocol::{CommandRow, Query, Response, ViewQuery};
+use quorate_types::errors::StopCause;
 use quorate_types::{Instant, SplitMix64};
 
 use crate::client::base::backend::{Backend, Runtime};
-#[cfg(doc)]
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::base::status::Status;
@@ -176,6 +177,18 @@ impl Client {
     /// [`Error::Stopped`] if the member stops before that.
     pub fn after(&self, duration: Duration) -> Pending<()> {
         self.runtime().timer(self.now() + duration)
+    }
+
+    /// Puts the member's cause into the error that a dropped task has left. Such a task knows only
+    /// that it has ended; the timers of its runtime know why.
+    pub(crate) fn with_stop_cause(&self, error: Error) -> Error {
+        if !matches!(error, Error::Stopped(StopCause::Closed)) {
+            return error;
+        }
+        match self.after(Duration::ZERO).poll_result(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Err(stopped)) => stopped,
+            _ => error,
+        }
     }
 
     /// Returns the status of this member, such as its revision and whether it is the leader. The

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use quorate_runtime::wakers::contain;
@@ -58,22 +57,17 @@ impl<V> Mirror<V> {
 
     /// Returns the error that has ended the updates.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.shared.failure.get().cloned()
+        self.shared.failure.get().map(|error| self.client.with_stop_cause(error.clone()))
     }
 
     /// Waits for a value that is wanted, or for the end of the updates.
     pub(crate) async fn until(&self, is_wanted: impl Fn(&V) -> bool) -> Result<Arc<V>, Error> {
         let check = || {
-            let failure = self.failure();
+            let failure = self.shared.failure.get().cloned();
             let value = self.shared.value.load_full();
             if is_wanted(&value) { Some(Ok(value)) } else { failure.map(Err) }
         };
-        let result = self.shared.changed.until(check).await;
-        if matches!(result, Err(Error::Stopped(_))) {
-            // The runtime knows why it has dropped the task.
-            self.client.after(Duration::ZERO).await?;
-        }
-        result
+        self.shared.changed.until(check).await.map_err(|error| self.client.with_stop_cause(error))
     }
 }
 

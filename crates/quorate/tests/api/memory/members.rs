@@ -6,7 +6,8 @@ use std::time::Duration;
 use quorate::error::{KvError, StopCause};
 use quorate::hub::Hub;
 use quorate::members::{MemberChange, NewMember};
-use quorate::{Client, Cluster, Config, Error, MemberId, MemoryData, Node, OpenError};
+use quorate::recipes::Assignment;
+use quorate::{Client, Cluster, Config, Error, MemberId, MemoryData, Node, OpenError, add};
 
 use crate::memory::{OPENED, attempts, eventually};
 
@@ -119,6 +120,32 @@ fn removed_member_stops_with_a_cause() {
     assert_eq!((left.len(), voters(&left)), (2, 2));
     let again = nodes[staying].remove_member(leader).wait();
     assert!(matches!(again, Err(Error::Refused(KvError::MemberNotFound { .. }))), "{again:?}");
+}
+
+#[test]
+fn calls_that_wait_for_a_task_of_a_removed_member_get_its_cause() {
+    let cluster = TestHub::new();
+    let nodes = cluster.found(&["a", "b", "c"]);
+    let [staying, gone] = [&nodes[0], &nodes[2]];
+    let cached = gone.cached("p/").wait().unwrap();
+    let shards = Assignment::new(gone, "shards", 1).join("c").wait().unwrap();
+    let count_until_stop = || {
+        loop {
+            let counted = gone.transact(async |tx| tx.read_and_add(add("count", 1)).await);
+            if let Err(error @ Error::Stopped(_)) = counted.wait() {
+                return error;
+            }
+        }
+    };
+    let mut errors = std::thread::scope(|scope| {
+        let callers = [(); 8].map(|()| scope.spawn(count_until_stop));
+        eventually(|| staying.get("count").wait().ok()?.filter(|count| count.version > 50));
+        remove(staying, gone.member_id());
+        Vec::from(callers.map(|caller| caller.join().unwrap()))
+    });
+    errors.push(eventually(|| cached.failure()));
+    errors.push(shards.leave().wait().unwrap_err());
+    assert!(errors.iter().all(|it| matches!(it, Error::Stopped(StopCause::Core(_)))), "{errors:?}");
 }
 
 /// As a script does that replaces machines and removes one at the moment when another one crashes.

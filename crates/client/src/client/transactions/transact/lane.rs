@@ -98,6 +98,7 @@ impl LaneSeat {
             self.update(|state, now| state.poll_turn(self.ticket, context.waker(), request, now))
         })
         .await
+        .map_err(|error| self.client.with_stop_cause(error))
     }
 
     /// Joins the group, and waits for its commit; `None` if the turn was taken away.
@@ -111,7 +112,12 @@ impl LaneSeat {
             self.lane.drive(&self.client, Some(context.waker())).into_iter().for_each(Waker::wake);
             poll()
         });
-        Some(verdict.await)
+        Some(match verdict.await {
+            CommitVerdict::Failed(error) => {
+                CommitVerdict::Failed(self.client.with_stop_cause(error))
+            }
+            other => other,
+        })
     }
 
     /// Lets the earlier transactions commit without this one.

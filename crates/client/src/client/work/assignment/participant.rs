@@ -142,7 +142,8 @@ impl Participant {
     }
 
     pub(super) async fn left(&self) -> Result<(), Error> {
-        self.waiters.until(|| self.state.lock().left.clone()).await
+        let left = self.waiters.until(|| self.state.lock().left.clone()).await;
+        left.map_err(|error| self.assignment.client.with_stop_cause(error))
     }
 
     async fn enter(&self) -> Result<Session, Error> {
