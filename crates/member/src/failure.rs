@@ -24,6 +24,8 @@ pub(crate) enum ExitError {
     Repair(#[from] RepairError),
     #[error("the member has stopped")]
     Stopped(#[source] StopCause),
+    #[error("the shutdown has failed")]
+    Close(#[source] quorate::Error),
     #[error("the replica has stopped")]
     Replica(#[source] quorate::Error),
     #[error("{what}")]
@@ -56,10 +58,20 @@ impl ExitError {
             Self::Open(OpenError::Start(StartError::Transport(_))) => 4,
             Self::Open(OpenError::Refused { .. }) => 5,
             Self::Open(_) => 3,
-            Self::Stopped(StopCause::Core(_) | StopCause::DataLost { .. }) => 5,
-            Self::Stopped(StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_)) => 6,
-            Self::Stopped(_) | Self::Replica(_) | Self::System { .. } => 1,
+            Self::Stopped(cause)
+            | Self::Close(quorate::Error::Stopped(cause))
+            | Self::Replica(quorate::Error::Stopped(cause)) => exit_status_of(cause),
+            Self::Close(_) | Self::Replica(_) | Self::System { .. } => 1,
         })
+    }
+}
+
+/// A cause has one status, before or after a signal, and with or without `--replicas`.
+fn exit_status_of(cause: &StopCause) -> u8 {
+    match cause {
+        StopCause::Core(_) | StopCause::DataLost { .. } => 5,
+        StopCause::Log(_) | StopCause::Flush(_) | StopCause::Machine(_) => 6,
+        _ => 1,
     }
 }
 

@@ -67,10 +67,7 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
         StopEvent::Signal(signal) => {
             gateway.close();
             info!(signal, "closing the member; another signal ends it at once");
-            if let Err(error) = node.close().wait() {
-                warn!("the state was not flushed, and will be recovered from the log: {error}");
-            }
-            Ok(())
+            node.close().wait().map_err(ExitError::Close)
         }
     }
 }

@@ -8,6 +8,7 @@ mod configurations;
 mod descriptors;
 mod discovery;
 mod etcdctl;
+mod failed_disk;
 mod faults;
 mod flags;
 mod forcing;
