@@ -66,7 +66,7 @@ impl ExitError {
     }
 }
 
-/// A cause has one status, before or after a signal, and with or without `--replicas`.
+/// Returns the status for the cause that has ended the program, before or after a signal.
 fn exit_status_of(cause: &StopCause) -> u8 {
     match cause {
         StopCause::Core(_) | StopCause::DataLost { .. } => 5,

@@ -30,6 +30,7 @@ pub(crate) fn run(given: &FlagValues) -> Result<(), ExitError> {
     if let Err(error) = descriptors::raise_limit() {
         warn!(%error, "cannot raise the limit of open files");
     }
+    signals::survive_file_size_limit().map_err(system("cannot handle signals"))?;
     let settings = Settings::read(given)?;
     let clients = ClientFlags::read(given, &settings)?;
     given.warnings.iter().for_each(|warning| warn!("{warning}"));

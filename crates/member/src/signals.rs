@@ -1,14 +1,21 @@
 //! Handles signals: the first one closes the member, the second one ends the program at once.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread;
 
-use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
+use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM, SIGXFSZ};
 use signal_hook::iterator::Signals;
-use signal_hook::low_level;
+use signal_hook::{flag, low_level};
 
 use crate::run::StopEvent;
+
+/// Lets a write beyond the limit of file sizes fail with an error that names the file. By default,
+/// its signal kills the process without a word.
+pub(crate) fn survive_file_size_limit() -> io::Result<()> {
+    flag::register(SIGXFSZ, Arc::default()).map(drop)
+}
 
 /// Sends the first signal as an event. The next one has its default effect. `interrupt` is called
 /// at the first one, to end waits while the member opens.

@@ -177,9 +177,12 @@ impl Cluster {
 
     /// Sends a signal to a member.
     pub(crate) fn signal(&self, slot: usize, signal: &str) {
-        let child = self.members[slot].child.as_ref().expect("it runs");
-        let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
+        let sent = Command::new("kill").args([signal, &self.process_id(slot).to_string()]).status();
         assert!(sent.expect("there is a program `kill`").success());
+    }
+
+    pub(crate) fn process_id(&self, slot: usize) -> u32 {
+        self.members[slot].child.as_ref().expect("it runs").id()
     }
 
     /// Waits for the end of a member, and returns its exit status.
