@@ -41,14 +41,37 @@ fn a_member_that_reaches_a_limit_of_file_sizes_names_it_and_ends_with_6() {
     let mut cluster = Cluster::new(1, "http", &[]);
     cluster.start(0);
     cluster.until_served(0);
-    let limited = Command::new("prlimit")
-        .args(["--fsize=100000", "--pid", &cluster.process_id(0).to_string()])
-        .status();
-    assert!(limited.expect("there is a program `prlimit`").success());
-    assert!(!put(&mut cluster.client(0), "large", &"large".repeat(100_000)));
+    fail_a_write(&cluster);
 
     let status = cluster.wait(0);
     let log = text(&cluster.log(0));
     assert_eq!(status, Some(6), "{log}");
     assert!(log.contains("File too large"), "{log}");
+}
+
+#[test]
+fn a_replica_outlives_the_failure_of_its_member_and_ends_with_0() {
+    let mut cluster = Cluster::new(1, "http", &["--replicas-voters=1"]).of_replicas();
+    cluster.start(0);
+    cluster.until_served(0);
+    fail_a_write(&cluster);
+    cluster.until_logged(0, "cannot use the data folder");
+
+    limit_file_sizes(&cluster, "unlimited");
+    cluster.until_served(0);
+    cluster.signal(0, "-TERM");
+    assert_eq!(cluster.wait(0), Some(0), "{}", text(&cluster.log(0)));
+}
+
+fn fail_a_write(cluster: &Cluster) {
+    limit_file_sizes(cluster, "100000");
+    assert!(!put(&mut cluster.client(0), "large", &"large".repeat(100_000)));
+}
+
+/// Sets only the soft limit, which can be raised again.
+fn limit_file_sizes(cluster: &Cluster, bytes: &str) {
+    let limited = Command::new("prlimit")
+        .args([format!("--fsize={bytes}:"), format!("--pid={}", cluster.process_id(0))])
+        .status();
+    assert!(limited.expect("there is a program `prlimit`").success());
 }

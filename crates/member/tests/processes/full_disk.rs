@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::alone::is_alone;
-use crate::cluster::{Cluster, put, text};
+use crate::cluster::{Cluster, get, put, text};
 use crate::load::under_load;
 
 #[test]
@@ -49,6 +49,27 @@ fn a_replica_whose_disk_is_full_gives_its_vote_away() {
     fill_disk_with(&disk.join("ballast"));
     cluster.until_logged(3, "the replica is ready: voter");
     cluster.until_logged(0, "the replica is ready: stand-by");
+}
+
+#[test]
+fn a_signal_ends_a_member_whose_disk_is_full_with_0() {
+    if !is_alone("full_disk::a_signal_ends_a_member_whose_disk_is_full_with_0") {
+        return;
+    }
+    let mut cluster = Cluster::new(1, "http", &[]);
+    let disk = cluster.data(0);
+    mount_small_disk(&disk);
+    cluster.start(0);
+    cluster.until_served(0);
+    assert!(put(&mut cluster.client(0), "kept", "in the log"));
+    fill_disk_with(&disk.join("ballast"));
+    cluster.signal(0, "-TERM");
+    assert_eq!(cluster.wait(0), Some(0), "{}", text(&cluster.log(0)));
+
+    fs::remove_file(disk.join("ballast")).expect("it is there");
+    cluster.start(0);
+    cluster.until_served(0);
+    assert_eq!(get(&mut cluster.client(0), "kept").as_deref(), Some("in the log"));
 }
 
 fn mount_small_disk(folder: &Path) {
