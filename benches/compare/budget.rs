@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Schedstat;
 use quorate_benches::process::cpu_time;
 
 /// The work of this process so far.
@@ -46,7 +48,7 @@ impl ThreadWork {
 fn read_thread(folder: &Path) -> Option<((String, String), [u64; 2])> {
     let name = fs::read_to_string(folder.join("comm")).ok()?;
     let stage = name.trim().trim_start_matches("quorate-").split(['-', ':']).next()?;
-    let counts = fs::read_to_string(folder.join("schedstat")).ok()?;
-    let count = |index| counts.split_whitespace().nth(index)?.parse().ok();
-    Some(((folder.display().to_string(), stage.to_owned()), [count(0)?, count(2)?]))
+    let counts = Schedstat::from_file(folder.join("schedstat")).ok()?;
+    let thread = (folder.display().to_string(), stage.to_owned());
+    Some((thread, [counts.sum_exec_runtime, counts.pcount]))
 }

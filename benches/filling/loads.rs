@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use quorate::error::KvError;
 use quorate::recipes::{Jobs, Mutex, Session};
 use quorate::{Client, Error, Range, add, put};
@@ -180,10 +182,8 @@ impl HeapPeak {
         let peak = Arc::new(AtomicU64::new(0));
         let watched = peak.clone();
         std::thread::spawn(move || {
-            while let Ok(status) = std::fs::read_to_string("/proc/self/status") {
-                let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-                let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
-                watched.fetch_max(kib.unwrap_or(0), Ordering::Relaxed);
+            while let Ok(status) = Status::from_file("/proc/self/status") {
+                watched.fetch_max(status.rssanon.unwrap_or(0), Ordering::Relaxed);
                 std::thread::sleep(Duration::from_millis(20));
             }
         });

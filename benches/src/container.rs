@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use procfs_core::{FromRead as _, ProcessCGroups};
 use quorate::ByteSize;
 
 /// A control group, which is removed when this is dropped.
@@ -14,8 +15,8 @@ pub struct Container(PathBuf);
 impl Container {
     /// Creates the group, if the machine has version 1 and lets this process do that.
     pub fn new(limit: ByteSize) -> Option<Self> {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        let (_, own) = groups.lines().find_map(|line| line.split_once(":memory:"))?;
+        let ProcessCGroups(groups) = ProcessCGroups::from_file("/proc/self/cgroup").ok()?;
+        let own = groups.into_iter().find(|group| group.controllers == ["memory"])?.pathname;
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let path = format!("/sys/fs/cgroup/memory{own}/quorate-{}-{number}", std::process::id());

@@ -4,40 +4,41 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use procfs_core::process::{Stat, Status};
+use procfs_core::{FromRead as _, MountEntry};
+
 /// Returns the processor time of all threads of a process so far, of this one without an id; `None`
 /// if the system does not report it like Linux.
 pub fn cpu_time(process: Option<u32>) -> Option<Duration> {
-    let [_parent, own, _children] = stat_of(&name_of(process))?;
-    Some(Duration::from_millis(own * MILLIS_PER_CLOCK_TICK))
+    let stat = stat_of(&name_of(process))?;
+    Some(Duration::from_millis((stat.utime + stat.stime) * MILLIS_PER_CLOCK_TICK))
 }
 
 /// Returns the processor time of a process and of its children, also of those that have ended.
 pub fn cpu_time_of_family(process: u32) -> Option<Duration> {
-    let [_parent, own, ended] = stat_of(&process.to_string())?;
+    let parent = stat_of(&process.to_string())?;
+    let ended = u64::try_from(parent.cutime + parent.cstime).ok()?;
     let names = fs::read_dir("/proc").ok()?.flatten().map(|it| it.file_name());
     let others = names.filter_map(|name| stat_of(name.to_str()?));
-    let running: u64 = others.filter(|it| it[0] == u64::from(process)).map(|it| it[1]).sum();
-    Some(Duration::from_millis((own + ended + running) * MILLIS_PER_CLOCK_TICK))
+    let children = others.filter(|other| other.ppid == parent.pid);
+    let running: u64 = children.map(|child| child.utime + child.stime).sum();
+    let ticks = parent.utime + parent.stime + ended + running;
+    Some(Duration::from_millis(ticks * MILLIS_PER_CLOCK_TICK))
 }
 
-/// Returns the parent of a process, its clock ticks, and those of its children that have ended.
-fn stat_of(name: &str) -> Option<[u64; 3]> {
-    let stat = fs::read_to_string(format!("/proc/{name}/stat")).ok()?;
-    // The second field is a name in parentheses and may contain anything; see proc(5).
-    let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());
-    let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-    Some([field(4)?, field(14)? + field(15)?, field(16)? + field(17)?])
+fn stat_of(name: &str) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{name}/stat")).ok()
 }
 
 /// Returns the present memory of a process in bytes, of this one without an id; `None` if the
 /// system does not report it like Linux.
 pub fn resident_size(process: Option<u32>) -> Option<u64> {
-    status_size(process, "VmRSS:")
+    Some(status_of(process)?.vmrss? * 1024)
 }
 
 /// Returns the peak memory of this process since [`reset_resident_peak`], in bytes.
 pub fn resident_peak() -> Option<u64> {
-    status_size(None, "VmHWM:")
+    Some(status_of(None)?.vmhwm? * 1024)
 }
 
 /// Resets the peak memory of this process. If the system does not support that, peaks count from
@@ -50,7 +51,7 @@ pub fn reset_resident_peak() {
 /// Returns the number of threads of this process; `None` if the system does not report it like
 /// Linux.
 pub fn threads_count() -> Option<u64> {
-    status_number(None, "Threads:")
+    Some(status_of(None)?.threads)
 }
 
 /// Returns the name of a process in `/proc`.
@@ -58,15 +59,9 @@ fn name_of(process: Option<u32>) -> String {
     process.map_or("self".to_owned(), |id| id.to_string())
 }
 
-fn status_size(process: Option<u32>, field: &str) -> Option<u64> {
-    status_number(process, field).map(|kibibytes| kibibytes * 1024)
-}
-
-/// Returns a size in bytes; the file has it in KiB.
-fn status_number(process: Option<u32>, field: &str) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", name_of(process))).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
-    line.split_whitespace().next()?.parse().ok()
+/// Returns the status of a process, whose sizes are in KiB.
+fn status_of(process: Option<u32>) -> Option<Status> {
+    Status::from_file(format!("/proc/{}/status", name_of(process))).ok()
 }
 
 /// The file system of a folder.
@@ -82,26 +77,11 @@ pub struct FileSystem {
 impl FileSystem {
     /// Returns the file system of a folder; `None` if the system does not report it like Linux.
     pub fn of(folder: &Path) -> Option<Self> {
-        let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
-        let mut best: Option<Self> = None;
-        for line in mounts.lines() {
-            let mut fields = line.split_whitespace();
-            let (Some(device), Some(mounted_at), Some(kind)) =
-                (fields.next(), fields.next(), fields.next())
-            else {
-                continue;
-            };
-            // A later mount at the same place hides an earlier one.
-            let nearer = best.as_ref().is_none_or(|best| mounted_at.len() >= best.mounted_at.len());
-            if nearer && folder.starts_with(mounted_at) {
-                best = Some(Self {
-                    kind: kind.to_owned(),
-                    device: device.to_owned(),
-                    mounted_at: mounted_at.to_owned(),
-                });
-            }
-        }
-        best
+        let mounts = Vec::<MountEntry>::from_file("/proc/self/mounts").ok()?;
+        let above = mounts.into_iter().filter(|mount| folder.starts_with(&mount.fs_file));
+        // A later mount at the same place hides an earlier one.
+        let mount = above.max_by_key(|mount| mount.fs_file.len())?;
+        Some(Self { kind: mount.fs_vfstype, device: mount.fs_spec, mounted_at: mount.fs_file })
     }
 
     /// Returns whether its files are only kept in memory.

@@ -4,6 +4,8 @@
 use std::fs;
 use std::time::Instant;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use quorate::api::TxnRequest;
 use quorate::settings::Limits;
 use quorate::{Config, Node, Range, put};
@@ -12,9 +14,8 @@ use tempfile::TempDir;
 
 /// Returns the peak memory of the process since the last call.
 fn peak() -> ByteSize {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux tells it");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it is there");
-    let kib = line.trim().trim_end_matches(" kB").parse().expect("a number");
+    let status = Status::from_file("/proc/self/status").expect("Linux tells it");
+    let kib = status.vmhwm.expect("it is there");
     fs::write("/proc/self/clear_refs", "5").expect("the peak can be reset");
     ByteSize::kib(kib)
 }

@@ -282,7 +282,7 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(crate) data: PathBuf,
     /// The duration of each case.
-    #[arg(long, default_value = "1s", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "1s", value_parser = quorate_types::parse_duration)]
     pub(crate) duration: std::time::Duration,
     /// The program to compare with [default: etcd, if it is in $PATH].
     #[arg(long, value_name = "PROGRAM")]

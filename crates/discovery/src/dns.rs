@@ -63,7 +63,7 @@ impl DnsLocation {
         let mut trouble = Vec::new();
         for (scheme, service) in &services {
             let targets = dns_query::look_up(service, &self.servers).unwrap_or_else(|error| {
-                trouble.push(error);
+                trouble.push(error.to_string());
                 Vec::new()
             });
             for SrvTarget { host, port } in targets {

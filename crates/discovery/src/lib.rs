@@ -22,7 +22,6 @@ mod error;
 pub mod grpc;
 mod http;
 mod registration;
-mod resolver;
 mod token;
 mod url;
 

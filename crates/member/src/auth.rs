@@ -44,7 +44,7 @@ fn with_jwt(
     let public = options.remove("pub-key").map(read).transpose()?;
     let method = options.remove("sign-method").ok_or("sign-method is missing")?;
     if let Some(ttl) = options.remove("ttl") {
-        settings = settings.token_ttl(humantime::parse_duration(ttl)?)?;
+        settings = settings.token_ttl(quorate_types::parse_duration(ttl)?)?;
     }
     options.keys().for_each(|option| warn!(option, "unknown option of --auth-token is ignored"));
     Ok(settings.jwt(Jwt::new(method, private.as_deref(), public.as_deref())?))

@@ -180,7 +180,7 @@ impl FlagValues {
         if let Ok(count) = text.parse::<u32>() {
             return Ok(unit.saturating_mul(count));
         }
-        humantime::parse_duration(text).map_err(|error| self.wrong(name, error))
+        quorate_types::parse_duration(text).map_err(|error| self.wrong(name, error))
     }
 
     /// Returns a duration. In a file, a number without a unit counts nanoseconds, as with etcd.

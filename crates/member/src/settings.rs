@@ -200,7 +200,7 @@ fn auto_compaction(given: &FlagValues) -> Result<AutoCompaction, BadValue> {
     let retention = "auto-compaction-retention";
     match given.text("auto-compaction-mode") {
         _ if given.duration(retention).is_ok_and(|time| time.is_zero()) => Ok(AutoCompaction::Off),
-        "revision" if humantime::parse_duration(given.text(retention)).is_ok() => {
+        "revision" if quorate_types::parse_duration(given.text(retention)).is_ok() => {
             warn!("--{retention} is a time, but the mode is revision: nothing is compacted");
             Ok(AutoCompaction::Off)
         }

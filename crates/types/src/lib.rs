@@ -19,6 +19,8 @@ mod backoff;
 pub mod codec;
 mod command;
 mod compat;
+#[cfg(feature = "durations")]
+mod duration;
 pub mod errors;
 mod ids;
 #[doc(hidden)]
@@ -44,6 +46,9 @@ pub use backoff::Backoff;
 pub use command::CommandId;
 #[doc(hidden)]
 pub use compat::positional;
+#[doc(hidden)]
+#[cfg(feature = "durations")]
+pub use duration::{ParseDurationError, parse_duration};
 pub use ids::{ClusterId, DataId, MemberId};
 #[doc(hidden)]
 pub use log::{CommittedEntry, LoggedCommand};

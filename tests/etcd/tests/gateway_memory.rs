@@ -5,14 +5,15 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use quorate::{Config, MemoryData, Node};
 use quorate_gateway::Gateway;
 
 /// Returns the peak memory of the process since the last call, in KiB.
 fn peak() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux tells it");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it is there");
-    let kib = line.trim().trim_end_matches(" kB").parse().expect("a number");
+    let status = Status::from_file("/proc/self/status").expect("Linux tells it");
+    let kib = status.vmhwm.expect("it is there");
     fs::write("/proc/self/clear_refs", "5").expect("the peak can be reset");
     kib
 }

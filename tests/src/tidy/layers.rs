@@ -280,6 +280,7 @@ const LAYERS: [Layer; 22] = [
         folder: "member",
         package: "quorate-member",
         may_import: &[
+            "quorate-types",
             "quorate-kv-api",
             "quorate",
             "quorate-gateway",

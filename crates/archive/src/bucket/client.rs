@@ -116,7 +116,7 @@ fn changed(options: &ClientOptions, name: &str) -> Result<Option<String>, Refusa
 
 fn changed_time(options: &ClientOptions, name: &str) -> Result<Option<Duration>, Refusal> {
     let Some(text) = changed(options, name)? else { return Ok(None) };
-    let time = humantime::parse_duration(&text);
+    let time = quorate_types::parse_duration(&text);
     Ok(Some(time.map_err(|_| format!("the option {name} is no time, such as 30s"))?))
 }
 

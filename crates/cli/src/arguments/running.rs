@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
+use jiff::Timestamp;
 use quorate::history::At;
 use serde_json::{Value, json};
 
@@ -113,7 +114,7 @@ pub(super) fn point(text: &str) -> Result<Value, &'static str> {
     if let Ok(revision @ 0..) = text.parse::<i64>() {
         return Ok(revision.max(1).into());
     }
-    let time = match humantime::parse_duration(text.trim_end_matches(" ago")) {
+    let time = match quorate_types::parse_duration(text.trim_end_matches(" ago")) {
         Ok(age) => SystemTime::now().checked_sub(age),
         Err(_) => time_with_zone(&text.to_uppercase()),
     };
@@ -131,7 +132,12 @@ pub(super) fn at(text: &str) -> Result<At, &'static str> {
 /// A time without a zone is refused, because an undo must not guess it.
 fn time_with_zone(text: &str) -> Option<SystemTime> {
     let (local, zone) = text.split_at(text.rfind(['Z', '+', '-'])?);
-    let local = humantime::parse_rfc3339_weak(local.trim_end()).ok()?;
+    // jiff would also take a time without seconds.
+    if local.matches(':').count() != 2 {
+        return None;
+    }
+    let local: Timestamp = format!("{}Z", local.trim_end()).parse().ok()?;
+    let local = SystemTime::try_from(local).ok()?;
     if zone == "Z" {
         return Some(local);
     }
@@ -151,3 +157,37 @@ fn revisions(text: &str) -> Result<[i64; 2], &'static str> {
 
 pub(super) const POINTS: &str = "A point is a revision (4711), an age (15m), or a time with its \
     zone (2026-03-01T02:30:00Z, 2026-03-01T03:30:00+01:00).";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_needs_its_seconds_and_its_zone() {
+        for (text, milliseconds) in [
+            ("2026-03-01T02:30:00Z", 0),
+            ("2026-03-01t02:30:00z", 0),
+            ("2026-03-01 02:30:00 Z", 0),
+            ("2026-03-01T03:30:00+01:00", 0),
+            ("2026-03-01 03:30:00 +0100", 0),
+            ("2026-02-28T21:00:00-05:30", 0),
+            ("2026-03-01T02:30:00.25Z", 250),
+            ("2026-03-01T02:30:60Z", 59_000),
+        ] {
+            let expected = json!({ "time": 1_772_332_200_000_u64 + milliseconds });
+            assert_eq!(point(text), Ok(expected), "{text}");
+        }
+        for text in [
+            "2026-03-01",
+            "2026-03-01T02:30:00",
+            "2026-03-01T02:30Z",
+            "2026-03-01T02:30:00+01",
+            "20260301T023000Z",
+            "2026-3-1T2:30:00Z",
+            "2026-02-30T02:30:00Z",
+            "1969-03-01T02:30:00Z",
+        ] {
+            assert_eq!(point(text), Err(POINTS), "{text}");
+        }
+    }
+}

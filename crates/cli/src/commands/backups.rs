@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use jiff::civil::date;
 use quorate::backup::{self, BackupInfo, Format, Restore};
 use quorate::migration;
 
@@ -102,11 +103,11 @@ pub(super) fn made_at(info: &BackupInfo) -> Option<String> {
 }
 
 pub(super) fn time_text(seconds: u64) -> Option<String> {
-    let is_known = (1..YEAR_10000).contains(&seconds);
-    is_known.then(|| {
-        humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
-            .to_string()
-    })
+    if seconds == 0 {
+        return None;
+    }
+    let time = date(1970, 1, 1).at(0, 0, 0, 0).checked_add(Duration::from_secs(seconds)).ok()?;
+    Some(format!("{time}Z"))
 }
 
 /// Returns whether a path is a regular file in etcd's format, which can be read in place.
@@ -145,6 +146,3 @@ fn write_new<T>(
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
     Ok(written)
 }
-
-/// Later times cannot be formatted.
-const YEAR_10000: u64 = 253_402_300_800;

@@ -1,8 +1,9 @@
 //! `history`, `diff` and `undo` in a running cluster.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use jiff::civil::date;
 use serde_json::{Value, json};
 
 use crate::arguments::running::{Diff, History, Selection, Subject, Undo};
@@ -127,10 +128,20 @@ fn tally(tally: &Value) -> Record {
         .with_field("prefix", Field::bytes_in(&tally["prefix"]))
 }
 
+/// Formats a time by RFC 3339, which ends with the year 9999.
 fn time(milliseconds: u64) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(milliseconds.min(TIME_MS_MAX));
-    humantime::format_rfc3339_millis(time).to_string()
+    let time = date(1970, 1, 1).at(0, 0, 0, 0).saturating_add(Duration::from_millis(milliseconds));
+    format!("{time:.3}Z")
 }
 
-/// The end of the year 9999. Later times have no form in RFC 3339.
-const TIME_MS_MAX: u64 = 253_402_300_799_999;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_milliseconds() {
+        assert_eq!(time(0), "1970-01-01T00:00:00.000Z");
+        assert_eq!(time(1_772_332_200_250), "2026-03-01T02:30:00.250Z");
+        assert_eq!(time(u64::MAX), "9999-12-31T23:59:59.999Z");
+    }
+}

@@ -1,31 +1,30 @@
 //! Prometheus' standard metrics of the process, read from Linux's `/proc`. Empty on other systems.
 
-use std::fs;
-
-use quorate::descriptors;
-use quorate::monitoring::MetricKind::{Counter, Gauge};
 use quorate::monitoring::MetricSet;
 
 /// Adds the metrics of the process to a set.
+#[cfg(target_os = "linux")]
 pub(crate) fn add_metrics(set: &mut MetricSet) {
+    use procfs::process::Process;
+    use quorate::descriptors;
+    use quorate::monitoring::MetricKind::{Counter, Gauge};
+
     // The real process would differ between two runs of a seed.
     if quorate_runtime::threads::is_simulated() {
         return;
     }
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let system = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let size = |name| number_after(&status, name).map(|kib| kib * 1024.0);
-    let open_files = descriptors::used().map(|count| count as f64);
-    let booted = number_after(&system, "btime");
-    let started = ticks(&stat, STARTED).zip(booted).map(|(started, booted)| started + booted);
-    let worked = ticks(&stat, IN_PROGRAM).zip(ticks(&stat, IN_SYSTEM)).map(|(own, os)| own + os);
+    let pages = Process::myself().and_then(|process| process.statm()).ok();
+    let stat = Process::myself().and_then(|process| process.stat()).ok();
+    let size = |pages: u64| (pages * procfs::page_size()) as f64;
+    let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
+    let worked = stat.as_ref().map(|stat| seconds(stat.utime + stat.stime));
+    let booted = procfs::boot_time_secs().ok();
+    let started = stat.zip(booted).map(|(stat, booted)| booted as f64 + seconds(stat.starttime));
     for (name, kind, value) in [
-        ("resident_memory_bytes", Gauge, size("VmRSS:")),
-        ("virtual_memory_bytes", Gauge, size("VmSize:")),
-        ("open_fds", Gauge, open_files),
-        ("max_fds", Gauge, number_after(&limits, "Max open files")),
+        ("resident_memory_bytes", Gauge, pages.map(|pages| size(pages.resident))),
+        ("virtual_memory_bytes", Gauge, pages.map(|pages| size(pages.size))),
+        ("open_fds", Gauge, descriptors::used().map(|count| count as f64)),
+        ("max_fds", Gauge, descriptors::limit().map(|count| count as f64)),
         ("cpu_seconds_total", Counter, worked),
         ("start_time_seconds", Gauge, started),
     ] {
@@ -35,22 +34,5 @@ pub(crate) fn add_metrics(set: &mut MetricSet) {
     }
 }
 
-/// Returns the first number of the line that starts with `name`.
-fn number_after(text: &str, name: &str) -> Option<f64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next()?.parse().ok()
-}
-
-/// Returns a time of the process in seconds, by the index of its field after the process name,
-/// which may contain spaces.
-fn ticks(stat: &str, index: usize) -> Option<f64> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let ticks: f64 = rest.split_whitespace().nth(index)?.parse().ok()?;
-    Some(ticks / TICKS_PER_SECOND)
-}
-
-/// Linux uses this unit for user space, independent of its internal clock.
-const TICKS_PER_SECOND: f64 = 100.0;
-const IN_PROGRAM: usize = 11;
-const IN_SYSTEM: usize = 12;
-const STARTED: usize = 19;
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn add_metrics(_set: &mut MetricSet) {}

@@ -102,8 +102,8 @@ pub(super) fn line(value: &impl Serialize) -> String {
 
 /// Formats a time as Go does: without trailing zeros in the seconds.
 pub(super) fn time(time: std::time::SystemTime) -> String {
-    let text = humantime::format_rfc3339_nanos(time).to_string();
-    format!("{}Z", text.trim_end_matches('Z').trim_end_matches('0').trim_end_matches('.'))
+    let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    format!("{}Z", jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0).saturating_add(since))
 }
 
 /// An error of the v2 API: code, message, cause and index.

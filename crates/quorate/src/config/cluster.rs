@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_streams::HttpAddress;
 use quorate_types::{ClusterId, MemberId};
-use sha1::{Digest, Sha1};
+use sha1_smol::Sha1;
 
 use crate::address;
 use crate::error::ParseClusterError;
@@ -158,12 +158,14 @@ impl Cluster {
     /// ```
     pub fn member_id(&self, name: &str) -> Option<MemberId> {
         let addresses = self.members.get(name)?;
-        let hasher = if addresses.is_empty() {
-            Sha1::new().chain_update(name)
+        let mut hasher = Sha1::new();
+        if addresses.is_empty() {
+            hasher.update(name.as_bytes());
         } else {
-            address::each(addresses).fold(Sha1::new(), |hasher, it| hasher.chain_update(it))
-        };
-        MemberId::from_u64(first_eight(&hasher.chain_update(&self.token).finalize()))
+            address::each(addresses).for_each(|address| hasher.update(address.as_bytes()));
+        }
+        hasher.update(self.token.as_bytes());
+        MemberId::from_u64(first_eight(&hasher.digest().bytes()))
     }
 
     /// Returns the id of the cluster; `None` if it has no members.
@@ -178,9 +180,11 @@ impl Cluster {
         if ids.is_empty() {
             return None;
         }
-        let hasher =
-            ids.iter().fold(Sha1::new(), |hasher, id| hasher.chain_update(id.to_be_bytes()));
-        ClusterId::from_u64(first_eight(&hasher.finalize()))
+        let mut hasher = Sha1::new();
+        for id in ids {
+            hasher.update(&id.to_be_bytes());
+        }
+        ClusterId::from_u64(first_eight(&hasher.digest().bytes()))
     }
 
     /// Returns whether a member has more than one address.

@@ -134,7 +134,7 @@ struct WrittenKeptHistory {
     size: Size,
 }
 
-/// Text in the format of [`humantime`].
+/// A text such as `1h30m`.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 struct Time(Duration);
@@ -234,10 +234,10 @@ fn bytes(Size(size): Size) -> ByteSize {
 }
 
 impl TryFrom<String> for Time {
-    type Error = humantime::DurationError;
+    type Error = quorate_types::ParseDurationError;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        humantime::parse_duration(&text).map(Self)
+        quorate_types::parse_duration(&text).map(Self)
     }
 }
 

@@ -24,7 +24,7 @@ use hyper_util::server::conn::auto::upgrade::downcast;
 use quorate_streams::{Socket, UPGRADE_PATH, UPGRADE_PROTOCOL};
 use quorate_supervisor::internal::StopDeadlines;
 use quorate_transport::tcp::TcpTransport;
-use sha1::{Digest as _, Sha1};
+use sha1_smol::Sha1;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -296,8 +296,9 @@ fn accept_key(headers: &HeaderMap) -> Option<String> {
     {
         return None;
     }
-    let hasher = Sha1::new().chain_update(headers.get(header::SEC_WEBSOCKET_KEY)?);
-    Some(STANDARD.encode(hasher.chain_update(WEBSOCKET_GUID).finalize()))
+    let mut hasher = Sha1::from(headers.get(header::SEC_WEBSOCKET_KEY)?);
+    hasher.update(WEBSOCKET_GUID.as_bytes());
+    Some(STANDARD.encode(hasher.digest().bytes()))
 }
 
 /// Takes a TCP connection out of the runtime, so that busy handlers delay no heartbeat. Any other

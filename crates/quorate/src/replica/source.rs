@@ -1,7 +1,7 @@
 //! Where the addresses of the replicas come from.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -173,15 +173,11 @@ fn is_own(ip: IpAddr, interfaces: &[IpAddr]) -> bool {
 /// Completes a host name with the first search domain, which on Kubernetes has the namespace. That
 /// needs no lookup, so an outage of the DNS changes no name.
 fn full_name(host: &str, resolv_conf: &str) -> String {
-    let value = |keys: &[&str]| {
-        resolv_conf.lines().rev().find_map(|line| {
-            let mut words = line.split_whitespace();
-            words.next().filter(|key| keys.contains(key)).and(words.next())
-        })
-    };
-    // Docker resolves short names itself, and passes on the domains of each machine.
-    let domain =
-        value(&["search", "domain"]).filter(|_| value(&["nameserver"]) != Some("127.0.0.11"));
+    let parse = |text: &str| resolv_conf::Config::parse_with_errors(text.as_bytes()).0;
+    let is_docker = parse(resolv_conf).nameservers.last() == Some(&DOCKER_DNS.into());
+    // Line by line, because an empty `search` would hide the domains before it.
+    let first_domain = |line| parse(line).get_last_search_or_domain().next().cloned();
+    let domain = if is_docker { None } else { resolv_conf.lines().rev().find_map(first_domain) };
     let domain = format!("{}.", domain.unwrap_or_default().trim_end_matches('.')).to_lowercase();
     let host = host.to_lowercase();
     let name = match host.split_once('.') {
@@ -193,6 +189,9 @@ fn full_name(host: &str, resolv_conf: &str) -> String {
     };
     name.trim_end_matches('.').to_owned()
 }
+
+/// Docker resolves short names itself, and passes on the domains of each machine.
+const DOCKER_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 const HINT: &str = "on Kubernetes, the headless service needs `publishNotReadyAddresses: true`, \
                     and a StatefulSet `podManagementPolicy: Parallel`; with `ordinals.start`, set \
@@ -225,6 +224,22 @@ mod tests {
         assert_eq!(full_name("shop.pro", pod), "shop.pro");
         for other in ["", "search .", "search host.example\nnameserver 127.0.0.11"] {
             assert_eq!(full_name("shop", other), "shop");
+        }
+    }
+
+    #[test]
+    fn the_last_line_with_a_domain_completes_the_name() {
+        for (resolv_conf, expected) in [
+            ("domain a.test", "shop.a.test"),
+            ("domain a.test\nsearch B.test c.test", "shop.b.test"),
+            ("search b.test\ndomain a.test", "shop.a.test"),
+            ("search a.test\nsearch b.test # c.test", "shop.b.test"),
+            ("domain a.test\nsearch", "shop.a.test"),
+            ("; search a.test", "shop"),
+            ("unknown\noptions unknown ndots:x\nnameserver x\n  search a.test", "shop.a.test"),
+            ("nameserver 127.0.0.11\nnameserver 10.0.0.1\nsearch a.test", "shop.a.test"),
+        ] {
+            assert_eq!(full_name("shop", resolv_conf), expected, "{resolv_conf:?}");
         }
     }
 

@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use quorate_etcd_tests::gateway::TestServer;
 use quorate_etcd_tests::wire::Wire;
 use quorate_gateway::ClientLimits;
@@ -63,9 +65,7 @@ fn open_files() -> usize {
 
 /// Returns the memory that this process uses, in KiB.
 fn memory() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-    size.and_then(|size| size.trim().parse().ok()).unwrap_or_default()
+    Status::from_file("/proc/self/status").ok().and_then(|status| status.vmrss).unwrap_or_default()
 }
 
 /// Waits until a condition holds.

@@ -52,9 +52,13 @@ pub(crate) fn resident_memory() -> Option<ByteSize> {
     if quorate_runtime::threads::is_simulated() {
         return None;
     }
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse().ok().map(ByteSize::kib)
+    cfg_select! {
+        target_os = "linux" => {
+            let pages = procfs::process::Process::myself().ok()?.statm().ok()?;
+            Some(ByteSize::new(pages.resident * procfs::page_size()))
+        }
+        _ => None,
+    }
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_kv_api::{KeySpan, KvError};
 use quorate_types::codec;
-use sha1::{Digest as _, Sha1};
+use sha1_smol::Sha1;
 
 use super::ClientLimits;
 use crate::client::base::backend::{Backend, WatchPermit};
@@ -50,5 +50,5 @@ impl Reservations {
 }
 
 fn digest(span: &KeySpan) -> SpanDigest {
-    Sha1::digest(codec::encode(span)).into()
+    Sha1::from(codec::encode(span)).digest().bytes()
 }
