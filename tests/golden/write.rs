@@ -25,21 +25,31 @@ mod history;
 mod of_archives;
 #[path = "write/of_eras.rs"]
 mod of_eras;
+#[path = "write/of_old_versions.rs"]
+mod of_old_versions;
 #[path = "write/of_recipes.rs"]
 mod of_recipes;
+#[path = "write/of_steps.rs"]
+mod of_steps;
 #[path = "../tests/cluster/golden/recipes.rs"]
 mod recipes;
 #[path = "../tests/cluster/golden/replicas.rs"]
 mod replicas;
 #[path = "../tests/cluster/golden/services.rs"]
 mod services;
+#[path = "../tests/cluster/golden/steps.rs"]
+mod steps;
 #[path = "../tests/cluster/golden/users.rs"]
 mod users;
 #[path = "write/worker.rs"]
 mod worker;
 
 use std::fs::{self, File};
+use std::future::poll_fn;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use quorate::api::{LeaseGrantRequest, PutRequest};
@@ -62,6 +72,9 @@ pub(crate) fn main() -> Outcome {
     write_services(Path::new(&format!("{stem}-services")))?;
     write_replicas(Path::new(&format!("{stem}-replicas")))?;
     of_recipes::write(Path::new(&format!("{stem}-recipes")))?;
+    of_steps::write(Path::new(&format!("{stem}-steps")))?;
+    of_old_versions::write_results(&Path::new(&stem).with_file_name("format-9-results"))?;
+    of_old_versions::write_without_third(&Path::new(&stem).with_file_name("format-10-absent"))?;
     of_eras::write(&format!("{stem}-fork"))?;
     of_archives::write(&stem)?;
     write_backup(&stem)
@@ -230,15 +243,20 @@ fn write_history(node: &Node) -> Outcome {
     wait_for_time_marks(node)
 }
 
-#[expect(deprecated, reason = "releases compile this, too")]
+/// Runs the delivery until it has handled one change.
 fn deliver_one(node: &Node) -> Outcome {
-    let delivery = history::delivery(node);
-    let control = delivery.clone();
-    let handler = move |_: &quorate::Event| {
-        control.stop();
+    let is_handled = Arc::new(AtomicBool::new(false));
+    let seen = is_handled.clone();
+    // The runner polls its signal after each call of the handler.
+    let signal = poll_fn(move |_| match seen.load(Ordering::Relaxed) {
+        true => Poll::Ready(()),
+        false => Poll::Pending,
+    });
+    let running = history::delivery(node).runner().until(signal).run(async |_| {
+        is_handled.store(true, Ordering::Relaxed);
         Ok::<(), quorate::Error>(())
-    };
-    Ok(delivery.run(handler).wait()?)
+    });
+    Ok(running.wait()?)
 }
 
 /// Writes changes that only the log will have.

@@ -26,7 +26,11 @@
 //!   built. `format-10-fork` has three members whose eras differ. `format-10-archive` and
 //!   `format-10-archive-age` have two claims, and a regular and a final backup with such recipes.
 //! - `format-11` and its further folders, by version 0.1.4: the same at cluster version 8. The
-//!   second chain of each archive also leads on from the first one.
+//!   second chain of each archive also leads on from the first one, and ends with a seal.
+//!   `format-11-steps` has jobs with steps, sleeps and a result.
+//! - `format-9-results` and `format-10-absent`, by version 0.1.4 while it held an earlier cluster
+//!   version. The first has version 6, and results of idempotency keys that only its log has. The
+//!   second has version 7, and two of three members.
 //!
 //! `tests/golden/format-1` was written by the first version: 20 keys put, one deleted, closed,
 //! opened, one transaction, killed. `tests/golden/format-2` was written by the first version with
@@ -41,9 +45,11 @@ mod history;
 mod of_archives;
 mod of_recipes;
 mod of_replicas;
+mod of_steps;
 mod recipes;
 mod replicas;
 mod services;
+mod steps;
 mod users;
 
 use std::fs;

@@ -1,7 +1,5 @@
 //! Timers, jobs and results of idempotency keys, which a text of the content does not show.
 
-#![expect(deprecated, reason = "releases compile this, too")]
-
 use std::time::Duration;
 
 use quorate::recipes::Jobs;
@@ -13,8 +11,8 @@ pub(crate) const PARTS: [&str; 2] = ["state/", "log/"];
 /// Sends the idempotent requests, which take effect only the first time. Returns their sums.
 pub(crate) fn pay(db: &Client) -> Result<[Option<i64>; 2], Error> {
     let key = |name| IdempotencyKey::new(name).kept_for(Duration::from_secs(1_000_000));
-    let job = jobs(db).enqueuing(&"payload".into(), Duration::ZERO)?;
-    let first = db.txn().then(add("sum", 1).at_least(0)).then(job).run_once(key("txn")).wait()?;
+    let txn = db.txn().then(add("sum", 1).at_least(0));
+    let first = txn.then_enqueue(&jobs(db), &"payload".into())?.run_once(key("txn")).wait()?;
     let second =
         db.transact_once(key("closure"), 2, async |tx| tx.read_and_add(add("sum", 2)).await);
     Ok([first.number(0), Some(second.wait()?.value)])
