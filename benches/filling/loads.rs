@@ -100,11 +100,10 @@ impl Load {
                 wait_all(keys.map(|key| db.put_with_ttl(key, value.clone(), TIME_TO_LIVE)))
             }
             ItemKind::Leased => {
-                let ttl = TIME_TO_LIVE.as_secs() as i64;
-                let grants: Vec<_> = keys.map(|key| (key, db.lease_grant(ttl))).collect();
+                let grants: Vec<_> = keys.map(|key| (key, db.lease(TIME_TO_LIVE))).collect();
                 let mut puts = Vec::new();
                 for (key, grant) in grants {
-                    let leased = grant.wait().map(|lease| put(key, value.clone()).lease(lease.id));
+                    let leased = grant.wait().map(|lease| put(key, value.clone()).lease(&lease));
                     puts.push(leased.map(|request| db.put_with(request)));
                 }
                 puts.into_iter().map(|sent| sent?.wait().map(drop)).collect()

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate::api::{PutRequest, PutResponse};
+use quorate::api::{LeaseGrantRequest, PutRequest, PutResponse};
 use quorate::{Client, Error, Pending, Watch};
 use quorate_benches::cluster::EngineKind;
 use quorate_benches::error::BenchError;
@@ -94,7 +94,9 @@ fn grant(client: &Client, count: u64, ttl: i64) -> Result<Vec<i64>, Error> {
     let mut ids = Vec::new();
     for first in (0..count).step_by(UNDER_WAY_LOAD) {
         let under_way = (count - first).min(UNDER_WAY_LOAD as u64);
-        let granted: Vec<_> = (0..under_way).map(|_| client.lease_grant(ttl)).collect();
+        let granted: Vec<_> = (0..under_way)
+            .map(|_| client.lease_grant_with(LeaseGrantRequest { ttl, id: 0 }))
+            .collect();
         for granted in granted {
             ids.push(granted.wait()?.id);
         }

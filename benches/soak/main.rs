@@ -113,7 +113,7 @@ fn request(kind: &str, client: &Client, number: u64) -> Result<(), Error> {
         }
         "range" => client.list(Range::between(key(number), "l").limit(50)).wait().map(drop),
         "lease" => {
-            let lease = client.lease_grant(2).wait()?.id;
+            let lease = client.lease(Duration::from_secs(2)).wait()?.id();
             client.put_with(put(name, "").lease(lease)).wait()?;
             client.lease_keep_alive(lease).wait().map(drop)
         }

@@ -45,13 +45,11 @@ mod users;
 mod worker;
 
 use std::fs::{self, File};
-use std::future::poll_fn;
+use std::future::pending;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::abortable;
 use quorate::api::{LeaseGrantRequest, PutRequest};
 use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::history::Keys;
@@ -245,15 +243,9 @@ fn write_history(node: &Node) -> Outcome {
 
 /// Runs the delivery until it has handled one change.
 fn deliver_one(node: &Node) -> Outcome {
-    let is_handled = Arc::new(AtomicBool::new(false));
-    let seen = is_handled.clone();
-    // The runner polls its signal after each call of the handler.
-    let signal = poll_fn(move |_| match seen.load(Ordering::Relaxed) {
-        true => Poll::Ready(()),
-        false => Poll::Pending,
-    });
+    let (signal, stop) = abortable(pending::<()>());
     let running = history::delivery(node).runner().until(signal).run(async |_| {
-        is_handled.store(true, Ordering::Relaxed);
+        stop.abort();
         Ok::<(), quorate::Error>(())
     });
     Ok(running.wait()?)

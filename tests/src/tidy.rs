@@ -9,7 +9,6 @@
 
 mod calls;
 mod conditions;
-mod deprecations;
 mod doctests;
 mod errors_sections;
 mod layers;
@@ -27,7 +26,6 @@ mod words;
 
 pub use calls::{forbidden_calls, pure_core_calls};
 pub use conditions::mixed_conditions;
-pub use deprecations::deprecations;
 pub use doctests::hidden_doctest_lines;
 pub use errors_sections::errors_sections;
 pub use layers::layers;

@@ -110,11 +110,6 @@ fn public_calls_say_how_they_fail() {
     check(tidy::errors_sections);
 }
 
-#[test]
-fn deprecated_items_are_hidden_and_name_their_replacement() {
-    check(tidy::deprecations);
-}
-
 /// Prints all messages, to be read on one page:
 /// `tests/run --test tidy messages -- --nocapture`.
 #[test]

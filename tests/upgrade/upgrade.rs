@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use quorate::error::KvError;
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, TxnDetails};
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 
 use service::Release;
 

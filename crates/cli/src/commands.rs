@@ -20,7 +20,6 @@ use crate::arguments::{Arguments, Command};
 use crate::failure::Failure;
 use crate::report::{Output, Record};
 use crate::source::Scratch;
-pub(crate) use backups::describe as describe_backup;
 
 pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Failure> {
     let scratch = &Scratch(arguments.scratch.unwrap_or_else(std::env::temp_dir));

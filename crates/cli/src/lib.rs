@@ -1,11 +1,10 @@
 //! Part of Quorate: the program `quorate`, for operators. Applications use the crate `quorate`.
 //!
 //! The program `quorate`: running clusters, backups, inspection, and migration from and to etcd.
-//! See `docs/cli.md`. This library only serves the program and its alias.
+//! See `docs/cli.md`. This library only serves the program.
 
 mod arguments;
 mod commands;
-mod compat;
 mod direct;
 mod failure;
 mod operations;
@@ -16,7 +15,6 @@ mod source;
 mod terminal;
 
 use std::ffi::OsString;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser as _;
@@ -28,9 +26,6 @@ use report::Output;
 /// Runs the program; the first word is its name. Applications must not use it.
 #[doc(hidden)]
 pub fn main(words: Vec<OsString>) -> ExitCode {
-    if words.first().is_some_and(|name| Path::new(name).ends_with("backup")) {
-        return compat::backup(words);
-    }
     // etcd's flags follow other rules than ours.
     if words.get(1).is_some_and(|command| command == "member") {
         return quorate_member::main(words.into_iter().skip(1));

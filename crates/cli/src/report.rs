@@ -6,10 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use indicatif::BinaryBytes;
-use quorate::backup::BackupInfo;
 use serde_json::{Map, Value};
 
-use crate::commands::describe_backup;
 use crate::failure::Failure;
 use crate::terminal::{escaped, json_line, without_controls};
 
@@ -34,8 +32,6 @@ pub(crate) struct Output {
     out: BufWriter<Stdout>,
     is_json: bool,
     has_header: bool,
-    /// Returns the words for the content of a backup.
-    pub(crate) describe_backup: fn(&BackupInfo) -> String,
 }
 
 impl Record {
@@ -144,7 +140,7 @@ impl Field {
 
 impl Output {
     pub(crate) fn new(is_json: bool) -> Self {
-        Self { out: BufWriter::new(io::stdout()), is_json, has_header: false, describe_backup }
+        Self { out: BufWriter::new(io::stdout()), is_json, has_header: false }
     }
 
     /// Writes `text`, or `record` if JSON is wanted.

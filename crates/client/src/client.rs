@@ -35,8 +35,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::V2_VERSION;
-use quorate_kv_api::protocol::{CommandRow, Query, Response, ViewQuery};
+use quorate_kv_api::{CommandRow, Query, Response, V2_VERSION, ViewQuery};
 use quorate_types::errors::StopCause;
 use quorate_types::{Instant, SplitMix64};
 

@@ -18,7 +18,6 @@
 // For the crates of this workspace; applications must not use it.
 #[doc(hidden)]
 pub mod client;
-mod compat;
 #[doc(hidden)]
 pub mod dispatch;
 mod metrics;
@@ -58,8 +57,6 @@ pub use client::keys::watch::{Watch, Watcher};
 pub use client::typed;
 #[doc(inline)]
 pub use client::{Client, cluster::members, keys::v2, recipes};
-#[doc(hidden)]
-pub use compat::seam;
 pub use quorate_kv_api::{Event, KeyValue};
 pub use quorate_streams::{Dialer, Socket};
 pub use quorate_types::{ByteSize, ClusterId, Instant, MemberId};

@@ -11,7 +11,6 @@
 
 #![warn(missing_debug_implementations)]
 
-mod compat;
 mod course;
 mod credentials;
 mod discovery;
@@ -25,9 +24,6 @@ mod registration;
 mod token;
 mod url;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::Newcomer;
 pub use course::Progress;
 pub use credentials::Credentials;
 pub use discovery::{Discovery, JoiningMember, Registration};

@@ -22,7 +22,6 @@
 mod browsers;
 mod builder;
 mod calls;
-mod compat;
 mod console;
 mod json;
 mod login;
@@ -39,9 +38,6 @@ mod v2;
 mod version;
 
 pub use builder::{Builder, GrpcChannel};
-#[doc(hidden)]
-#[expect(deprecated, reason = "its released path")]
-pub use compat::Bounds;
 pub use console::outside::operate;
 pub use console::settings::ConsoleSettings;
 pub use login::jwt::Jwt;
@@ -50,7 +46,3 @@ pub use server::Gateway;
 pub use server::socket::ListenError;
 pub use server::tls::Tls;
 pub use settings::{ClientLimits, ServiceSet};
-
-/// The former name of [`ServiceSet`]. It is no type alias, whose variants could not be imported.
-#[doc(hidden)]
-pub use settings::ServiceSet as Offer;

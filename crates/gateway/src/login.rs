@@ -14,8 +14,9 @@ use http::{Extensions, HeaderMap};
 use quorate::auth::AuthState;
 use quorate::gateway::GatewayHost;
 use quorate::{Client, Error};
-use quorate_kv_api::protocol::Query;
-use quorate_kv_api::{Api, AuthError, AuthQuery, Constraint, Credentials, Login, ROOT, Secret};
+use quorate_kv_api::{
+    Api, AuthError, AuthQuery, Constraint, Credentials, Login, Query, ROOT, Secret,
+};
 use quorate_types::Throttle;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};

@@ -25,8 +25,7 @@ use http::{HeaderValue, Method, StatusCode};
 use quorate::auth::Constraint;
 use quorate::gateway::GatewayHost;
 use quorate::{Client, Error};
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{V2Request, V2Response};
+use quorate_kv_api::{Command, V2Request, V2Response};
 
 use crate::calls::ShutdownSignal;
 use crate::login::Authenticator;

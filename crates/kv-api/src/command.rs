@@ -9,18 +9,17 @@ use crate::extended::ExtendedRequest;
 use crate::generation::GenerationRequest;
 use crate::group::GroupRequest;
 use crate::jobs::JobRequest;
-use crate::protocol::{CommandResponse, Proposal, RestoreResponse};
 use crate::receipts::{ForgetClientsRequest, WithdrawRequest};
 use crate::room::SessionGrantRequest;
 use crate::{
-    AlarmRequest, AlarmResponse, AuthChange, Caller, CommandRequest, CompactionRequest,
-    CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest,
-    HashMarkRequest, HashReportRequest, HoldRequest, KeyVisitor, KvError, LeaseCheckpointRequest,
-    LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, Limits, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, MembersResponse, PutRequest, PutResponse,
-    ResponseHeader, RestoreRequest, SetLimitsRequest, TimeMark, TxnRequest, TxnResponse, V2Request,
-    V2Response, VersionRequest,
+    AlarmRequest, AlarmResponse, AuthChange, Caller, CommandRequest, CommandResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
+    GuardedRestoreRequest, HashMarkRequest, HashReportRequest, HoldRequest, KeyVisitor, KvError,
+    LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest, LeaseGrantResponse,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse, Limits,
+    MemberPublishRequest, MembersChangeRequest, MembersFoundRequest, MembersResponse, Proposal,
+    PutRequest, PutResponse, ResponseHeader, RestoreRequest, RestoreResponse, SetLimitsRequest,
+    TimeMark, TxnRequest, TxnResponse, V2Request, V2Response, VersionRequest,
 };
 
 /// Passes the table of all commands to the macro `$define`. A row is

@@ -164,7 +164,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::protocol::{Command, Proposal};
+    use crate::{Command, Proposal};
     use crate::{LeaseCheckpoint, LeaseCheckpointRequest, PutRequest, RangeRequest};
 
     fn parts(command: impl Into<Command>) -> Option<usize> {

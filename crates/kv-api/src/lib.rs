@@ -15,7 +15,6 @@ pub mod bookkeeping;
 mod codec;
 mod command;
 mod compaction;
-mod compat;
 mod decode;
 #[doc(hidden)]
 pub mod delivery;
@@ -43,10 +42,9 @@ mod maintenance;
 mod members;
 mod overlap;
 mod pages;
+mod positional;
 mod prefix_limits;
 mod proposal;
-#[doc(hidden)]
-pub mod protocol;
 mod query;
 #[doc(hidden)]
 pub mod queues;
@@ -77,18 +75,8 @@ pub use auth::{
     AUTH_VERSION, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, GUEST, Login, ROOT, Secret,
 };
 pub use auth::{Access, Api, AuthError, Caller, Constraint, Credentials, Permission};
+pub use command::{Command, CommandRow};
 pub use compaction::{CompactionRequest, CompactionResponse};
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::names::{
-    TREE_VERSION, TreeAction, TreeError, TreeErrorKind, TreeEvent, TreeNode, TreeRead, TreeRequest,
-    TreeResponse, TreeTtl, TreeWait, check_tree_path, tree_path,
-};
-#[doc(hidden)]
-#[expect(deprecated, reason = "their released paths")]
-pub use compat::{
-    Command, CommandKind, CommandResponse, NativeCommand, NativeQuery, NativeResponse, Proposal,
-};
 pub use error::{ErrorKind, KvError};
 #[doc(hidden)]
 pub use history::GuardedRestoreRequest;
@@ -96,6 +84,7 @@ pub use history::{Change, ChangeKind, Difference, Restored};
 #[doc(hidden)]
 pub use history::{HoldRequest, RestoreRequest, TimeMark};
 pub use key_value::{KeyValue, ResponseHeader};
+pub use key_writes::KeyWrite;
 #[doc(hidden)]
 pub use lease::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseKeepAliveRequest,
@@ -122,6 +111,8 @@ pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
 #[doc(hidden)]
 pub use prefix_limits::SetLimitsRequest;
 pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
+pub use proposal::Proposal;
+pub use query::{Query, Response, ViewQuery};
 #[doc(hidden)]
 pub use range::Read;
 pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
@@ -129,6 +120,7 @@ pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 pub use request::{CommandRequest, KeyVisitor};
 #[doc(hidden)]
 pub use request_error::RequestError;
+pub use response::{CommandResponse, RestoreResponse};
 #[doc(hidden)]
 pub use span::KeySpan;
 #[doc(hidden)]

@@ -3,8 +3,7 @@
 //! [`Member`] has etcd's field numbers for the fields that etcd has. The commands are never sent to
 //! clients.
 
-use crate::protocol::CommandRow as _;
-use crate::{CommandRequest, KvError, Limits, ResponseHeader};
+use crate::{CommandRequest, CommandRow as _, KvError, Limits, ResponseHeader};
 
 /// The newest command version that this build supports, and so the highest version of a cluster
 /// that it can join.
@@ -243,7 +242,7 @@ pub const GUARDED_VERSION: u32 = 6;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::Command;
+    use crate::Command;
 
     #[test]
     fn invalid_members_are_refused_before_the_proposal() {

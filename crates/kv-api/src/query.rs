@@ -5,9 +5,8 @@ use std::time::SystemTime;
 use bytes::Bytes;
 
 use crate::delivery::DeliveryState;
-use crate::protocol::CommandResponse;
 use crate::{
-    AuthInfo, AuthQuery, DiffPage, DiffQuery, HistoryPage, HistoryQuery, KeySpan,
+    AuthInfo, AuthQuery, CommandResponse, DiffPage, DiffQuery, HistoryPage, HistoryQuery, KeySpan,
     LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, Read,
     ResponseHeader, StoreHash, TxnRequest, Usage, V2Read, V2Update, V2Wait, WatchQuery,
     WatchUpdate, prefix_end,

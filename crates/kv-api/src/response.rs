@@ -11,7 +11,7 @@ use crate::{
 /// Defines the responses. Each one has a header and is converted back by its type.
 macro_rules! responses {
     ($($(#[$doc:meta])* $kind:ident($response:ident),)*) => {
-        /// The response to a [`Command`](crate::protocol::Command). The state machine sets only
+        /// The response to a [`Command`](crate::Command). The state machine sets only
         /// the revision in the header; the member adds cluster, member and term.
         #[derive(Clone, PartialEq, Debug)]
         pub enum CommandResponse {
@@ -144,4 +144,4 @@ impl TryFrom<CommandResponse> for V2Response {
 }
 
 // A response is moved many times on its way, so rare large ones are boxed.
-const _: () = assert!(size_of::<crate::protocol::Response>() <= size_of::<PutResponse>() + 16);
+const _: () = assert!(size_of::<crate::Response>() <= size_of::<PutResponse>() + 16);

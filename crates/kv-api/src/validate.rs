@@ -3,10 +3,9 @@
 use bytes::Bytes;
 
 use crate::overlap::check_branch;
-use crate::protocol::{Query, ViewQuery};
 use crate::{
-    CommandRequest, KvError, Limits, OpRequest, RangeRequest, RequestOp, SortOrder, SortTarget,
-    TxnRequest, WatchPosition, WatchQuery, check_v2_path,
+    CommandRequest, KvError, Limits, OpRequest, Query, RangeRequest, RequestOp, SortOrder,
+    SortTarget, TxnRequest, ViewQuery, WatchPosition, WatchQuery, check_v2_path,
 };
 
 impl Query {
@@ -172,8 +171,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::protocol::Command;
-    use crate::{Compare, CompareResult, DeleteRangeRequest, PutRequest, TargetUnion};
+    use crate::{Command, Compare, CompareResult, DeleteRangeRequest, PutRequest, TargetUnion};
 
     fn check(command: impl Into<Command>, expected: Result<(), KvError>) {
         let command = command.into();

@@ -35,7 +35,6 @@
 
 #![warn(missing_debug_implementations)]
 
-mod compat;
 mod culprit;
 mod entries;
 mod explain;

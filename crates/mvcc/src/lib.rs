@@ -9,7 +9,7 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use quorate_kv_api::protocol::Command;
+//! use quorate_kv_api::Command;
 //! use quorate_kv_api::{PutRequest, RangeRequest};
 //! use quorate_mvcc::{Store, TABLES};
 //! use quorate_storage::memory::MemoryEngine;
@@ -80,7 +80,6 @@
 mod apply;
 mod auth;
 mod budget;
-mod compat;
 mod error;
 mod expiry;
 mod history;
@@ -107,12 +106,6 @@ pub use apply::audit::{AuditOutcome, AuditRecord};
 pub use auth::{AuthState, Realm, User};
 #[doc(hidden)]
 pub use budget::ReadLimits;
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::names::{TreeCounts, TreeHistory, TreeNews, TreeReading, TreeSubscription};
-#[doc(hidden)]
-#[expect(deprecated, reason = "their released paths")]
-pub use compat::{NativeQuery, NativeResponse, Outcome, Ranging, Sweeper};
 #[doc(hidden)]
 pub use error::RequestError;
 pub use error::StoreError;

@@ -11,8 +11,7 @@ mod succession;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{CommandResponse, KvError};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 use quorate_types::lineage::{ERAS_VERSION, Lineage};
 use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};

@@ -126,7 +126,6 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod address;
-mod compat;
 mod config;
 mod data;
 pub mod error;
@@ -139,11 +138,6 @@ mod replica;
 pub mod simulation;
 mod tools;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::names::{Steps, tree};
-#[doc(hidden)]
-pub use compat::seam;
 pub use config::Config;
 pub use config::cluster::Cluster;
 pub use config::memory::MemoryData;
@@ -200,8 +194,6 @@ pub mod auth {
     #[doc(hidden)]
     pub use quorate_mvcc::{AuthState, Realm};
 
-    #[doc(hidden)]
-    pub use crate::compat::logins::Logins;
     pub use crate::member::monitoring::audit::{Audit, Missed};
 }
 
@@ -227,9 +219,6 @@ pub mod settings {
     pub use quorate_mvcc::V2History;
     pub use quorate_transport::tcp::TcpTuning;
 
-    #[doc(hidden)]
-    #[expect(deprecated, reason = "the released paths")]
-    pub use crate::compat::names::TreeHistory;
     pub use crate::config::Data;
     pub use crate::config::client_limits::ClientLimits;
     pub use crate::config::engine::Engine;
@@ -267,9 +256,6 @@ pub mod monitoring {
     pub use quorate_storage::{Remedy, Repair};
     pub use quorate_types::{LogIndex, LogPosition, Term};
 
-    #[doc(hidden)]
-    #[expect(deprecated, reason = "the released paths")]
-    pub use crate::compat::names::{Notices, Survey, Surveyed, TreeCounts};
     pub use crate::member::monitoring::change_stream::{ChangeStream, Leader};
     #[doc(hidden)]
     pub use crate::member::monitoring::inquiry::{InquiryResult, MemberProfile, ReportedProblem};

@@ -41,8 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::{MappedRecursiveRwLockReadGuard, Mutex};
-use quorate_kv_api::protocol::{Command, CommandResponse, Response};
-use quorate_kv_api::{KvError, Limits};
+use quorate_kv_api::{Command, CommandResponse, KvError, Limits, Response};
 use quorate_mvcc::{Reader, RequestError, StoreError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completion, Driver, StopCause, Timers};

@@ -2,9 +2,6 @@
 
 pub use quorate_mvcc::LessorTiming;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "their released paths")]
-pub use crate::compat::simulation::{KvMachine, MaintenanceWork};
 pub use crate::config::maintenance::KeptHistory;
 pub use crate::data::given_addresses::GivenAddresses;
 pub use crate::member::admission::{PrefixAdmission, Rates};

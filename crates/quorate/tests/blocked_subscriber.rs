@@ -26,7 +26,7 @@ fn members_elect_write_end_leases_and_close_while_their_subscriber_blocks() {
     for node in &nodes {
         node.put("k", "v").wait().expect("a quorum responds");
     }
-    let lease = nodes[0].lease_grant(1).wait().expect("a quorum responds").id;
+    let lease = nodes[0].lease(Duration::from_secs(1)).wait().expect("a quorum responds").id();
     // The background maintenance logs alarms, and ends leases.
     nodes[0].raise_alarm(nodes[0].member_id(), AlarmType::NoSpace).wait().expect("it is raised");
     while nodes[0].lease_time_to_live(lease, false).wait().expect("a quorum responds").ttl >= 0 {

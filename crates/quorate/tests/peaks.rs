@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use quorate::error::KvError;
 use quorate::{ByteSize, Config, Error, Node, Range, put};
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
+    Command, DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
 };
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};

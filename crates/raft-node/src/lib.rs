@@ -7,7 +7,6 @@
 //!   else.
 
 mod bootstrap;
-mod compat;
 pub mod core;
 pub mod driver;
 mod log_group;
@@ -21,9 +20,6 @@ mod wire;
 
 #[doc(hidden)]
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{Roster, RosterMember};
 #[doc(hidden)]
 pub use log_group::LogGroup;
 pub use machine::MachineError;

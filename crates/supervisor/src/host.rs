@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_archive::{BackupName, Catalog, Claim, RestorePlan, SegmentHead};
+use quorate_kv_api::Command;
 use quorate_kv_api::generation::{Generation, SHIPPING_VERSION};
-use quorate_kv_api::protocol::Command;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
 use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};

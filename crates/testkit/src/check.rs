@@ -1,7 +1,5 @@
 //! Checks of what actors observed. Every run also checks the guarantees of the cluster itself.
 
-#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
-
 mod handed_out;
 mod holders;
 mod leases;
@@ -12,10 +10,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate::KeyValue;
 use quorate::api::{OpResponse, TxnResponse};
-use quorate::seam::{Request, Response};
 use quorate_types::Instant;
 
 use crate::actors::record::{CallRecord, RunHistory};
+use crate::calls::{Query, Request, Response};
 use crate::oracle::history::may_be_stale;
 use quorate_kv_api::CommandResponse;
 
@@ -127,9 +125,9 @@ impl Checker for RevisionCheck {
 fn reported(call: &CallRecord) -> Option<(i64, Option<bool>)> {
     let response = call.ended.as_ref()?.1.as_ref().ok()?;
     let changed = match (&call.request, response) {
-        (Request::Range(read), _) if read.range.serializable => None,
-        (Request::Watch(_) | Request::WatchNow(_), _) => None,
-        (Request::ReadTxn(txn), _) if may_be_stale(txn) => None,
+        (Request::Read(Query::Range(read)), _) if read.range.serializable => None,
+        (Request::Read(Query::Watch(_) | Query::WatchNow(_)), _) => None,
+        (Request::Read(Query::ReadTxn(txn)), _) if may_be_stale(txn) => None,
         (_, Response::Command(CommandResponse::Put(_))) => Some(true),
         (_, Response::Command(CommandResponse::DeleteRange(deleted))) => Some(deleted.deleted > 0),
         (_, Response::Command(CommandResponse::Txn(txn))) => Some(writes(txn)),
@@ -168,7 +166,7 @@ impl Checker for ValueCheck {
         let mut known: BTreeMap<(Bytes, i64), &KeyValue> = BTreeMap::new();
         for call in &history.calls {
             let Some((_, Ok(Response::Range(range)))) = &call.ended else { continue };
-            let Request::Range(request) = &call.request else { continue };
+            let Request::Read(Query::Range(request)) = &call.request else { continue };
             if request.range.keys_only {
                 continue;
             }

@@ -12,9 +12,6 @@ mod features;
 mod recipes;
 mod table;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "it is released")]
-pub use crate::compat::PLAYED;
 pub(crate) use features::{features_of, refusal_name};
 pub use recipes::PLAYED_EXEMPT;
 pub use table::{EXEMPT, SURFACE};

@@ -3,17 +3,15 @@
 //! Calls on single keys get the format that `simulate check --model kv` reads: `put`, `get` and
 //! `delete` with a key. The others are written with their complete requests and responses.
 
-#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
-
 use std::collections::BTreeMap;
 
 use quorate::KeyValue;
 use quorate::api::{DeleteRangeRequest, RangeRequest};
-use quorate::seam::{Request, Response};
-use quorate_kv_api::{Command, CommandKind, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse};
 use serde_json::{Value, json};
 
 use crate::actors::record::{CallRecord, RunHistory};
+use crate::calls::{Query, Request, Response};
 use crate::record::{History, HistoryEvent, Kind};
 
 /// Returns the calls of a run, in the order in which they began and ended.
@@ -97,36 +95,35 @@ fn end_of(call: &CallRecord, process: u64) -> HistoryEvent {
 /// Returns the function, the key if there is only one, and the arguments.
 fn asked(request: &Request) -> (&'static str, Option<String>, Value) {
     match request {
-        Request::Write(Command { kind: Some(CommandKind::Put(put)), .. }) => {
-            ("put", Some(text(&put.key)), json!(text(&put.value)))
-        }
-        Request::Write(Command { kind: Some(CommandKind::DeleteRange(delete)), .. }) => {
+        Request::Write(Command::Put(put)) => ("put", Some(text(&put.key)), json!(text(&put.value))),
+        Request::Write(Command::DeleteRange(delete)) => {
             let DeleteRangeRequest { key, range_end, .. } = delete;
             match range_end.is_empty() {
                 true => ("delete", Some(text(key)), Value::Null),
                 false => ("delete-range", None, json!([text(key), text(range_end)])),
             }
         }
-        Request::Write(command @ Command { kind: Some(CommandKind::Txn(_)), .. }) => {
-            ("txn", None, json!(format!("{command:?}")))
-        }
+        Request::Write(command @ Command::Txn(_)) => ("txn", None, json!(format!("{command:?}"))),
         Request::Write(command) => ("write", None, json!(format!("{command:?}"))),
-        Request::Range(read) => match is_plain_get(&read.range) {
+        Request::Read(Query::Range(read)) => match is_plain_get(&read.range) {
             true => ("get", Some(text(&read.range.key)), Value::Null),
             false => ("range", None, json!(format!("{read:?}"))),
         },
-        Request::ReadTxn(txn) => ("read-txn", None, json!(format!("{txn:?}"))),
-        Request::Hash(revision) => ("hash", None, json!(revision)),
-        Request::Leases => ("leases", None, Value::Null),
-        Request::Alarms => ("alarms", None, Value::Null),
-        Request::Members => ("members", None, Value::Null),
-        Request::Swept(revision) => ("swept", None, json!(revision)),
-        Request::LeaseTimeToLive(request) => ("lease-time-to-live", None, json!(request.id)),
-        Request::Tree(read) => ("tree", None, json!(format!("{read:?}"))),
-        Request::TreeWait(wait) => ("tree-wait", None, json!(format!("{wait:?}"))),
-        Request::Watch(query) | Request::WatchNow(query) => {
+        Request::Read(Query::ReadTxn(txn)) => ("read-txn", None, json!(format!("{txn:?}"))),
+        Request::Read(Query::Hash(revision)) => ("hash", None, json!(revision)),
+        Request::Read(Query::Leases) => ("leases", None, Value::Null),
+        Request::Read(Query::Alarms) => ("alarms", None, Value::Null),
+        Request::Read(Query::Members) => ("members", None, Value::Null),
+        Request::Read(Query::GarbageCollection(revision)) => ("swept", None, json!(revision)),
+        Request::Read(Query::LeaseTimeToLive(request)) => {
+            ("lease-time-to-live", None, json!(request.id))
+        }
+        Request::Read(Query::V2(read)) => ("tree", None, json!(format!("{read:?}"))),
+        Request::Read(Query::V2Wait(wait)) => ("tree-wait", None, json!(format!("{wait:?}"))),
+        Request::Read(Query::Watch(query) | Query::WatchNow(query)) => {
             ("watch", None, json!(format!("{query:?}")))
         }
+        Request::Read(query) => ("read", None, json!(format!("{query:?}"))),
     }
 }
 
@@ -188,7 +185,7 @@ mod tests {
             let range = RangeResponse { kvs: vec![kv], count: 1, ..RangeResponse::default() };
             Ok(Response::Range(range))
         };
-        let get = || Request::Range(RangeRequest::key("k").into());
+        let get = || Request::Read(Query::Range(RangeRequest::key("k").into()));
         let run = RunHistory {
             calls: vec![
                 call(0, (0, 10), put("a"), done()),

@@ -28,9 +28,9 @@
 )]
 
 mod actors;
+pub mod calls;
 pub mod check;
 mod cluster_size;
-mod compat;
 mod counts;
 pub mod coverage;
 #[doc(hidden)]
@@ -81,7 +81,3 @@ pub use scenarios::recipes;
 pub use sim::{Found, Manual, Nemesis, Nodes, Shape, Sim, Summary, Workload, manual, millis, secs};
 pub use timeline::Timeline;
 pub use violation::Violation;
-
-/// The former name of [`ActorError`]. It is no type alias, whose variants could not be imported.
-#[doc(hidden)]
-pub use actors::actor::ActorError as Trouble;

@@ -38,9 +38,6 @@ pub use self::json::PlanError;
 pub use self::limits::Limits;
 pub use self::watches::{PlannedWatch, WatchStart};
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::{TreeChange, TreeGet, TreeNext};
 pub use request::{
     Alarm, Compact, Compare, Delete, Given, Lease, LeaseGrant, LeaseTimeToLive, Op, Put, Range,
     Request, Revision, Span, Txn, Value,

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    AlarmResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse, MembersResponse,
-    OpResponse, RangeResponse, ResponseOp, StoreHash, TxnResponse, V2Response, V2Update,
-    WatchBatch,
+    AlarmResponse, CommandResponse, KvError, LeaseLeasesResponse, LeaseTimeToLiveResponse,
+    MembersResponse, OpResponse, RangeResponse, ResponseOp, StoreHash, TxnResponse, V2Response,
+    V2Update, WatchBatch,
 };
 use quorate_types::{CommandId, LogIndex};
 

@@ -19,7 +19,6 @@
 #![warn(missing_debug_implementations)]
 
 mod bulk;
-mod compat;
 pub mod conformance;
 mod counter;
 mod error;
@@ -36,9 +35,6 @@ mod threads;
 mod traits;
 mod turns;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{INTRODUCTION_COUNT_MAX, INTRODUCTION_SIZE_MAX, INTRODUCTION_TIMEOUT};
 pub use error::{TlsFault, TransportError};
 pub use limits::{
     BULK_CHUNK_SIZE_MAX, BULK_SIZE_MAX, CONTACT_COUNT_MAX, CONTACT_SIZE_MAX, CONTACT_TIMEOUT,

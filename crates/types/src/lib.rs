@@ -18,7 +18,6 @@ mod backoff;
 #[doc(hidden)]
 pub mod codec;
 mod command;
-mod compat;
 #[cfg(feature = "durations")]
 mod duration;
 pub mod errors;
@@ -30,6 +29,7 @@ mod mutant;
 #[cfg(feature = "mutants")]
 #[doc(hidden)]
 pub mod mutants;
+pub mod positional;
 mod random;
 mod sequence_map;
 mod size;
@@ -44,8 +44,6 @@ mod wait_queue;
 pub use backoff::Backoff;
 #[doc(hidden)]
 pub use command::CommandId;
-#[doc(hidden)]
-pub use compat::positional;
 #[doc(hidden)]
 #[cfg(feature = "durations")]
 pub use duration::{ParseDurationError, parse_duration};

@@ -6,8 +6,7 @@ use std::time::Duration;
 use quorate::backend::{Backend, WatchPermit};
 use quorate::monitoring::{Consensus, Status};
 use quorate::{Client, Pending};
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
 
 /// The backend with the rights of the caller.
 pub(crate) type InnerBackend = Arc<dyn Backend>;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::{Client, Error, Pending};
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{KeySpan, KvError};
+use quorate_kv_api::{Command, KeySpan, KvError, Query, Response};
 
 use crate::intercept::{InnerBackend, Interceptor};
 use crate::platform::{chance, millis, now, pick, platform, position, secs, up_to};

@@ -15,9 +15,8 @@ use prost::Message;
 use quorate_client::Error;
 use quorate_client::protocol::{ClientMessage, MemberMessage, RequestHead, WriteBody};
 use quorate_fuzz::{dump, engine, join, open};
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest,  CompactionRequest, Compare, CompareResult,
+    AlarmAction, AlarmRequest, Command, CompactionRequest, Compare, CompareResult,
     DeleteRangeRequest, HashMarkRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };

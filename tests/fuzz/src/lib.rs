@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest};
+use quorate_kv_api::{
+    Command, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest,
+};
 use quorate_mvcc::{Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange};

@@ -27,18 +27,18 @@ const ORDERS: [PartOrder; 4] = [
         sources: "crates/mvcc/src/",
         module: None,
         parts: "error budget tables lease keys expiry watch members usage history auth v2 \
-                snapshot read apply store transfer compat mutations",
+                snapshot read apply store transfer mutations",
     },
     PartOrder {
         sources: "crates/quorate/src/",
         module: None,
-        parts: "address ids client error config data member tools replica compat simulation \
+        parts: "address ids client error config data member tools replica simulation \
                 mutations",
     },
     PartOrder {
         sources: CLIENT_SOURCES,
         module: None,
-        parts: "metrics client protocol dispatch remote compat mutations",
+        parts: "metrics client protocol dispatch remote mutations",
     },
     PartOrder { sources: CLIENT_SOURCES, module: Some("client"), parts: CLIENT_LAYERS },
 ];

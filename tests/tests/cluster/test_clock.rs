@@ -1,13 +1,11 @@
 //! A node in memory whose clock the test advances.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate::hub::Hub;
-use quorate::recipes::{Jobs, RecipeError, Schedule, Session};
+use quorate::recipes::{JobOptions, Jobs, RecipeError, Schedule, Session};
 use quorate::settings::AutoCompaction;
 use quorate::{Client, Config, Error, MemoryData, Node, Range, TestClock, put, put_with_ttl};
 use tokio::time::{sleep, timeout};
@@ -42,7 +40,7 @@ async fn minute(db: &Client) -> u64 {
 fn keys_and_leases_expire_after_their_time_and_not_before() {
     let (clock, node) = open();
     for _ in 0..3 {
-        let lease = node.lease_grant(7_200).wait().unwrap().id;
+        let lease = node.lease(Duration::from_secs(7_200)).wait().unwrap().id();
         let writes = node.txn().then(put_with_ttl("timed", "", HOUR));
         writes.then(put("leased", "").lease(lease)).commit().wait().unwrap();
 
@@ -99,7 +97,9 @@ async fn attempts_of_a_job() -> Vec<u64> {
     while jobs.counts().await.expect("the node runs") != Default::default() {
         tokio::task::yield_now().await;
     }
-    jobs.enqueue_after(&"hello".into(), MINUTE * 10).await.expect("the node runs");
+    jobs.enqueue_with(&"hello".into(), &JobOptions::default().delay(MINUTE * 10))
+        .await
+        .expect("the node runs");
     clock.advance(HOUR * 3).await.expect("the node runs");
     assert_eq!(jobs.counts().await.expect("the node runs"), Default::default());
     attempts.lock().expect("no holder panics").clone()
@@ -178,7 +178,7 @@ async fn a_job_has_run_when_its_delay_has_passed() {
     let jobs = Jobs::new(&node, "mails");
     tokio::spawn(jobs.runner().run(async |_| Ok::<_, Error>(())));
     for _ in 0..10 {
-        jobs.enqueue_after(&"hello".into(), MINUTE).await.unwrap();
+        jobs.enqueue_with(&"hello".into(), &JobOptions::default().delay(MINUTE)).await.unwrap();
         clock.advance(MINUTE).await.unwrap();
         assert_eq!(jobs.counts().await.unwrap(), Default::default());
     }

@@ -1,7 +1,5 @@
 //! A parcel service with ten bugs, each behind a switch. It uses the API of a carrier.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
@@ -150,7 +148,7 @@ pub(crate) async fn worker(env: Env, bug: Bug) -> ServiceResult {
         info!(id = job.payload(), attempt = job.attempt(), "shipped");
         Ok(())
     };
-    Err(shipping(&db).work(ship).await.into())
+    Ok(shipping(&db).runner().run(ship).await?)
 }
 
 async fn keep_index(db: Client, bug: Bug, count: Arc<AtomicU64>) {

@@ -141,7 +141,7 @@ async fn renew_without_reading(env: Env) -> ServiceResult {
     let replica = Replica::start(env.replica_config(), env.replicas().voters(1))?;
     replica.on_ready().await?;
     let db = replica.client();
-    let id = db.lease_grant(4).await?.id;
+    let id = db.lease(secs(4)).await?.id();
     db.put_with(quorate::put("k", "").lease(id)).await?;
     // A number is encoded as the field 1, which is the lease.
     let renewals = stream::repeat(id).then(async |id| {

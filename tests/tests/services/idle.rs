@@ -1,10 +1,8 @@
 //! Long times in which nothing is written. Members then wake seldom, and must not notice it.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::time::Duration;
 
-use quorate::recipes::{Jobs, Mutex, Schedule, Session};
+use quorate::recipes::{JobOptions, Jobs, Mutex, Schedule, Session};
 use quorate::{Error, Replica, put_with_ttl};
 use quorate_testkit::service::{Env, ServiceResult};
 use quorate_testkit::{Faults, Sim, millis, secs};
@@ -48,7 +46,9 @@ async fn all_happens_in_time(env: Env) -> ServiceResult {
     let session = Session::start(&db, secs(2)).await?;
     let _guard = Mutex::new(&session, "lock").lock().await?;
     db.txn().then(put_with_ttl("hold", "", secs(200))).commit().await?;
-    Jobs::new(&db, "reminders").enqueue_after(&"call".into(), secs(300)).await?;
+    Jobs::new(&db, "reminders")
+        .enqueue_with(&"call".into(), &JobOptions::default().delay(secs(300)))
+        .await?;
     let begun = Instant::now();
 
     sleep(secs(199)).await;

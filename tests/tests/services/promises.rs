@@ -1,7 +1,5 @@
 //! Promises of the guide that no workload checks: default times, the quota, and restores.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::future::pending;
 use std::time::Instant;
 
@@ -10,8 +8,10 @@ use quorate::error::KvError;
 use quorate::history::{At, Keys};
 use quorate::limits::PrefixLimits;
 use quorate::recipes::{Assignment, Delivery, Jobs, RecipeError, Schedule};
-use quorate::{ByteSize, Client, ClientCredentials, Connector, Error};
-use quorate::{IdempotencyKey, Range, Replica, Watch, add, put};
+use quorate::{
+    ByteSize, Client, ClientCredentials, Connector, Error, IdempotencyKey, Range, Replica, Watch,
+    add, put,
+};
 use quorate_testkit::service::ServiceResult;
 use quorate_testkit::{Faults, Sim, millis, secs};
 use tokio::time::{sleep, timeout};
@@ -82,9 +82,9 @@ fn the_shard_tick_and_delivery_of_a_dead_process_move_after_ten_seconds() {
         let delivery = Delivery::new(&db, "delivery", "orders/");
         delivery.create().await?;
         db.put("orders/1", "").await?;
-        tokio::spawn(delivery.run_async(move |_| {
+        tokio::spawn(delivery.runner().run(async move |_| {
             _ = sender.send(());
-            pending::<Result<(), Error>>()
+            pending::<Result<(), Error>>().await
         }));
         if env.number() == 0 {
             std::mem::forget((shards.next().await?, schedule.next().await?, shards));
@@ -209,9 +209,9 @@ fn a_change_is_moved_aside_after_twenty_calls() {
         delivery.create().await?;
         db.put("orders/1", "").await?;
         let (sender, calls) = std::sync::mpsc::channel();
-        tokio::spawn(delivery.run_async(move |_| {
+        tokio::spawn(delivery.runner().run(async move |_| {
             _ = sender.send(());
-            async { Err("the receiver is down") }
+            Err("the receiver is down")
         }));
         while delivery.failed().await?.is_empty() {
             sleep(secs(1)).await;

@@ -135,7 +135,7 @@ fn entries_of_indexes_jobs_and_results_are_shown_as_what_they_are() {
 #[test]
 fn a_write_comes_with_the_lock_that_its_machine_had_lost() {
     let report = report_after("invoices/7 exists twice", async |db| {
-        let lease = db.lease_grant(2).await?.id;
+        let lease = db.lease(secs(2)).await?.id();
         db.put_with(put("lock/first", "").lease(lease)).await?;
         tokio::time::sleep(secs(5)).await;
         db.put("invoices/7", "late").await.map(drop)
@@ -159,7 +159,7 @@ fn a_call_that_was_dropped_does_not_look_like_a_success() {
 fn a_summary_knows_of_a_lease_that_has_expired_without_a_further_call() {
     let summary = calm()
         .workers(1, async |env| {
-            env.connect().await?.lease_grant(2).await?;
+            env.connect().await?.lease(secs(2)).await?;
             env.shutdown().await;
             Ok(())
         })

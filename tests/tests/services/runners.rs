@@ -1,7 +1,5 @@
 //! Runners of jobs and ticks with the default times: their stop, their claims and their reports.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 mod deliveries;
 mod fates;
 mod problems;
@@ -65,7 +63,7 @@ fn a_stopped_runner_finishes_what_fits_and_gives_the_rest_back() {
         runner.run(async |job| take(*job.payload()).await).await?;
         assert_eq!(begun.elapsed().as_secs(), 26);
         assert_eq!(state(&jobs, &ids[0]).await, None);
-        assert!(timeout(secs(1), jobs.work(async |_| take(90).await)).await.is_err());
+        assert!(timeout(secs(1), jobs.runner().run(async |_| take(90).await)).await.is_err());
         sleep(millis(200)).await;
         for id in &ids[1..] {
             assert_eq!(state(&jobs, id).await, Some((JobState::Ready, 0)));
@@ -75,33 +73,24 @@ fn a_stopped_runner_finishes_what_fits_and_gives_the_rest_back() {
 }
 
 #[test]
-fn a_cancelled_job_frees_its_worker_and_only_a_runner_drops_the_handler() {
+fn a_cancelled_job_frees_its_worker_and_its_handler_is_dropped() {
     check(async |db| {
-        for is_runner in [false, true] {
-            let jobs = Jobs::<u64>::json(&db, "jobs");
-            let ids = [jobs.enqueue(&40).await?, jobs.enqueue(&0).await?];
-            let ended = RefCell::new(Vec::new());
-            let handler = async |job: &quorate::recipes::Job<u64>| {
-                let txn = job.acknowledging();
-                take(*job.payload()).await?;
-                ended.borrow_mut().push(job.is_interrupted());
-                txn.commit().await.map(drop)
-            };
-            let work = async {
-                if is_runner {
-                    jobs.runner().run(handler).await
-                } else {
-                    Err(jobs.work(handler).await)
-                }
-            };
-            let cancel = async {
-                sleep(secs(1)).await;
-                jobs.cancel(&ids[0]).await?;
-                take(41).await
-            };
-            beside(work, cancel).await?;
-            assert_eq!(ended.take(), if is_runner { &[false][..] } else { &[false, true] });
-        }
+        let jobs = Jobs::<u64>::json(&db, "jobs");
+        let ids = [jobs.enqueue(&40).await?, jobs.enqueue(&0).await?];
+        let ended = RefCell::new(Vec::new());
+        let work = jobs.runner().run(async |job| {
+            let txn = job.acknowledging();
+            take(*job.payload()).await?;
+            ended.borrow_mut().push(job.is_interrupted());
+            txn.commit().await.map(drop)
+        });
+        let cancel = async {
+            sleep(secs(1)).await;
+            jobs.cancel(&ids[0]).await?;
+            take(41).await
+        };
+        beside(work, cancel).await?;
+        assert_eq!(ended.take(), [false]);
         Ok(())
     });
 }
@@ -186,7 +175,7 @@ fn a_payload_of_another_version_waits_for_the_stated_time() {
     check(async |db| {
         let id = Jobs::new(&db, "jobs").enqueue(&"new".into()).await?;
         let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1).decode_timeout(secs(100));
-        beside(jobs.work(async |_| take(0).await), async {
+        beside(jobs.runner().run(async |_| take(0).await), async {
             assert!(matches!(faults_after(&db, 99).await[..], [WorkFault::PostponedJobs(1)]));
             assert!(matches!(faults_after(&db, 40).await[..], [WorkFault::DeadJobs(1)]));
             assert!(jobs.status(&id).await?.unwrap().last_error.unwrap().contains("payload"));
@@ -203,25 +192,10 @@ fn the_age_of_a_waiting_job_and_an_ended_runner_are_reported() {
         assert!(jobs.runner().concurrency(0).run(async |_| take(0).await).await.is_err());
         assert!(matches!(faults_after(&db, 0).await[..], [WorkFault::Ended(_)]));
         tokio::try_join!(jobs.enqueue(&0), jobs.enqueue(&0), take(100))?;
-        beside(jobs.work(async |_| pending::<Result<(), Error>>().await), async {
+        beside(jobs.runner().run(async |_| pending::<Result<(), Error>>().await), async {
             assert!(faults_after(&db, 1).await.is_empty());
             let age = gauge(&db, "quorate_jobs_oldest_seconds");
             assert!((97.0..102.0).contains(&age), "{age}");
-            Ok(())
-        })
-        .await
-    });
-}
-
-#[test]
-fn work_waits_a_while_for_a_cancelled_handler() {
-    check(async |db| {
-        let jobs = Jobs::<u64>::json(&db, "jobs");
-        let ids = [jobs.enqueue(&20).await?, jobs.enqueue(&0).await?];
-        beside(jobs.work(async |job| take(*job.payload()).await), async {
-            sleep(secs(1)).await;
-            tokio::try_join!(jobs.cancel(&ids[0]), take(15))?;
-            assert_eq!(state(&jobs, &ids[1]).await, Some((JobState::Ready, 0)));
             Ok(())
         })
         .await
@@ -236,9 +210,11 @@ fn more_refused_jobs_than_the_handlers_can_repeat_starve_no_other() {
         let mut ids = Vec::new();
         for number in 0..40 {
             let (payload, delay) = if number == 35 { (0, 200) } else { (1, 0) };
-            ids.push(jobs.enqueue_after(&payload, secs(delay)).await?);
+            ids.push(
+                jobs.enqueue_with(&payload, &JobOptions::default().delay(secs(delay))).await?.id,
+            );
         }
-        let work = jobs.work(async |job| {
+        let work = jobs.runner().run(async |job| {
             take(job.payload() * 2).await?;
             match db.put(job.payload().to_string(), "").await {
                 Err(_) if job.token() % 3 == 0 => job.postpone(secs(0)).await,
@@ -263,7 +239,7 @@ fn a_refusal_after_which_the_handler_goes_on_excuses_no_failure() {
         db.set_limits("cache", PrefixLimits::default().keys(0)).await?;
         let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1);
         let id = jobs.enqueue(&0).await?;
-        let work = jobs.work(async |_| {
+        let work = jobs.runner().run(async |_| {
             let _optional = db.put("cache", "").await;
             take(1).await.and(Err(Error::NoLeader))
         });
@@ -276,10 +252,8 @@ fn a_refusal_after_which_the_handler_goes_on_excuses_no_failure() {
 #[test]
 fn old_workers_delay_the_payloads_of_a_new_one_by_less_than_two_seconds() {
     let sim = calm().workers(3, async |env| {
-        Err(Jobs::<bool>::json(&env.connect().await?, "jobs")
-            .work(async |_| take(0).await)
-            .await
-            .into())
+        let jobs = Jobs::<bool>::json(&env.connect().await?, "jobs");
+        Ok(jobs.runner().run(async |_| take(0).await).await?)
     });
     let sim = sim.check_end(async |env| {
         let jobs = Jobs::<u64>::json(&env.connect().await?, "jobs");
@@ -290,7 +264,7 @@ fn old_workers_delay_the_payloads_of_a_new_one_by_less_than_two_seconds() {
             assert_eq!(state(&jobs, &id).await, None, "{number}");
         };
         beside(
-            jobs.work(async |_| take(0).await),
+            jobs.runner().run(async |_| take(0).await),
             futures_util::future::join_all((0..60).map(job)),
         )
         .await;
@@ -317,23 +291,21 @@ fn a_claim_with_a_timeout_ends_among_payloads_of_another_version() {
 #[test]
 fn a_stuck_group_and_a_change_that_was_moved_aside_are_reported() {
     check(async |db| {
-        let delivery = quorate::recipes::Delivery::new(&db, "mirror", "jobs/job/")
-            .attempts_max(1)
-            .timeout(secs(1));
+        let delivery = quorate::recipes::Delivery::new(&db, "mirror", "jobs/job/").attempts_max(1);
         delivery.create().await?;
         let jobs = Jobs::<u64>::json(&db, "jobs");
         for _ in 0..2 {
             jobs.enqueue_with(&0, &JobOptions::default().group("g", 1)).await?;
         }
         let work = beside(
-            delivery.run_async(|_| take(9)),
-            jobs.work(async |job| job.postpone(secs(999)).await),
+            delivery.runner().timeout(secs(1)).run(async |_| take(9).await),
+            jobs.runner().run(async |job| job.postpone(secs(999)).await),
         );
         assert!(matches!(
             beside(work, faults_after(&db, 6)).await[..],
             [WorkFault::FailedChanges(2)]
         ));
-        beside(jobs.work(async |_| take(0).await), async {
+        beside(jobs.runner().run(async |_| take(0).await), async {
             sleep(secs(60)).await;
             assert!(gauge(&db, "quorate_jobs_oldest_seconds") > 55.0);
         })

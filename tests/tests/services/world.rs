@@ -1,7 +1,5 @@
 //! What the world does to a service with default settings.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeMap;
 
 use axum::Router;
@@ -21,14 +19,14 @@ fn a_stall_outlasts_the_default_claim_of_its_victim() {
         let replica = Replica::start(env.replica_config(), env.replicas())?;
         let db = replica.client();
         let jobs = Jobs::new(&db, "jobs");
-        let bill = jobs.work(async |job| {
+        let bill = jobs.runner().run(async |job| {
             let key = format!("billed/{}", job.id());
             if db.get(key.clone()).await?.is_none() {
                 env.reached(format!("billed {} times", db.add(key, 1).await?));
             }
             Ok::<_, Error>(())
         });
-        Err(bill.await.into())
+        Ok(bill.await?)
     });
     let sim = sim.clients(1, async |env| {
         let jobs = Jobs::new(&env.connect().await?, "jobs");

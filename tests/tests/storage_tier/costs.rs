@@ -11,9 +11,9 @@ mod subject;
 mod workloads;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    OpResponse, PutRequest, RangeRequest, RangeResponse, SortOrder, SortTarget, TxnRequest,
+    CommandResponse, OpResponse, PutRequest, RangeRequest, RangeResponse, SortOrder, SortTarget,
+    TxnRequest,
 };
 
 use counting::measure;

@@ -165,13 +165,12 @@ fn is_named(named: &Type, name: &str) -> bool {
     matches!(named, Type::Path(named) if named.path.is_ident(name))
 }
 
-/// Returns whether an item is public, and neither deprecated nor `#[doc(hidden)]`.
+/// Returns whether an item is public, and not `#[doc(hidden)]`.
 fn is_offered(visibility: &Visibility, attributes: &[Attribute]) -> bool {
-    let withdraws = |attribute: &Attribute| {
-        let is_hidden = attribute.path().is_ident("doc") && attribute.meta.require_list().is_ok();
-        is_hidden || attribute.path().is_ident("deprecated")
+    let hides = |attribute: &Attribute| {
+        attribute.path().is_ident("doc") && attribute.meta.require_list().is_ok()
     };
-    matches!(visibility, Visibility::Public(_)) && !attributes.iter().any(withdraws)
+    matches!(visibility, Visibility::Public(_)) && !attributes.iter().any(hides)
 }
 
 fn assert_same(listed: BTreeSet<String>, existing: BTreeSet<String>) {

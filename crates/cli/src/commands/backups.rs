@@ -19,10 +19,7 @@ use crate::source::{Kind, OpenSource, Scratch, as_url, open_etcd, read_etcd};
 pub(super) fn backup(data: &Path, file: &Path, out: &mut Output) -> Result<(), Failure> {
     let save = |file: &File| Ok(backup::save(data, file, progress::writing(Format::Quorate))?);
     let info = write_new(file, save)?;
-    out.say(
-        &format!("{} contains {}", file.display(), (out.describe_backup)(&info)),
-        &record(&info),
-    )
+    out.say(&format!("{} contains {}", file.display(), describe(&info)), &record(&info))
 }
 
 pub(super) fn verify(file: &Path, out: &mut Output) -> Result<(), Failure> {
@@ -34,7 +31,7 @@ pub(super) fn verify(file: &Path, out: &mut Output) -> Result<(), Failure> {
     };
     let verdict =
         if has_checksum { "is valid and" } else { "has no checksum, but can be read. It" };
-    let text = format!("{} {verdict} contains {}", file.display(), (out.describe_backup)(&info));
+    let text = format!("{} {verdict} contains {}", file.display(), describe(&info));
     out.say(&text, &record(&info).with("has_checksum", has_checksum))
 }
 
@@ -52,7 +49,7 @@ pub(super) fn restore(
         false => backup::restore(stream(file)?, &config, &options)?,
     };
     out.say(
-        &format!("{} has been created from {}", data.display(), (out.describe_backup)(&info)),
+        &format!("{} has been created from {}", data.display(), describe(&info)),
         &record(&info),
     )
 }
@@ -74,10 +71,7 @@ pub(super) fn export(
         let opened = OpenSource::new(source, Kind::of(source)?, scratch)?;
         Ok(opened.content.save(draft, progress::writing(Format::Etcd))?)
     })?;
-    out.say(
-        &format!("{} contains {}", file.display(), (out.describe_backup)(&info)),
-        &record(&info),
-    )
+    out.say(&format!("{} contains {}", file.display(), describe(&info)), &record(&info))
 }
 
 pub(super) fn record(info: &BackupInfo) -> Record {
@@ -90,7 +84,7 @@ pub(super) fn record(info: &BackupInfo) -> Record {
         .with("made_at", made_at(info))
 }
 
-pub(crate) fn describe(info: &BackupInfo) -> String {
+pub(super) fn describe(info: &BackupInfo) -> String {
     let mut text = format!("revision {}", info.revision);
     if info.cluster_id != BackupInfo::UNKNOWN_CLUSTER {
         text += &format!(" of cluster {}", info.cluster_id);

@@ -87,36 +87,6 @@ fn folders_are_compared_forced_and_converted() {
 }
 
 #[test]
-fn the_alias_backup_keeps_its_sentences_and_statuses() {
-    let site = Site::with_member(Engine::Checkpoint);
-    let run = |line: &str| site.quorate(line).arg0("backup").output().unwrap();
-    let members = "--token t --member a=h:1 --member b=h:2,h:3";
-    for (line, start) in [
-        ("save data file", "file contains cluster "),
-        ("verify file", "file is valid and contains cluster "),
-        (&format!("restore file new --name b --name a {members}"), "new has been created from "),
-    ] {
-        assert_contains(&succeeded(line, &run(line)), &[start, " at revision 7, ", " min ago"]);
-    }
-    for (line, status) in [
-        ("--help", 0),
-        ("compare data", 0),
-        ("force-new-cluster --without-asking data --yes", 0),
-        ("save data file", 1),
-        ("verify data", 1),
-        ("compare absent", 1),
-        (&format!("restore file other --name c {members}"), 1),
-        ("", 2),
-        ("save data", 2),
-        ("save data other --yes", 2),
-        ("restore file other --token t", 2),
-        ("convert-engine data sqlite", 2),
-    ] {
-        assert_eq!(run(line).status.code(), Some(status), "{line}");
-    }
-}
-
-#[test]
 fn errors_are_json_on_request() {
     let site = Site::new();
     for (line, status) in [("--json verify absent", 1), ("--json sing", 2)] {

@@ -1,9 +1,8 @@
 //! The sources and options of `import`.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::fs;
 
+use quorate::recipes::JobOptions;
 use quorate_kv_api::{KeyValue, PutRequest};
 use serde_json::json;
 
@@ -148,7 +147,7 @@ fn keys_that_are_put_into_a_cluster_still_expire_and_timed_jobs_are_refused() {
     let source = TestServer::open(&site, "source");
     source.node.put_with_ttl("holds/1", "held", hour).wait().unwrap();
     quorate::recipes::Jobs::new(&source.node, "mails")
-        .enqueue_after(&"hi".into(), hour)
+        .enqueue_with(&"hi".into(), &JobOptions::default().delay(hour))
         .wait()
         .unwrap();
     site.text(&format!("export {} timed", source.url()));

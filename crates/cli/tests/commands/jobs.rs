@@ -1,7 +1,5 @@
 //! `jobs list`, `jobs retry` and `jobs cancel`.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::time::Duration;
 
 use quorate::recipes::{JobOptions, JobState, Jobs};
@@ -34,7 +32,7 @@ fn jobs_are_listed_with_the_failed_ones_first() {
     let hour = Duration::from_secs(3_600);
     let failing = jobs.enqueue(&"order-2".to_owned()).wait().expect(WORKS);
     jobs.claim().wait().expect(WORKS).retry_after(hour, "503").wait().expect(WORKS);
-    jobs.enqueue_after(&payload, hour).wait().expect(WORKS);
+    jobs.enqueue_with(&payload, &JobOptions::default().delay(hour)).wait().expect(WORKS);
     for _ in 0..2 {
         jobs.enqueue_with(&payload, &JobOptions::default().group("c7", 1)).wait().expect(WORKS);
     }

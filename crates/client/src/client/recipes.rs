@@ -58,9 +58,6 @@ pub use crate::client::locks::semaphore::Semaphore;
 pub use crate::client::locks::session::Session;
 pub use crate::client::transactions::rate_limit::{RateLimit, RateVerdict};
 pub use crate::client::transactions::transact::{AsyncTransaction, Transacted};
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::client::transactions::transact::{Transaction, transact, transact_up_to};
 pub use crate::client::work::assignment::{Assignment, Shard, ShardRoute, Shards};
 pub use crate::client::work::delivery::{Delivery, DeliveryRunner, FailedChange, Lag};
 pub use crate::client::work::jobs::{
@@ -69,8 +66,3 @@ pub use crate::client::work::jobs::{
 };
 pub use crate::client::work::runner::Runner;
 pub use crate::client::work::schedule::{MissedTicks, Schedule, Tick};
-
-/// The former name of [`Leadership`].
-#[doc(hidden)]
-#[deprecated(since = "0.1.1", note = "use `Leadership`")]
-pub type Candidacy = Leadership;

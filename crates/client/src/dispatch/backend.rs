@@ -5,9 +5,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
 use quorate_types::codec;
 
 use super::Dispatcher;

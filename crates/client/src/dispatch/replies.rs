@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{CommandResponse, Query, Response};
 use quorate_kv_api::receipts::ReceiptFault;
-use quorate_kv_api::{AuthError, Caller, Constraint, KvError};
+use quorate_kv_api::{AuthError, Caller, CommandResponse, Constraint, KvError, Query, Response};
 use quorate_types::Instant;
 use quorate_types::codec::{ErrorFlags, ErrorRecord};
 use quorate_types::errors::StopCause;

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::{Command, Query, Response};
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, WithdrawRequest};
-use quorate_kv_api::{Caller, KeySpan, KvError};
+use quorate_kv_api::{Caller, Command, KeySpan, KvError, Query, Response};
 use quorate_types::{Instant, SequenceMap};
 
 use super::LinkId;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{Limits, RangeRequest};
+use quorate_kv_api::{Limits, Query, RangeRequest, Response};
 use quorate_streams::resolver;
 use quorate_types::Instant;
 use quorate_types::lineage::Era;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_types::codec::Output;
 use thiserror::Error;
 

@@ -61,7 +61,7 @@ const KVS_FIELD: u32 = 2;
 
 #[cfg(test)]
 mod tests {
-    use quorate_kv_api::protocol::Response;
+    use quorate_kv_api::Response;
     use quorate_kv_api::{RangeResponse, ResponseHeader};
 
     use super::*;

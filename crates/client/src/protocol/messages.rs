@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{Caller, KeySpan, Limits};
+use quorate_kv_api::{Caller, KeySpan, Limits, Query, Response};
 use quorate_types::lineage::Era;
 
 use crate::client::base::error::Error;

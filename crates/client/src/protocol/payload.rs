@@ -3,9 +3,8 @@
 use std::cell::Cell;
 
 use bytes::{Bytes, BytesMut};
-use quorate_kv_api::Caller;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::receipts::WriteTag;
+use quorate_kv_api::{Caller, Command};
 
 /// Encodes a command. The short commands of one thread share their allocations.
 pub fn shared_payload(command: &Command, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {

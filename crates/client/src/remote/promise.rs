@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_runtime::clock::Deadline;
 use quorate_runtime::oneshot::{self, ResponseReceiver, ResponseSender};
 use quorate_types::errors::StopCause;

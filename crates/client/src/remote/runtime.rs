@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_runtime::clock::{Clock, Deadline};
 use quorate_runtime::executor::{Executor, TaskFuture};
 use quorate_runtime::foreign_tasks::ForeignTasks;

@@ -10,8 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use quorate_kv_api::Limits;
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::{Limits, Response};
 use quorate_types::{ClusterId, Instant};
 
 use self::backend::SwitchBackend;

@@ -1,13 +1,11 @@
 //! The requests in etcd's log: its `InternalRaftRequest`.
 
-#![expect(deprecated, reason = "`Action` was released with this form of a command")]
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use prost::Message;
 use quorate_kv_api::{
-    Access, AuthAction, AuthStep, Command, Permission, Secret, StoredUserOptions,
+    Access, AuthAction, AuthStep, Command, Permission, Proposal, Secret, StoredUserOptions,
 };
 
 /// A request in the log that may change the database.
@@ -48,8 +46,8 @@ impl LoggedRequest {
         let Some(Header { user, auth_revision }) = request.header else { return Ok(None) };
         let action = match request.auth {
             Some(change) => change.into_action().ok_or(MALFORMED)?,
-            None => match Command::from_payload(data.clone()).map_err(|_| MALFORMED)?.kind {
-                Some(kind) => Action::Command(kind.into()),
+            None => match Proposal::from_payload(data).map_err(|_| MALFORMED)?.command {
+                Some(command) => Action::Command(command),
                 None => return Ok(None),
             },
         };

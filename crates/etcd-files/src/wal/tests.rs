@@ -1,8 +1,6 @@
 //! Tests with logs that a real etcd rarely leaves.
 
-#![expect(deprecated, reason = "`Action` was released with this form of a command")]
-
-use quorate_kv_api::{Command, CommandKind, PutRequest};
+use quorate_kv_api::{Command, PutRequest};
 use quorate_types::SplitMix64;
 
 use super::*;
@@ -31,7 +29,7 @@ impl LogBytes {
     }
 
     fn put(self, index: u64, key: &'static str) -> Self {
-        let put = Command::from(PutRequest::new(key, vec![7; 2_000])).encode_to_vec();
+        let put = Command::from(PutRequest::new(key, vec![7; 2_000])).to_payload().to_vec();
         // An empty header, which is field 100.
         let data = [&put[..], b"\xa2\x06\x00"].concat().into();
         self.record(KIND_ENTRY, Entry { kind: ENTRY_NORMAL, index, data }.encode_to_vec())
@@ -45,7 +43,7 @@ fn keys(files: &[(u64, &[u8])], applied: u64) -> Result<Vec<u8>, FileError> {
         fs::write(folder.path().join(format!("{sequence:016x}-{first:016x}.wal")), bytes).unwrap();
     }
     let key = |request: LoggedRequest| match request.action {
-        Action::Command(Command { kind: Some(CommandKind::Put(put)), .. }) => put.key,
+        Action::Command(Command::Put(put)) => put.key,
         other => panic!("{other:?}"),
     };
     Ok(LogTail::read(folder.path(), applied)?.requests.into_iter().flat_map(key).collect())

@@ -9,8 +9,7 @@ use futures_util::future::try_join_all;
 use quorate::gateway::GatewayHost;
 use quorate::recipes::{Delivery, Jobs, Lag};
 use quorate::{Client, Error, KeyValue, Range};
-use quorate_kv_api::protocol::{Query, Response, ViewQuery};
-use quorate_kv_api::{KvError, bookkeeping, delivery, jobs};
+use quorate_kv_api::{KvError, Query, Response, ViewQuery, bookkeeping, delivery, jobs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use quorate::Client;
 use quorate::gateway::GatewayHost;
-use quorate_kv_api::protocol::Query;
-use quorate_kv_api::{AuthQuery, RangeRequest, ResponseHeader};
+use quorate_kv_api::{AuthQuery, Query, RangeRequest, ResponseHeader};
 use tonic::{Extensions, Request, Status};
 
 use super::watch::SplitCounts;

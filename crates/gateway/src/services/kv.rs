@@ -8,8 +8,7 @@ use quorate::api::{
 };
 use quorate::gateway::GatewayHost;
 use quorate::{Client, Error, Pending};
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::Query;
+use quorate_kv_api::{KvError, Query};
 use tonic::{Request, Response, Status};
 
 use crate::calls::large_body::{measured, measured_in_turn, streamed};

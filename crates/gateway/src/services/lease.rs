@@ -6,8 +6,10 @@ use quorate::api::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
     LeaseRevokeResponse, LeaseTimeToLiveResponse,
 };
-use quorate_kv_api::protocol::{Query, Response as QueryResponse};
-use quorate_kv_api::{LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
+use quorate_kv_api::{
+    LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, Query,
+    Response as QueryResponse,
+};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::calls::large_body::measured_in_turn;

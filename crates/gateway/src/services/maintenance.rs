@@ -7,8 +7,9 @@ use quorate::api::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmT
 use quorate::gateway::{GatewayHost, MemberFigures};
 use quorate::monitoring::StoreHash;
 use quorate::{Client, MemberId};
-use quorate_kv_api::protocol::{Query, Response as QueryResponse};
-use quorate_kv_api::{HashKvRequest, HashKvResponse, ResponseHeader};
+use quorate_kv_api::{
+    HashKvRequest, HashKvResponse, Query, Response as QueryResponse, ResponseHeader,
+};
 use tonic::{Request, Response, Status};
 
 use crate::calls::parse_timeout;

@@ -1,6 +1,8 @@
 //! The key of a call in the queue of a lock or an election. Unlike the key of a recipe, it has no
 //! session, and outlives a call that succeeds.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate::api::ResponseHeader;
 use quorate::gateway::GatewayHost;
@@ -47,8 +49,8 @@ impl CallEntry {
     ) -> Result<Self, Status> {
         let (lease, keeper) = match lease {
             0 => {
-                let granted = client.lease_grant(SESSION_TTL).await.map_err(raw)?;
-                (granted.id, Some(client.lease_keeper(granted.id, granted.ttl)))
+                let granted = client.lease(SESSION_TTL).await.map_err(raw)?;
+                (granted.id(), Some(granted.keep()))
             }
             given => (given, None),
         };
@@ -113,7 +115,7 @@ fn session_expired() -> Status {
 }
 
 /// The time to live, in seconds, of a lease created for a call.
-const SESSION_TTL: i64 = 60;
+const SESSION_TTL: Duration = Duration::from_mins(1);
 
 /// The number of attempts to delete a key from a queue. Each one takes up to a request timeout.
 const LEAVING_MAX: u32 = 8;

@@ -4,6 +4,7 @@ mod nested;
 mod repairs;
 
 use std::io::Read as _;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate::auth::{Access, PasswordHash, Permission};
@@ -224,7 +225,7 @@ fn the_folder_view_lists_each_entry_once_whatever_its_bytes() {
 #[test]
 fn an_edit_needs_the_present_revision_and_keeps_the_lease() {
     for served in both_writable() {
-        let lease = served.node.lease_grant(600).wait().expect(DONE).id;
+        let lease = served.node.lease(Duration::from_secs(600)).wait().expect(DONE).id();
         served.node.put_with(quorate::put("k", "old").lease(lease)).wait().expect(DONE);
         let edit = |name, seen: i64| {
             call(&served, OWN, name, json!({ "key": binary("k"), "value": "", "seen": seen }))

@@ -7,7 +7,7 @@ use quorate::auth::{Access, PasswordHash, Permission};
 use quorate::hub::Hub;
 use quorate::{Client, Cluster, Config, MemoryData, Node, Watch};
 use quorate_gateway::{AuthSettings, Gateway, Jwt};
-use quorate_kv_api::protocol::Query;
+use quorate_kv_api::Query;
 use tungstenite::client::IntoClientRequest as _;
 
 use crate::TestServer;

@@ -1,10 +1,8 @@
 //! What a caller wants to do, as permissions see it.
 
-#![expect(deprecated, reason = "three operations keep their released types")]
-
-use crate::protocol::{Command, Query, ViewQuery};
 use crate::{
-    Api, AuthQuery, KeySpan, LeaseTimeToLiveRequest, RangeRequest, TxnRequest, V2Read, V2Wait,
+    Api, AuthQuery, Command, KeySpan, LeaseTimeToLiveRequest, Query, RangeRequest, TxnRequest,
+    V2Read, V2Wait, ViewQuery,
 };
 
 /// Something that a caller wants to do.
@@ -17,8 +15,6 @@ pub enum Operation<'a> {
     /// Reads history or usage.
     #[doc(hidden)]
     View(&'a ViewQuery),
-    /// Applies a command of the released form.
-    Command(&'a crate::CommandKind),
     /// Reads keys.
     Range(&'a RangeRequest),
     /// Runs a read-only transaction.
@@ -44,10 +40,6 @@ pub enum Operation<'a> {
     Manage(Api),
     /// Reads users and roles.
     Query(&'a AuthQuery),
-    /// Applies a native command.
-    Native(&'a crate::NativeCommand),
-    /// Reads history or usage.
-    NativeQuery(&'a crate::NativeQuery),
 }
 
 impl<'a> Operation<'a> {
@@ -90,20 +82,6 @@ impl Operation<'_> {
             Self::Administer | Self::Query(AuthQuery::MayAdminister) => "Administer",
             Self::Manage(_) | Self::Query(_) => "Auth",
             Self::View(query) => query.name(),
-            Self::Command(_) | Self::Native(_) | Self::NativeQuery(_) => {
-                self.in_present_form(|it| it.name())
-            }
-        }
-    }
-
-    /// Calls `look` with this operation, after converting a released command or query in it.
-    #[doc(hidden)]
-    pub fn in_present_form<T>(self, look: impl FnOnce(Operation<'_>) -> T) -> T {
-        match self {
-            Self::Command(kind) => look(Operation::Apply(&kind.clone().into())),
-            Self::Native(command) => look(Operation::Apply(&command.clone().into())),
-            Self::NativeQuery(query) => look(Operation::View(&query.clone().into())),
-            other => look(other),
         }
     }
 }

@@ -1,7 +1,5 @@
 //! Compares the tables of flags and of metrics in the manual with the program and the gateway.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -40,10 +38,11 @@ fn the_table_of_metrics_has_those_that_are_served() {
     let node = member_with_all_metrics(folder.path());
     let gateway = Gateway::builder(&node).listen("http://127.0.0.1:0").serve().expect("it listens");
     // The first scrub must end, and a busy machine may not count the keys in time.
-    let work = quorate::recipes::Jobs::new(&node, "jobs").work(async |_| Err("no job is added"));
+    let work =
+        quorate::recipes::Jobs::new(&node, "jobs").runner().run(async |_| Err("no job is added"));
     thread::spawn(|| work.wait());
     let schedule = quorate::recipes::Schedule::every(&node, "schedule", TIMEOUT);
-    thread::spawn(move || schedule.run(async |_| Ok::<_, String>(())).wait());
+    thread::spawn(move || schedule.runner().run(async |_| Ok::<_, String>(())).wait());
     let late = [
         "quorate_jobs",
         "quorate_ticks_skipped_total",

@@ -1,8 +1,7 @@
 //! Records of what callers have changed, and of what they were refused.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{AuthError, Caller, KvError, Login};
+use quorate_kv_api::{AuthError, Caller, Command, CommandResponse, KvError, Login};
 
 use crate::apply::execute::Execution;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::vec::Drain;
 
 use bytes::{Bytes, BytesMut};
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_storage::{Counted, Direction, KeyRange, Scan, StorageError, Table, View, WriteBatch};
 use quorate_types::LoggedCommand;
 

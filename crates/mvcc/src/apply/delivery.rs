@@ -8,10 +8,9 @@ use quorate_kv_api::delivery::{
     self, Advance, CONSUMER, DeliveryRequest, DeliveryStep, EXEMPT_RECORD_SIZE_MAX,
     EXEMPT_RECORDS_MAX, FAILED, POSITION,
 };
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    Caller, HoldRequest, KvError, LeaseGrantRequest, LeaseGrantResponse, Limits, PutRequest,
-    TxnResponse, bookkeeping, prefix_end,
+    Caller, CommandResponse, HoldRequest, KvError, LeaseGrantRequest, LeaseGrantResponse, Limits,
+    PutRequest, TxnResponse, bookkeeping, prefix_end,
 };
 use quorate_storage::KeyRange;
 

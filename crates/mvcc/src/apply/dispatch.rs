@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use quorate_kv_api::expiry::APPENDED_TIMERS_VERSION;
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{
-    AUTH_VERSION, Caller, GUARDED_VERSION, KvError, Limits, NATIVE_VERSION, V2_VERSION,
-    with_commands,
+    AUTH_VERSION, Caller, Command, CommandResponse, GUARDED_VERSION, KvError, Limits,
+    NATIVE_VERSION, Proposal, V2_VERSION, with_commands,
 };
 use quorate_storage::KeyRange;
 

@@ -2,9 +2,8 @@
 
 use std::cell::Cell;
 
-use quorate_kv_api::protocol::CommandRow;
 use quorate_kv_api::room::FullStore;
-use quorate_kv_api::{Caller, ResponseHeader};
+use quorate_kv_api::{Caller, CommandRow, ResponseHeader};
 use quorate_types::CommandId;
 
 use crate::RequestError;

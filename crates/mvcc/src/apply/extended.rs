@@ -5,10 +5,9 @@ use quorate_kv_api::extended::{
     ExtendedRequest, ExtendedResponse, PutOptions, Turn, TurnWait, count_puts, key_at_revision,
 };
 use quorate_kv_api::indexes::{INDEX_GUARDS_VERSION, IndexLayout, KeptIndex, TRACKED_MAX};
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, KvError, OpRequest, OpResponse,
-    PutRequest, RangeResponse, TxnRequest, TxnResponse,
+    Command, CommandResponse, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, KvError,
+    OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 
 use crate::apply::execute::{Execute, Execution};

@@ -1,9 +1,8 @@
 //! Makes the changes that follow from those of a command.
 
 use bytes::Bytes;
-use quorate_kv_api::PutRequest;
 use quorate_kv_api::indexes::INDEX_GUARDS_VERSION;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Command, PutRequest};
 
 use crate::apply::execute::Execution;
 use crate::keys::FollowUp;

@@ -1,9 +1,8 @@
 //! Groups of transactions. Each transaction takes the way of a command, and all share one turn.
 
-use quorate_kv_api::TargetUnion;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult, GroupedTxn};
-use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse, TargetUnion};
 
 use crate::apply::execute::{Execute, Execution};
 use crate::keys::turns::written_keys;

@@ -2,9 +2,9 @@
 //! one depends on what it finds, so they check the alarms themselves.
 
 use quorate_kv_api::delivery::{DeliveryRequest, ReleaseRequest};
-use quorate_kv_api::protocol::{CommandResponse, RestoreResponse};
 use quorate_kv_api::{
-    GuardedRestoreRequest, HoldRequest, ResponseHeader, RestoreRequest, TimeMark,
+    CommandResponse, GuardedRestoreRequest, HoldRequest, ResponseHeader, RestoreRequest,
+    RestoreResponse, TimeMark,
 };
 
 use crate::RequestError;

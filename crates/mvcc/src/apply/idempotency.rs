@@ -6,10 +6,9 @@
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, RESULT_SIZE_MAX, ReceiptKey};
 use quorate_kv_api::kept::{self, OWNED_PREFIX, OWNED_RESULTS_VERSION};
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Caller, Constraint, Credentials, GUARDED_VERSION, KeyValue, KvError, OpResponse, PutRequest,
-    RangeResponse, bookkeeping,
+    Caller, Command, Constraint, Credentials, GUARDED_VERSION, KeyValue, KvError, OpResponse,
+    PutRequest, RangeResponse, bookkeeping,
 };
 use quorate_types::codec;
 

@@ -1,13 +1,12 @@
 //! Restores and undos: keys get the values that they had at an earlier revision.
 
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::FullStore;
 use quorate_kv_api::undo::{
     ConflictRule, ExpiryChanges, UndoOptions, UndoneKeys, is_restored, needs_expiry_check,
 };
 use quorate_kv_api::{
-    Caller, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan,
-    KeyValue, KvError, PutRequest, Restored, jobs,
+    Caller, Command, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest,
+    KeySpan, KeyValue, KvError, PutRequest, Restored, jobs,
 };
 
 use crate::apply::execute::Execution;

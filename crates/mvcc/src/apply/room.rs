@@ -3,10 +3,9 @@
 //! The store is full for a command while the alarm `NoSpace` is raised, and if its member has
 //! marked it. Nothing here measures anything, so all members decide alike.
 
-use quorate_kv_api::KvError;
 use quorate_kv_api::jobs::steps::marks_first_step;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::{FullStore, KeyPurpose, ROOM_VERSION};
+use quorate_kv_api::{Command, KvError};
 
 use crate::apply::execute::Execution;
 use crate::keys::record::{KeyChange, Revision};

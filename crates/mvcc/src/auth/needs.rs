@@ -6,10 +6,9 @@
 use quorate_kv_api::Access::{Read, Write};
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, POSITION};
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Access, AlarmAction, Api, AuthQuery, DeleteRangeRequest, GuardedRestoreRequest, KeySpan,
-    OpRequest, Operation, PutRequest, TxnRequest, prefix_end,
+    Access, AlarmAction, Api, AuthQuery, Command, DeleteRangeRequest, GuardedRestoreRequest,
+    KeySpan, OpRequest, Operation, PutRequest, TxnRequest, prefix_end,
 };
 
 use crate::RequestError;
@@ -70,9 +69,6 @@ impl Needs for Operation<'_> {
             Self::Administer => check(Need::Root),
             Self::Manage(api) => check(Need::RootOf(api)),
             Self::Query(query) => of_query(query).map_or(Ok(()), check),
-            Self::Command(_) | Self::Native(_) | Self::NativeQuery(_) => {
-                self.in_present_form(|it| it.needs(check))
-            }
             Self::View(query) => {
                 query.span().as_ref().map_or(Operation::Inspect, Operation::Watch).needs(check)
             }

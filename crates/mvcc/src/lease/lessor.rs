@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_types::{Instant, Term};
 
 use crate::lease::record::Lease;
@@ -21,7 +21,7 @@ use crate::lease::timing::{ExpirySchedule, LessorTiming, TtlKind};
 /// ```
 /// use std::sync::Arc;
 /// use std::time::Duration;
-/// use quorate_kv_api::protocol::Command;
+/// use quorate_kv_api::Command;
 /// use quorate_kv_api::{LeaseExpireRequest, LeaseGrantRequest};
 /// use quorate_mvcc::{Store, TABLES};
 /// use quorate_storage::memory::MemoryEngine;

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
+use quorate_kv_api::{Command, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
 use quorate_types::{Instant, LogIndex, Term};
 
 use crate::lease::record::Lease;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::generation::{Generation, GenerationRequest};
-use quorate_kv_api::protocol::CommandRow as _;
 use quorate_kv_api::{
-    COMMANDS_VERSION, GUARDED_VERSION, KvError, Limits, Member, MemberChange, MemberChangeKind,
-    MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader, V2_VERSION,
+    COMMANDS_VERSION, CommandRow as _, GUARDED_VERSION, KvError, Limits, Member, MemberChange,
+    MemberChangeKind, MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader,
+    V2_VERSION,
 };
 use quorate_storage::WriteBatch;
 use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};

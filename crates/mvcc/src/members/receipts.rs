@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use quorate_kv_api::kept;
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, ReceiptFault, WriteTag};
-use quorate_kv_api::{KvError, prefix_end};
+use quorate_kv_api::{CommandResponse, KvError, kept, prefix_end};
 use quorate_storage::{Direction, KeyRange, View, WriteBatch};
 use quorate_types::codec;
 

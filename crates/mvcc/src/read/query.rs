@@ -1,6 +1,6 @@
 //! Queries of the history and of usage. Each reads a bounded page from one view.
 
-use quorate_kv_api::protocol::{Response, ViewQuery};
+use quorate_kv_api::{Response, ViewQuery};
 
 use crate::expiry::has_timer;
 use crate::history::changes::{self};

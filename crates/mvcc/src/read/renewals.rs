@@ -7,10 +7,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    Caller, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, OpRequest,
-    PutRequest, ResponseHeader, RestoreRequest, TxnRequest,
+    Caller, Command, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, OpRequest,
+    Proposal, PutRequest, ResponseHeader, RestoreRequest, TxnRequest,
 };
 use quorate_storage::{KeyRange, View};
 use quorate_types::{CommandId, CommittedEntry, Instant, LogIndex, LoggedCommand};

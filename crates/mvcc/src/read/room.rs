@@ -3,9 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use quorate_kv_api::extended::visit_puts;
-use quorate_kv_api::protocol::{Command, KeyWrite};
 use quorate_kv_api::room::ROOM_VERSION;
-use quorate_kv_api::{KeySpan, OpRequest, PutRequest};
+use quorate_kv_api::{Command, KeySpan, KeyWrite, OpRequest, PutRequest};
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;

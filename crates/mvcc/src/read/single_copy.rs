@@ -1,7 +1,6 @@
 //! The cost of changing values that are stored once.
 
-use quorate_kv_api::KeySpan;
-use quorate_kv_api::protocol::{Command, KeyWrite};
+use quorate_kv_api::{Command, KeySpan, KeyWrite};
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;

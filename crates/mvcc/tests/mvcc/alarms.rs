@@ -1,9 +1,8 @@
 //! Alarms: raising, listing, clearing, persistence, and the commands that they block.
 
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest,
-    KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmType, CommandResponse, CompactionRequest,
+    DeleteRangeRequest, KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
 use crate::harness::{TestStore, dump, open};

@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{CompactionRequest, KvError, RangeRequest};
+use quorate_kv_api::{Command, CommandResponse, CompactionRequest, KvError, RangeRequest};
 use quorate_mvcc::{RequestError, Store};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange, Table};

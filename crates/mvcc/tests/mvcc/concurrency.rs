@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{DeleteRangeRequest, PutRequest, RangeRequest};
+use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_mvcc::{Reader, SnapshotReader, StagedSnapshot, Store};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Engine, Restore, StorageError, Table, View, WriteBatch};

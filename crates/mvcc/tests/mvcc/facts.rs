@@ -1,10 +1,10 @@
 //! Observed behaviour of etcd, as tables.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    Compare, CompareResult, DeleteRangeRequest, KvError, OpResponse, PutRequest, RangeRequest,
-    RangeResponse, RequestOp, SortOrder, SortTarget, TargetUnion, TxnRequest, TxnResponse,
+    CommandResponse, Compare, CompareResult, DeleteRangeRequest, KvError, OpResponse, PutRequest,
+    RangeRequest, RangeResponse, RequestOp, SortOrder, SortTarget, TargetUnion, TxnRequest,
+    TxnResponse,
 };
 use quorate_mvcc::RequestError;
 

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    CompactionRequest, DeleteRangeRequest, KvError, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    CommandResponse, CompactionRequest, DeleteRangeRequest, KvError, PutRequest, RangeRequest,
+    RequestOp, TxnRequest,
 };
 use quorate_mvcc::{GarbageCollector, StoreError};
 

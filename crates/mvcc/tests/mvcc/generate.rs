@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, CompactionRequest, Compare, DeleteRangeRequest, Limits, PutRequest,
+    COMMANDS_VERSION, Command, CompactionRequest, Compare, DeleteRangeRequest, Limits, PutRequest,
     RangeRequest, RequestOp, TargetUnion, TxnRequest,
 };
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{KvError, Member, MembersFoundRequest, RangeRequest};
+use quorate_kv_api::{
+    Command, CommandResponse, KvError, Member, MembersFoundRequest, RangeRequest,
+};
 use quorate_mvcc::{CommandOutcome, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_storage::{Direction, Engine, KeyRange};

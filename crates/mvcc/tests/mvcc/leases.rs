@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    KvError, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    PutRequest, RangeRequest, TxnRequest,
+    Command, CommandResponse, KvError, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{SnapshotReader, StagedSnapshot, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;

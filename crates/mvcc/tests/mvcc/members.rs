@@ -1,8 +1,8 @@
 //! The state about members does not grow with their number over time.
 
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, GUARDED_VERSION, Member, MemberChangeKind, MembersChangeRequest, PutRequest,
+    COMMANDS_VERSION, Command, GUARDED_VERSION, Member, MemberChangeKind, MembersChangeRequest,
+    PutRequest,
 };
 use quorate_types::{CommandId, LoggedCommand, MemberId};
 

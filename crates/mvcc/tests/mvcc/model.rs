@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    self as kv_api, CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
-    KvError, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseRevokeResponse,
-    OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, ResponseOp, TargetUnion, TxnRequest, TxnResponse,
+    self as kv_api, Command, CommandResponse, CompactionResponse, Compare, DeleteRangeRequest,
+    DeleteRangeResponse, KeyValue, KvError, LeaseGrantRequest, LeaseGrantResponse,
+    LeaseKeepAliveResponse, LeaseRevokeResponse, OpRequest, OpResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TargetUnion, TxnRequest,
+    TxnResponse,
 };
 use quorate_mvcc::WatchPosition;
 

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::delivery::{DeliveryRequest, DeliveryStep, ReleaseRequest};
-use quorate_kv_api::protocol::{Command, Response, ViewQuery};
 use quorate_kv_api::{
-    COMMANDS_VERSION, GuardedRestoreRequest, HoldRequest, KvError, PrefixLimits, PutRequest,
-    RangeRequest, RestoreRequest, SetLimitsRequest, TimeMark,
+    COMMANDS_VERSION, Command, GuardedRestoreRequest, HoldRequest, KvError, PrefixLimits,
+    PutRequest, RangeRequest, Response, RestoreRequest, SetLimitsRequest, TimeMark, ViewQuery,
 };
 use quorate_mvcc::{CommandOutcome, Store};
 use quorate_types::{ByteSize, LoggedCommand};

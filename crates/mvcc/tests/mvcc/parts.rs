@@ -6,10 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest, LeaseRevokeRequest, Limits,
-    PutRequest, RangeRequest, TxnRequest,
+    Command, CommandResponse, DeleteRangeRequest, KeySpan, KvError, LeaseGrantRequest,
+    LeaseRevokeRequest, Limits, PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{CommandOutcome, Reader, Store, WatchQuery, Watching};
 use quorate_storage::memory::MemoryEngine;

@@ -1,10 +1,9 @@
 //! Missing keys and the states of indexes are read by shortcuts. A transaction takes none, so its
 //! ranges say what is right.
 
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    CompactionRequest, DeleteRangeRequest, OpResponse, PutRequest, RangeRequest, RangeResponse,
-    SortOrder, TxnRequest, prefix_end,
+    Command, CompactionRequest, DeleteRangeRequest, OpResponse, PutRequest, RangeRequest,
+    RangeResponse, SortOrder, TxnRequest, prefix_end,
 };
 use quorate_mvcc::{Reader, StagedSnapshot, Store};
 use quorate_types::SplitMix64;

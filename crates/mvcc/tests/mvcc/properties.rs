@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{PutRequest, RangeRequest};
+use quorate_kv_api::{Command, PutRequest, RangeRequest};
 use quorate_mvcc::{CommandOutcome, RangeReading, ReadLimits, RequestError, Store};
 use quorate_types::{ByteSize, CommittedEntry, LogIndex};
 

@@ -1,10 +1,9 @@
 //! Large responses at the members where no caller waits for them.
 
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::receipts::{RECEIPTS_VERSION, WriteTag};
 use quorate_kv_api::{
-    Caller, DeleteRangeRequest, KvError, OpResponse, PutRequest, RangeRequest, SortOrder,
-    SortTarget, TxnRequest,
+    Caller, Command, CommandResponse, DeleteRangeRequest, KvError, OpResponse, PutRequest,
+    RangeRequest, SortOrder, SortTarget, TxnRequest,
 };
 use quorate_types::{LoggedCommand, MemberId};
 

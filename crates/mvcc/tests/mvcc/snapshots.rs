@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{DeleteRangeRequest, PutRequest, RangeRequest};
+use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest, RangeRequest};
 use quorate_mvcc::{ReadLimits, SnapshotReader, StagedSnapshot, Store, StoreError};
 use quorate_types::ByteSize;
 

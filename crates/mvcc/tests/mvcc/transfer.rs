@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Event, EventType, KeyValue, LeaseGrantRequest, Limits, Stored, StoredChange,
-    StoredLease, StoredRow,
+    COMMANDS_VERSION, Command, Event, EventType, KeyValue, LeaseGrantRequest, Limits, Stored,
+    StoredChange, StoredLease, StoredRow,
 };
 use quorate_mvcc::{Loader, Store, StoreError};
 use quorate_storage::memory::MemoryEngine;

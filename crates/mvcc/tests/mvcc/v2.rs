@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    KvError, LeaseExpireRequest, Member, V2_VERSION, V2Action, V2Error, V2Event, V2Node, V2Read,
-    V2Request, V2Wait,
+    Command, CommandResponse, KvError, LeaseExpireRequest, Member, V2_VERSION, V2Action, V2Error,
+    V2Event, V2Node, V2Read, V2Request, V2Wait,
 };
 use quorate_mvcc::{NewCluster, RequestError, StagedSnapshot, V2History};
 use quorate_types::{ByteSize, CommittedEntry, Instant, Term};

@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, DeleteRangeRequest, Event, KeySpan, KeyValue, LeaseGrantRequest, PutRequest,
-    RangeRequest, TxnRequest,
+    COMMANDS_VERSION, Command, DeleteRangeRequest, Event, KeySpan, KeyValue, LeaseGrantRequest,
+    PutRequest, RangeRequest, TxnRequest,
 };
 use quorate_mvcc::{RequestError, Store, StoreError, WatchQuery};
 use quorate_storage::memory::MemoryEngine;

@@ -1,7 +1,8 @@
 //! Reads far into the history, full batches, large revisions and refused requests.
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{DeleteRangeRequest, Event, KeySpan, KvError, PutRequest, TxnRequest};
+use quorate_kv_api::{
+    Command, DeleteRangeRequest, Event, KeySpan, KvError, PutRequest, TxnRequest,
+};
 use quorate_mvcc::{
     ReadLimits, RequestError, Store, StoreError, WatchBatch, WatchPosition, WatchQuery, Watching,
 };

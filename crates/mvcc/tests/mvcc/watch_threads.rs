@@ -3,8 +3,7 @@
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{DeleteRangeRequest, Event, KeySpan, PutRequest};
+use quorate_kv_api::{Command, DeleteRangeRequest, Event, KeySpan, PutRequest};
 use quorate_mvcc::{
     Milestone, Reader, RequestError, Store, StoreError, WatchPosition, WatchQuery, Watching,
 };

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use proptest::prelude::*;
 use prost::Message;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Event, KeySpan, KvError, OpRequest, TxnRequest};
+use quorate_kv_api::{Command, Event, KeySpan, KvError, OpRequest, TxnRequest};
 use quorate_mvcc::{
     Milestone, RequestError, Store, Subscription, WatchBatch, WatchPosition, WatchQuery, Watching,
 };

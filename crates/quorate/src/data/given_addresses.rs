@@ -21,8 +21,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
+use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::OwnAddress;
 use quorate_transport::events::defer;

@@ -7,8 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::group::GroupedResult;
-use quorate_kv_api::protocol::{Command, CommandResponse, KeyWrite};
-use quorate_kv_api::{KeySpan, KvError, LimitKind};
+use quorate_kv_api::{Command, CommandResponse, KeySpan, KeyWrite, KvError, LimitKind};
 use quorate_mvcc::LimitedPrefixes;
 use quorate_types::Instant;
 

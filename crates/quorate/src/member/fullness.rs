@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_kv_api::room::FullStore;
 use quorate_types::{ByteSize, Instant};
 

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_kv_api::protocol::Query;
-use quorate_kv_api::{Caller, KvError};
+use quorate_kv_api::{Caller, KvError, Query};
 use quorate_mvcc::{AuditOutcome, AuditRecord, Operation, Reader, RequestError};
 
 use crate::member::audit_log::AuditLog;

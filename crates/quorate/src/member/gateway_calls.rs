@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::protocol::{Proposal, Response};
-use quorate_kv_api::{AlarmMember, AuthError, Credentials, KvError, Secret};
+use quorate_kv_api::{AlarmMember, AuthError, Credentials, KvError, Proposal, Response, Secret};
 use quorate_mvcc::AuditOutcome;
 use quorate_runtime::threads;
 use quorate_types::{ByteSize, MemberId};

@@ -1,7 +1,6 @@
 //! The checks and records of a member for the callers of its gateways.
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Caller, Constraint, Credentials};
+use quorate_kv_api::{Caller, Command, Constraint, Credentials};
 use quorate_mvcc::{AuditOutcome, AuditRecord, Operation};
 
 use crate::error::Error;

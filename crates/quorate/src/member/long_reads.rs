@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_mvcc::{Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completion, Deadline, Signal, Timer, Timers};

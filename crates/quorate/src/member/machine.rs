@@ -6,8 +6,7 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{KvError, Member, OpRequest, RequestOp};
+use quorate_kv_api::{Command, CommandResponse, KvError, Member, OpRequest, RequestOp};
 use quorate_mvcc::{CommandOutcome, Members, SnapshotReader, Store};
 use quorate_raft_node::core::IsUrgent;
 use quorate_raft_node::{

@@ -23,9 +23,8 @@ mod yielding;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::CompactionRequest;
 use quorate_kv_api::jobs::CLAIMS_VERSION;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Command, CompactionRequest};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};

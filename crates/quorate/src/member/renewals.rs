@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::LeaseKeepAliveResponse;
-use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse, LeaseKeepAliveResponse};
 use quorate_mvcc::{Reader, RenewalLookahead};
 use quorate_raft_node::{EarlyCodec, EarlyParts, Lookahead};
 use quorate_types::{CommandId, CommittedEntry, Instant};

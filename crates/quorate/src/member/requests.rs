@@ -12,10 +12,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, Query, Response, ViewQuery};
 use quorate_kv_api::{
-    AlarmResponse, AuthQuery, Caller, Constraint, KeySpan, KvError, LeaseTimeToLiveRequest, Limits,
-    Read, ResponseHeader,
+    AlarmResponse, AuthQuery, Caller, Command, Constraint, KeySpan, KvError,
+    LeaseTimeToLiveRequest, Limits, Query, Read, Response, ResponseHeader, ViewQuery,
 };
 use quorate_mvcc::{Milestone, Operation, Reader, RequestError};
 use quorate_raft_node::core::ProposeError;
@@ -26,13 +25,12 @@ use crate::client::base::backend::{Backend, Runtime as _, WatchPermit, is_local_
 use crate::client::base::pending::{Pending, Wait};
 use crate::client::base::status::{Consensus, Status};
 use crate::error::Error;
-use crate::member::Member;
 use crate::member::gate::{AuthGate, GatedRequest};
-use crate::member::gateway_calls;
 use crate::member::long_reads::{ReadStep, SteppedRead, Work, YIELDING_PART};
 use crate::member::monitoring::clocks;
 use crate::member::operator::Operator;
 use crate::member::parked::{LongPoll, PollResult};
+use crate::member::{Member, gateway_calls};
 
 /// A reference to a member, which requests in flight can hold.
 #[derive(Clone)]

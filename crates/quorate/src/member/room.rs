@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::{DiskRoom, MemberResources, Probe};
 use quorate_storage::Engine;

@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryStep, POSITION};
-use quorate_kv_api::protocol::{Command, KeyWrite};
 use quorate_kv_api::{
-    AlarmAction, AlarmRequest, AlarmType, Caller, DeleteRangeRequest, HoldRequest, KvError,
-    LimitKind, PutRequest, RangeRequest, RestoreRequest,
+    AlarmAction, AlarmRequest, AlarmType, Caller, Command, DeleteRangeRequest, HoldRequest,
+    KeyWrite, KvError, LimitKind, PutRequest, RangeRequest, RestoreRequest,
 };
 use quorate_mvcc::{Reader, RequestError};
 use quorate_types::{ByteSize, MemberId};

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use quorate_client::Connector;
 use quorate_client::backend::ResponsePromise;
 use quorate_client::remote::switch::Switch;
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_raft_node::driver::contain;
 use quorate_runtime::threads::{self, Condvar};
 use quorate_supervisor::internal::{

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use quorate_archive::{Archive, ArchiveError};
 use quorate_client::ClientCredentials;
-use quorate_kv_api::Limits;
 use quorate_kv_api::generation::{GenerationRequest, SHIPPING_VERSION};
-use quorate_kv_api::protocol::CommandRow as _;
+use quorate_kv_api::{CommandRow as _, Limits};
 use quorate_supervisor::Listing;
 use quorate_supervisor::internal::{ArchiveSettings, Wish};
 use quorate_transport::tcp::Security;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_archive::ArchiveStore;
 use quorate_client::ClientCredentials;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_mvcc::{Members, Reader};
 use quorate_storage::memory::{MemoryEngine, MemoryLog};
 use quorate_streams::HttpAddress;

@@ -5,7 +5,6 @@ mod backups;
 mod barriers;
 mod cached;
 mod chosen_revisions;
-mod compat;
 mod computed;
 mod contention;
 mod data_model;
@@ -106,7 +105,7 @@ fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Polls work that does not end by itself until `is_done`.
-fn run_until(work: impl Future<Output = quorate::Error>, is_done: impl Fn() -> bool) {
+fn run_until(work: impl Future<Output = Result<(), quorate::Error>>, is_done: impl Fn() -> bool) {
     let mut work = std::pin::pin!(work);
     eventually(|| {
         let polled =

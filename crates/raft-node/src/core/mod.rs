@@ -58,9 +58,6 @@ pub use self::outputs::{
 pub use self::outputs::{Counters, Probe, Role};
 #[doc(hidden)]
 pub use self::proposals::IsUrgent;
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::{OutboundIntroduction, Survey, Surveyed};
 
 use self::elections::ElectionState;
 use self::elections::horizon::TermHorizon;
@@ -94,8 +91,7 @@ use self::reads::ReadQueue;
 use self::reads::lease::LeaderLease;
 use self::repair::RepairState;
 use self::snapshots::SnapshotTransfers;
-use crate::membership::Membership;
-use crate::membership::{conf_state_of, membership_of};
+use crate::membership::{Membership, conf_state_of, membership_of};
 use crate::wire::PeerBody;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].

@@ -85,17 +85,13 @@ pub use self::threads::spawn;
 #[doc(hidden)]
 pub use self::threads::start_thread;
 pub use self::traffic::{PeerMetrics, RoundTrips};
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::Receptionist;
 
 use self::admission::{CallPermit, CallerLimit};
 use self::mailbox::{CoreEvent, Mailbox, Ticket};
 use self::monitor::{CallStart, Monitor};
 use self::stop::StopSignal;
-use self::sync::JoinHandle;
-use self::sync::Mutex;
 use self::sync::atomic::{AtomicU64, Ordering};
+use self::sync::{JoinHandle, Mutex};
 use crate::core::{Input, IsUrgent, Probe, ProposeError};
 use crate::machine::Flusher;
 

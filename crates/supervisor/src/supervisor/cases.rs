@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_archive::{BackupName, Catalog, Encryption};
+use quorate_kv_api::Command;
 use quorate_kv_api::generation::{Generation, LogPoint, Phase, SHIPPING_VERSION};
-use quorate_kv_api::protocol::Command;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
 use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};

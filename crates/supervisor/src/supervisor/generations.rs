@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_kv_api::CommandRow as _;
 use quorate_kv_api::generation::{Generation, GenerationRequest, Phase};
-use quorate_kv_api::protocol::CommandRow as _;
 use quorate_types::Instant;
 use tracing::{error, info};
 

@@ -78,7 +78,7 @@ impl Actor {
     }
 
     /// Returns [`Self::note`] as a function that a handler can own.
-    pub(crate) fn noting(&self) -> impl Fn(&str, String) + Send + use<> {
+    pub(crate) fn noting(&self) -> impl Fn(&str, String) + Send + Sync + use<> {
         let scene = self.scene.clone();
         let notebook = self.notebook.clone();
         let number = self.number;

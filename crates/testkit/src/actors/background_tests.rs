@@ -69,8 +69,8 @@ fn waiting_ends_with_the_member() {
             let db = me.db();
             let late = db.after(Duration::from_secs(60));
             let watcher = db.watch(Watch::key("never")).wait()?;
-            let lease = db.lease_grant(60).wait()?.id;
-            let keeper = db.lease_keeper(lease, 60);
+            let lease = db.lease(Duration::from_secs(60)).wait()?;
+            let keeper = lease.keep();
             let lost = keeper.lost();
             let begun = me.now();
             let ended = late.wait();
@@ -180,16 +180,16 @@ fn a_lease_is_renewed_until_its_keeper_is_dropped() {
         Vec::new(),
         &[|me| {
             let db = me.db();
-            let lease = db.lease_grant(2).wait()?.id;
-            let keeper = db.lease_keeper(lease, 2);
+            let lease = db.lease(Duration::from_secs(2)).wait()?;
+            let keeper = lease.keep();
             for _ in 0..60 {
                 me.sleep(Duration::from_secs(3));
                 ensure!(!keeper.is_lost(), "lost without a fault");
-                let left = db.lease_time_to_live(lease, false).wait()?.ttl;
+                let left = db.lease_time_to_live(lease.id(), false).wait()?.ttl;
                 ensure!((0..=2).contains(&left), "{left} seconds are left");
             }
             drop(keeper);
-            db.lease_revoke(lease).wait()?;
+            lease.revoke().wait()?;
             Ok(())
         }],
     );
@@ -205,8 +205,8 @@ fn a_resumed_process_knows_at_once_that_its_lease_may_be_gone() {
         vec![fault(3_000, pause)],
         &[|me| {
             let db = me.db();
-            let lease = db.lease_grant(2).wait()?.id;
-            let keeper = db.lease_keeper(lease, 2);
+            let lease = db.lease(Duration::from_secs(2)).wait()?;
+            let keeper = lease.keep();
             let mut last = me.now();
             while me.now() < Instant::ZERO + Duration::from_secs(9) {
                 me.sleep(Duration::from_millis(5));
@@ -232,10 +232,10 @@ fn an_isolated_keeper_reports_a_lost_lease_in_time() {
         vec![fault(4_000, cut)],
         &[|me| {
             let db = me.db();
-            let lease = db.lease_grant(3).wait()?.id;
+            let lease = db.lease(Duration::from_secs(3)).wait()?;
             let begun = me.now();
-            db.lease_keeper(lease, 3).lost().wait_timeout(Duration::from_millis(1));
-            let keeper = db.lease_keeper(lease, 3);
+            lease.keep().lost().wait_timeout(Duration::from_millis(1));
+            let keeper = lease.keep();
             let lost = keeper.lost();
             lost.wait()?;
             let passed = me.now() - begun;

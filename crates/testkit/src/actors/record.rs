@@ -1,6 +1,6 @@
 //! What actors did: their notes, and their calls with the outcomes that they observed.
 
-#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
+use crate::calls::{Request, Response};
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -9,17 +9,14 @@ use std::time::Duration;
 use quorate::backend::{Backend, Wait, WatchPermit};
 use quorate::error::KvError;
 use quorate::monitoring::{Consensus, Status};
-use quorate::seam::{Request, Response};
 use quorate::settings::Limits;
 use quorate::{Error, Pending};
-use quorate_kv_api::TxnRequest;
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, visit_puts_mut};
 use quorate_kv_api::group::{GroupResponse, GroupedResult};
-use quorate_kv_api::protocol::{self, Query};
 use quorate_kv_api::queues::stamped_item;
 use quorate_kv_api::{
-    Caller, Command, CommandKind, CommandResponse, Constraint, DeleteRangeRequest, KeySpan,
-    OpResponse, TxnResponse,
+    Caller, Command, CommandResponse, Constraint, DeleteRangeRequest, KeySpan, OpResponse, Query,
+    TxnRequest, TxnResponse,
 };
 use quorate_types::Instant;
 
@@ -135,9 +132,7 @@ impl HistoryLog {
             (_, Some((_, Ok(Response::Command(CommandResponse::LeaseGrant(it)))))) => {
                 it.id == lease
             }
-            (Request::Write(Command { kind: Some(CommandKind::LeaseGrant(it)), .. }), _) => {
-                it.id == lease
-            }
+            (Request::Write(Command::LeaseGrant(it)), _) => it.id == lease,
             _ => false,
         })
     }
@@ -145,10 +140,9 @@ impl HistoryLog {
     /// Returns whether an actor has revoked a lease by a call that began at `since` or later.
     pub(crate) fn has_revoked(&self, actor: usize, lease: i64, since: Instant) -> bool {
         self.lock().calls.iter().any(|call| match (&call.request, &call.ended) {
-            (
-                Request::Write(Command { kind: Some(CommandKind::LeaseRevoke(it)), .. }),
-                Some((_, Ok(_))),
-            ) => it.id == lease && call.actor == actor && call.called >= since,
+            (Request::Write(Command::LeaseRevoke(it)), Some((_, Ok(_)))) => {
+                it.id == lease && call.actor == actor && call.called >= since
+            }
             _ => false,
         })
     }
@@ -160,15 +154,12 @@ impl HistoryLog {
     }
 
     /// Lets a call of a queue name the key that the state machine has chosen.
-    fn name_item(&self, call: usize, kind: QueueCall, result: &Result<protocol::Response, Error>) {
-        let Ok(protocol::Response::Command(protocol::CommandResponse::Extended(response))) = result
-        else {
+    fn name_item(&self, call: usize, kind: QueueCall, result: &Result<Response, Error>) {
+        let Ok(Response::Command(CommandResponse::Extended(response))) = result else {
             return;
         };
         let mut history = self.lock();
-        let Request::Write(Command { kind: Some(CommandKind::Txn(txn)), .. }) =
-            &mut history.calls[call].request
-        else {
+        let Request::Write(Command::Txn(txn)) = &mut history.calls[call].request else {
             return;
         };
         let named = match (kind, response.txn.responses.first().and_then(|op| op.response.as_ref()))
@@ -187,8 +178,8 @@ impl HistoryLog {
         }
     }
 
-    fn end(&self, call: usize, at: Instant, result: &Result<protocol::Response, Error>) {
-        self.lock().calls[call].ended = Some((at, result.clone().map(Response::from_present)));
+    fn end(&self, call: usize, at: Instant, result: &Result<Response, Error>) {
+        self.lock().calls[call].ended = Some((at, result.clone().map(ordinary_response)));
     }
 }
 
@@ -208,13 +199,14 @@ impl RecordingBackend {
         &self,
         requests: impl IntoIterator<Item = Request>,
         queue_call: Option<QueueCall>,
-        send: impl FnOnce() -> Pending<protocol::Response>,
-    ) -> Pending<protocol::Response> {
+        send: impl FnOnce() -> Pending<Response>,
+    ) -> Pending<Response> {
         let Self { notebook, clock, actor, node, .. } = self.clone();
         let begin = |request| {
             notebook.begin(CallRecord { actor, node, request, called: clock(), ended: None })
         };
-        let calls: Vec<usize> = requests.into_iter().map(begin).collect();
+        let calls: Vec<usize> =
+            requests.into_iter().filter(Request::is_recorded).map(begin).collect();
         if calls.is_empty() {
             return send();
         }
@@ -239,8 +231,20 @@ fn as_ordinary(request: &ExtendedRequest) -> TxnRequest {
     txn
 }
 
+/// Returns the response that belongs to a request of [`as_ordinary`]. A result that is repeated for
+/// an idempotency key has changed nothing, so only its header is recorded.
+fn ordinary_response(response: Response) -> Response {
+    match response {
+        Response::Command(CommandResponse::Extended(kept)) if kept.is_repeated => {
+            kept.header.into()
+        }
+        Response::Command(CommandResponse::Extended(extended)) => extended.txn.into(),
+        other => other,
+    }
+}
+
 /// Returns the result that one transaction of a group would have had as a command.
-fn result_within(group: &GroupResponse, index: usize) -> Result<protocol::Response, Error> {
+fn result_within(group: &GroupResponse, index: usize) -> Result<Response, Error> {
     match group.results[index].clone() {
         GroupedResult::Executed(response) => Ok((*response).into()),
         GroupedResult::Refused(cause) => Err(cause.into()),
@@ -251,26 +255,26 @@ fn result_within(group: &GroupResponse, index: usize) -> Result<protocol::Respon
 }
 
 impl Backend for RecordingBackend {
-    fn submit(&self, command: protocol::Command, timeout: Duration) -> Pending<protocol::Response> {
-        let ordinary = |request| CommandKind::Txn(as_ordinary(request));
-        let kinds = match &command {
-            protocol::Command::Extended(request) => vec![ordinary(request)],
-            protocol::Command::Group(group) => group.requests().map(ordinary).collect(),
-            other => Vec::from_iter(CommandKind::try_from(other.clone())),
+    fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
+        let ordinary = |request| Command::Txn(as_ordinary(request));
+        let commands = match &command {
+            Command::Extended(request) => vec![ordinary(request)],
+            Command::Group(group) => group.requests().map(ordinary).collect(),
+            other => vec![other.clone()],
         };
         let queue_call = match &command {
-            protocol::Command::Extended(request) => QueueCall::of(request),
+            Command::Extended(request) => QueueCall::of(request),
             _ => None,
         };
-        let requests = kinds.into_iter().map(|kind| Request::Write(kind.into()));
+        let requests = commands.into_iter().map(Request::Write);
         self.recorded(requests, queue_call, || self.backend.submit(command, timeout))
     }
 
-    fn query(&self, query: Query, timeout: Duration) -> Pending<protocol::Response> {
+    fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
         match query {
             // The checks of a history expect that a quorum has confirmed it.
             Query::Known(query) => self.query(*query, timeout),
-            query => self.recorded(query.clone().try_into().ok(), None, || {
+            query => self.recorded([Request::Read(query.clone())], None, || {
                 self.backend.query(query, timeout)
             }),
         }
@@ -302,7 +306,7 @@ impl Backend for RecordingBackend {
 }
 
 struct RecordedCall {
-    pending: Option<Pending<protocol::Response>>,
+    pending: Option<Pending<Response>>,
     notebook: Arc<HistoryLog>,
     clock: Arc<dyn Fn() -> Instant + Send + Sync>,
     /// One call, or one for each transaction of a group.
@@ -325,13 +329,10 @@ impl QueueCall {
 }
 
 impl RecordedCall {
-    fn record(
-        &self,
-        result: Result<protocol::Response, Error>,
-    ) -> Result<protocol::Response, Error> {
+    fn record(&self, result: Result<Response, Error>) -> Result<Response, Error> {
         for (index, call) in self.calls.iter().enumerate() {
             let own = match &result {
-                Ok(protocol::Response::Command(protocol::CommandResponse::Group(group))) => {
+                Ok(Response::Command(CommandResponse::Group(group))) => {
                     &result_within(group, index)
                 }
                 whole => whole,
@@ -345,19 +346,19 @@ impl RecordedCall {
     }
 }
 
-impl Wait<protocol::Response> for RecordedCall {
-    fn wait(mut self: Box<Self>) -> Result<protocol::Response, Error> {
+impl Wait<Response> for RecordedCall {
+    fn wait(mut self: Box<Self>) -> Result<Response, Error> {
         let result = self.pending.take().expect("a result is taken once").wait();
         self.record(result)
     }
 
-    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<protocol::Response, Error>> {
+    fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<Response, Error>> {
         let pending = self.pending.as_mut().expect("a result is taken once");
         let result = pending.wait_timeout(timeout)?;
         Some(self.record(result))
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<protocol::Response, Error>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Response, Error>> {
         let pending = self.pending.as_mut().expect("a result is taken once");
         std::pin::Pin::new(pending).poll(context).map(|result| self.record(result))
     }

@@ -11,8 +11,7 @@ use quorate::error::KvError;
 use quorate::monitoring::{Consensus, Status};
 use quorate::settings::Limits;
 use quorate::{Client, Error, Pending};
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, Query, Response};
 use quorate_types::Instant;
 
 use super::actor::{Actor, ActorError};

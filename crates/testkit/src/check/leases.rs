@@ -1,16 +1,14 @@
 //! Checks whether holders of leases learn in time that a lease is lost.
 
-#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::seam::{Request, Response};
-use quorate_kv_api::{CommandKind, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse};
 use quorate_types::Instant;
 
 use super::Checker;
 use crate::actors::record::{CallRecord, RunHistory};
+use crate::calls::{Request, Response};
 
 /// Returns a check that a lease lives as long as its holder considers it alive. Actors note `alive`
 /// (the lease) right after they checked that it is not reported as lost. At that time the lease
@@ -72,11 +70,9 @@ struct LeaseRenewal {
 fn renewed_by(call: &CallRecord) -> Option<(i64, LeaseRenewal)> {
     let (acknowledged, Ok(Response::Command(response))) = call.ended.as_ref()? else { return None };
     let Request::Write(command) = &call.request else { return None };
-    let (lease, ttl) = match (&command.kind, response) {
-        (Some(CommandKind::LeaseGrant(_)), CommandResponse::LeaseGrant(it)) => (it.id, it.ttl),
-        (Some(CommandKind::LeaseKeepAlive(_)), CommandResponse::LeaseKeepAlive(it)) => {
-            (it.id, it.ttl)
-        }
+    let (lease, ttl) = match (command, response) {
+        (Command::LeaseGrant(_), CommandResponse::LeaseGrant(it)) => (it.id, it.ttl),
+        (Command::LeaseKeepAlive(_), CommandResponse::LeaseKeepAlive(it)) => (it.id, it.ttl),
         _ => return None,
     };
     let until = call.called + Duration::from_secs(u64::try_from(ttl).ok()?);

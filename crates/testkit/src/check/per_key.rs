@@ -1,7 +1,5 @@
 //! Linearizability of each key by search: a second check that does not use the log.
 
-#![expect(deprecated, reason = "a `RunHistory` was released with these forms of calls")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -9,13 +7,13 @@ use quorate::api::{
     DeleteRangeRequest, OpResponse, PutRequest, RangeRequest, RangeResponse, TxnRequest,
     TxnResponse,
 };
-use quorate::seam::{Request, Response};
 use quorate_kv_api::indexes::{LOST, MARKED, STRIPPED, UNTIDY};
-use quorate_kv_api::{Command, CommandKind, CommandResponse, KeySpan, OpRequest};
+use quorate_kv_api::{Command, CommandResponse, KeySpan, OpRequest};
 use quorate_types::Instant;
 
 use super::Checker;
 use crate::actors::record::{CallRecord, RunHistory};
+use crate::calls::{Query, Request, Response};
 use crate::linear::{self, Limits, Model, Operation, Step, Verdict};
 
 /// Returns a check that every single key is linearizable: there is an order of all calls on it in
@@ -162,9 +160,9 @@ fn written_keys(history: &RunHistory) -> BTreeSet<Bytes> {
     let mut puts = Vec::new();
     for call in &history.calls {
         let Request::Write(command) = &call.request else { continue };
-        match &command.kind {
-            Some(CommandKind::Put(put)) => puts.push(put),
-            Some(CommandKind::Txn(txn)) => collect_puts(txn, &mut puts),
+        match command {
+            Command::Put(put) => puts.push(put),
+            Command::Txn(txn) => collect_puts(txn, &mut puts),
             _ => {}
         }
     }
@@ -223,10 +221,13 @@ impl KeyCalls {
         };
         match (&call.request, reply) {
             (Request::Write(command), reply) => self.add_write(call, command, reply),
-            (Request::Range(read), Some(Response::Range(found))) => {
+            (Request::Read(Query::Range(read)), Some(Response::Range(found))) => {
                 self.add_range(call, &read.range, found);
             }
-            (Request::ReadTxn(txn), Some(Response::Command(CommandResponse::Txn(found)))) => {
+            (
+                Request::Read(Query::ReadTxn(txn)),
+                Some(Response::Command(CommandResponse::Txn(found))),
+            ) => {
                 self.add_txn(call, txn, Some(found), None);
             }
             _ => {}
@@ -235,12 +236,12 @@ impl KeyCalls {
 
     fn add_write(&mut self, call: &CallRecord, command: &Command, reply: Option<&Response>) {
         let revision = reply.and_then(Response::header).map(|header| header.revision);
-        match &command.kind {
-            Some(CommandKind::Put(put)) => {
+        match command {
+            Command::Put(put) => {
                 let end = revision.map(Output::Written);
                 self.push(call, &put.key, Input::Write(Some(put.value.clone())), end);
             }
-            Some(CommandKind::DeleteRange(delete)) => {
+            Command::DeleteRange(delete) => {
                 let deleted = match reply {
                     Some(Response::Command(CommandResponse::DeleteRange(deleted))) => {
                         Some(deleted.deleted)
@@ -249,7 +250,7 @@ impl KeyCalls {
                 };
                 self.add_delete(call, delete, deleted, revision);
             }
-            Some(CommandKind::Txn(txn)) => {
+            Command::Txn(txn) => {
                 let found = match reply {
                     Some(Response::Command(CommandResponse::Txn(found))) => Some(found),
                     _ => None,

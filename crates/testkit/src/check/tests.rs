@@ -2,12 +2,12 @@ use quorate::api::{
     DeleteRangeRequest, DeleteRangeResponse, OpResponse, PutRequest, PutResponse, RangeRequest,
     RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use quorate::seam::{Request, Response};
 use quorate::{Error, KeyValue};
 use quorate_types::Instant;
 
 use super::{Checker, linearizable, revisions, values};
 use crate::actors::record::{CallRecord, RunHistory};
+use crate::calls::{Query, Request, Response};
 
 type CallResult = Result<Response, Error>;
 
@@ -42,7 +42,7 @@ fn get(from: u64, to: u64, kvs: Vec<KeyValue>, revision: i64) -> CallRecord {
     call(
         from,
         to,
-        Request::Range(RangeRequest::key("k").into()),
+        Request::Read(Query::Range(RangeRequest::key("k").into())),
         Some(Ok(Response::Range(response))),
     )
 }
@@ -97,7 +97,7 @@ fn revisions_that_go_back_or_do_not_grow_are_found() {
     check(&revisions(), &reused, Some("revision 5 had been returned"));
     let mut local = stale.clone();
     let request = RangeRequest { serializable: true, ..RangeRequest::key("k") };
-    local[1].request = Request::Range(request.into());
+    local[1].request = Request::Read(Query::Range(request.into()));
     check(&revisions(), &local, None);
 }
 

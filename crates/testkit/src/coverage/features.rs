@@ -1,10 +1,10 @@
 //! The features of a call.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KvError, OpRequest,
-    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, V2Action, V2Request, WatchQuery,
+    Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeySpan, KvError,
+    OpRequest, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, V2Action, V2Request,
+    WatchQuery,
 };
 
 use crate::oracle::history::Call;

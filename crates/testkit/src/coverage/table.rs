@@ -52,8 +52,7 @@ pub const SURFACE: &[Covered] = &[
         checkers: &["apply-model", "answer-true", "swept", "state-agreement"],
     },
     // Leases.
-    lease("lease::lease_grant", &["lease.grant.unnamed"]),
-    lease("lease::lease_grant_with", &["lease.grant"]),
+    lease("lease::lease_grant_with", &["lease.grant", "lease.grant.unnamed"]),
     lease("lease::lease_revoke", &["lease.revoke"]),
     lease("lease::lease_keep_alive", &["lease.keep_alive"]),
     Covered {
@@ -139,7 +138,6 @@ pub const SURFACE: &[Covered] = &[
 /// Public calls that runs do not make.
 pub const EXEMPT: &[Exempt] = &[
     exempt("client::over", "creates a client, as the simulator does for actors"),
-    exempt("client::new", "the former form of client::over"),
     exempt("watch::next_revision", "position of a planned watcher; used by actors in watch_actors"),
     exempt("watch::next_timeout", "a wait for the same request; used by actors in watch_actors"),
     exempt("watch::events", "the same responses one by one; used by actors in watch_actors"),
@@ -152,14 +150,12 @@ pub const EXEMPT: &[Exempt] = &[
     exempt("watch::progress_notify", "the deadline of each watch; used by actors in watch_actors"),
     exempt("watch::is_progress", "inspects a response; used by actors in watch_actors"),
     exempt("client::backend", "a field of the client; actors' calls are recorded through it"),
-    exempt("client::seam", "the former form of client::backend"),
     exempt("client::timeout", "a field of the client"),
     exempt("members::add_member", "change_members with one step; tested with real members"),
     exempt("members::at", "the simulator sets the addresses of new members"),
     exempt("members::named", "the simulator sets the names of new members"),
     exempt("members::learner", "a field of the request, which change_members sends"),
     exempt("v2::watch", "v2::watch_from with the current index"),
-    exempt("client::tree", "the former name of v2::v2"),
     exempt("v2::peek", "v2::watch_from without waiting"),
     exempt("v2::next_index", "position of a watch of the v2 store"),
     exempt("v2::next_timeout", "a wait for the same request"),

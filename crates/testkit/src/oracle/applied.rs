@@ -176,7 +176,7 @@ impl AppliedLog {
 
 #[cfg(test)]
 mod tests {
-    use quorate_kv_api::protocol::{Command, CommandResponse};
+    use quorate_kv_api::{Command, CommandResponse};
     use quorate_kv_api::{
         HashMarkRequest, HashReportRequest, PutRequest, PutResponse, ResponseHeader,
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::settings::AutoCompaction;
 use quorate::simulation::MaintenanceConfig;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_mvcc::Reader;
 use quorate_types::Instant;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::CommandResponse;
 use quorate_types::{Instant, LogIndex};
 
 use super::applied::AppliedLog;

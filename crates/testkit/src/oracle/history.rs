@@ -10,10 +10,9 @@ pub(crate) mod reads;
 mod writes;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::{
-    KvError, LeaseTimeToLiveRequest, Limits, OpRequest, Read, RequestOp, TxnRequest, V2Read,
-    V2Wait, WatchQuery,
+    Command, KvError, LeaseTimeToLiveRequest, Limits, OpRequest, Proposal, Read, RequestOp,
+    TxnRequest, V2Read, V2Wait, WatchQuery,
 };
 use quorate_types::Instant;
 

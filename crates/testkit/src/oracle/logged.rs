@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_raft_node::committed_entry;
 use quorate_raft_node::core::{Probe, Role};
 use quorate_storage::LogBatch;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{CompactionRequest, LeaseExpireRequest, MemberChange, MemberChangeKind};
+use quorate_kv_api::{
+    Command, CompactionRequest, LeaseExpireRequest, MemberChange, MemberChangeKind,
+};
 use quorate_types::{Instant, LogIndex};
 
 use super::model::Model;

@@ -43,11 +43,11 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::{
-    AlarmMember, Caller, DeleteRangeRequest, DeleteRangeResponse, GuardedRestoreRequest, KeyValue,
-    KvError, MemberPublishRequest, OpRequest, OpResponse, PutRequest, PutResponse, RangeRequest,
-    RangeResponse, RequestOp, ResponseHeader, ResponseOp, StoreHash, TxnRequest, TxnResponse,
+    AlarmMember, Caller, Command, CommandResponse, DeleteRangeRequest, DeleteRangeResponse,
+    GuardedRestoreRequest, KeyValue, KvError, MemberPublishRequest, OpRequest, OpResponse,
+    Proposal, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
+    ResponseOp, StoreHash, TxnRequest, TxnResponse,
 };
 use quorate_types::CommandId;
 

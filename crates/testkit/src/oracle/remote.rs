@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate::Error;
-use quorate_kv_api::ResponseHeader;
-use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Command, Query, Response, ResponseHeader};
 
 use super::applied::AppliedLog;
 use super::model::Model;

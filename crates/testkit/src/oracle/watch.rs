@@ -7,8 +7,7 @@
 
 mod batch;
 
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{KvError, WatchPosition, WatchQuery};
+use quorate_kv_api::{Command, CommandResponse, KvError, WatchPosition, WatchQuery};
 
 use super::applied::AppliedLog;
 use super::history::{Call, CallEnd, Record};

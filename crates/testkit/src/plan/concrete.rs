@@ -1,9 +1,8 @@
 //! Turns a planned request into a call.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
+    AlarmRequest, Command, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, OpRequest, PutRequest,
     RangeRequest, Read, RequestOp, TargetUnion, TxnRequest, V2Read, V2Request, V2Wait,
 };

@@ -14,8 +14,7 @@ use quorate::simulation::machine::{
 };
 use quorate::simulation::remote::ClientHost;
 use quorate::transport::Transport;
-use quorate_kv_api::MemberChangeKind;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Command, MemberChangeKind};
 use quorate_storage::LogStore;
 use quorate_storage::space::Disk;
 use quorate_types::{ClusterId, MemberId};

@@ -7,8 +7,10 @@ use quorate::backend::{Backend, Runtime, WatchPermit};
 use quorate::monitoring::{Consensus, Status};
 use quorate::simulation::machine::{ClientObserver, RecipeIncident};
 use quorate::{Error, Pending};
-use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, WatchQuery};
+use quorate_kv_api::{
+    Caller, Command, CommandResponse, Constraint, KeySpan, KvError, Limits, Query, Response,
+    WatchQuery,
+};
 
 use super::aim::{self, AimedCall, CallMoment};
 use super::executor::{self, ProcessId, current, now};

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use quorate::Error;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::kept::OWNED_PREFIX;
-use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{KeySpan, KeyValue, WatchPosition, WatchQuery, jobs, prefix_end};
+use quorate_kv_api::{
+    Command, CommandResponse, KeySpan, KeyValue, Query, Response, WatchPosition, WatchQuery, jobs,
+    prefix_end,
+};
 
 use super::executor::{ProcessId, now};
 use super::journal::JOURNAL;

@@ -5,10 +5,10 @@ mod terms;
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, HALT_REVISION, PutOptions};
 use quorate_kv_api::jobs::{self, JobRequest, JobStep, StateMark};
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Compare, CompareResult, KeySpan, KeyValue, KvError, OpRequest, OpResponse, PutRequest,
-    RequestOp, TargetUnion, TxnRequest, bookkeeping, indexes, kept, prefix_end,
+    Command, CommandResponse, Compare, CompareResult, KeySpan, KeyValue, KvError, OpRequest,
+    OpResponse, PutRequest, RequestOp, TargetUnion, TxnRequest, bookkeeping, indexes, kept,
+    prefix_end,
 };
 
 use crate::timeline::calls::{describe_command, describe_response};

@@ -1,16 +1,13 @@
 //! Manual control of a simulated cluster, step by step, for authors of harnesses and for exact
 //! scenarios.
 
-#![expect(deprecated, reason = "`Manual` was released with these forms of calls")]
-
 use std::time::Duration;
 
 use quorate::Error;
-use quorate::seam::{Request, Response};
-use quorate_kv_api::protocol::Query;
 use quorate_raft_node::core::Probe;
 use quorate_types::Instant;
 
+use crate::calls::{Request, Response};
 use crate::oracle::history::Call;
 use crate::plan::{CutMode, Fault, Plan, Step, Target};
 use crate::runner::Options;
@@ -22,8 +19,9 @@ use crate::world::actors::call_of;
 /// step.
 ///
 /// ```
+/// use quorate::api::PutRequest;
+/// use quorate_testkit::calls::Request;
 /// use quorate_testkit::{Faults, Options, Plan, manual, millis, secs};
-/// use quorate::{api::PutRequest, seam::Request};
 ///
 /// let options = Options { members: Some(3), faults: Faults::none(), ..Options::default() };
 /// let plan = Plan { operations: Vec::new(), ..Plan::from_seed(1, &options) };
@@ -117,21 +115,29 @@ impl Manual<'_> {
     ///
     /// # Errors
     ///
-    /// Returns the promise that the response broke, if there is an immediate response.
+    /// Returns the promise that the response broke, if there is an immediate response. The checker
+    /// `call` refuses a query about users, the history of keys or the time of day.
     pub fn call(
         &mut self,
         node: usize,
         request: Request,
         timeout: Duration,
     ) -> Result<usize, Violation> {
-        let call = Query::try_from(request).map_or_else(|it| Call::Write(it.to_payload()), call_of);
+        let is_recorded = request.is_recorded();
+        let call = match request {
+            Request::Write(command) => Call::Write(command.to_payload()),
+            Request::Read(query) if is_recorded => call_of(query),
+            Request::Read(query) => {
+                return Err(Violation::new("call", format!("{query:?} cannot be called by hand")));
+            }
+        };
         self.world.call_by_hand(node, call, timeout)
     }
 
     /// Returns the outcome of a call; `None` while it is open. A call that failed without effect
     /// ends with [`Error::TimedOut`], whatever the cause.
     pub fn outcome(&self, call: usize) -> Option<Result<Response, Error>> {
-        Some(self.world.outcome(call)?.map(Response::from_present))
+        self.world.outcome(call)
     }
 
     /// Cuts the link from one node to another until [`Self::mend`].
@@ -204,5 +210,14 @@ mod tests {
         plan.clocks.clear();
         let refused = manual(&plan, &options, |_| Ok(())).expect_err("it has no clocks");
         assert_eq!(refused.checker, "plan");
+    }
+
+    #[test]
+    fn a_query_without_a_call_is_rejected() {
+        let options = Options::default();
+        let request = Request::Read(crate::calls::Query::TimeOfDay);
+        let call = |sim: &mut Manual<'_>| sim.call(0, request, Duration::from_secs(1));
+        let refused = manual(&Plan::from_seed(1, &options), &options, call).expect_err("no call");
+        assert_eq!(refused.checker, "call");
     }
 }

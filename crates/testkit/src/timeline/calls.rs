@@ -2,10 +2,9 @@
 
 use quorate_kv_api::extended::{ExtendedRequest, visit_puts_mut};
 use quorate_kv_api::jobs::JobRequest;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    DeleteRangeRequest, KeySpan, KeyValue, KvError, OpRequest, PutRequest, RangeRequest, RequestOp,
-    TxnRequest,
+    Command, CommandResponse, DeleteRangeRequest, KeySpan, KeyValue, KvError, OpRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
 use super::{Outcome, words};

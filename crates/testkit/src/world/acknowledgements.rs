@@ -4,8 +4,7 @@
 //! membership change needs more: members use it only if they know that it is committed.
 
 use quorate::members::MembersResponse;
-use quorate_kv_api::AUTH_VERSION;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{AUTH_VERSION, Command};
 use quorate_raft_node::Membership;
 use quorate_types::MemberId;
 

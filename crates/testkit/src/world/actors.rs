@@ -3,11 +3,9 @@
 use quorate::Error;
 use quorate::api::ResponseHeader;
 use quorate::monitoring::{Consensus, Status};
-use quorate_kv_api::Caller;
-use quorate_kv_api::WatchUpdate;
-use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::room::FullStore;
+use quorate_kv_api::{Caller, Query, Response, WatchUpdate};
 use quorate_mvcc::Reader;
 use quorate_raft_node::core::ProposeError;
 use quorate_raft_node::driver::{Completer, StopCause};

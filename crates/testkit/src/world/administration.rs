@@ -11,8 +11,7 @@ use std::time::Duration;
 use quorate::error::KvError;
 use quorate::members::{MemberChange, MembersResponse, NewMember};
 use quorate::{Client, LazyRequest};
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Member as MemberRecord, MemberChangeKind};
+use quorate_kv_api::{Command, Member as MemberRecord, MemberChangeKind};
 use quorate_types::{Instant, MemberId};
 
 use super::World;

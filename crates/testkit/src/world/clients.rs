@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate::backend::is_local_txn;
-use quorate_kv_api::protocol::Proposal;
 use quorate_kv_api::{
-    AlarmResponse, KvError, Limits, ResponseHeader, V2Read, V2Wait, check_v2_path,
+    AlarmResponse, KvError, Limits, Proposal, ResponseHeader, V2Read, V2Wait, check_v2_path,
 };
 use quorate_mvcc::RequestError;
 use quorate_raft_node::core::{Input, ProposeError};

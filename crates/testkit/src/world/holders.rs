@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{OpRequest, RangeRequest, RequestOp, TxnRequest};
+use quorate_kv_api::{
+    Command, CommandResponse, OpRequest, Query, RangeRequest, RequestOp, Response, TxnRequest,
+};
 
 use crate::actors::stage::CallKind;
 use crate::member::Ticket;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use quorate::simulation::{RENEWAL_CODEC, StoreMachine};
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::CommandResponse;
 use quorate_raft_node::core::Core;
 use quorate_raft_node::{EarlyCodec, StateMachine, committed_entry};
 use quorate_types::{CommittedEntry, LogIndex};

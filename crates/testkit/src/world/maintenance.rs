@@ -7,8 +7,7 @@ use std::time::Duration;
 use quorate::simulation::{
     GivenAddresses, HistoryMaintenance, Maintenance, MaintenanceConfig, MemberFacts,
 };
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{AlarmAction, AlarmRequest, LeaseTimeToLiveResponse, Limits};
+use quorate_kv_api::{AlarmAction, AlarmRequest, Command, LeaseTimeToLiveResponse, Limits};
 use quorate_mvcc::Store;
 use quorate_raft_node::StateMachine;
 use quorate_raft_node::driver::Leadership;

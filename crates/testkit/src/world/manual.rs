@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Error;
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_raft_node::core::Probe;
 use quorate_types::Instant;
 

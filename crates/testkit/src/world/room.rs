@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use quorate::simulation::{DiskSpace, QuotaSource, RoomReports, SpaceFacts, SpaceMaintenance};
-use quorate_kv_api::Limits;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::{Command, Limits};
 use quorate_storage::Engine;
 use quorate_types::ByteSize;
 

@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use quorate::simulation::SpaceQuota;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::FullStore;
-use quorate_kv_api::{CompactionRequest, DeleteRangeRequest, KvError, Limits};
+use quorate_kv_api::{Command, CompactionRequest, DeleteRangeRequest, KvError, Limits};
 use quorate_mvcc::RequestError;
 use quorate_types::ByteSize;
 

@@ -243,12 +243,12 @@ fn a_lost_lease_that_no_fault_explains_fails_the_test() {
     let leases: [Body; 3] = [
         |_| Ok(7),
         |me| {
-            let lease = me.db().lease_grant(60).wait()?.id;
+            let lease = me.db().lease(secs(60)).wait()?.id();
             me.db().lease_revoke(lease).wait()?;
             Ok(lease)
         },
         |me| {
-            let never_renewed = me.db().lease_grant(1).wait()?.id;
+            let never_renewed = me.db().lease(secs(1)).wait()?.id();
             me.sleep(secs(5));
             Ok(never_renewed)
         },

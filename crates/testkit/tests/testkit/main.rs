@@ -2,7 +2,6 @@
 
 #[cfg(feature = "cli")]
 mod applications;
-mod auto_traits;
 mod check_command;
 #[cfg(feature = "cli")]
 mod command;

@@ -157,11 +157,11 @@ fn lease_expires_unless_renewed() {
     let sim = Sim::new("renewed").nodes(1).seeds(0..3).faults(Faults::none()).run_for(secs(1));
     sim.actors(1, |me| {
         let db = me.db();
-        let dying = db.lease_grant(3).wait()?;
-        let kept = db.lease_grant(3).wait()?;
-        assert_eq!((dying.ttl, kept.ttl), (3, 3));
-        let keeper = db.lease_keeper(kept.id, kept.ttl);
-        for (key, lease) in [("dying", dying.id), ("kept", kept.id)] {
+        let dying = db.lease(secs(3)).wait()?;
+        let kept = db.lease(secs(3)).wait()?;
+        assert_eq!((dying.ttl(), kept.ttl()), (secs(3), secs(3)));
+        let keeper = kept.keep();
+        for (key, lease) in [("dying", dying.id()), ("kept", kept.id())] {
             db.txn().then(put(key, "v").lease(lease)).commit().wait()?;
         }
         let mut watcher = db.watch(Watch::all()).wait()?;
@@ -170,7 +170,7 @@ fn lease_expires_unless_renewed() {
         ensure!(watcher.next_timeout(secs(5)).is_none(), "the renewed lease has expired");
         ensure!(!keeper.is_lost(), "the keeper reports a loss");
         let lost = keeper.lost();
-        db.lease_revoke(kept.id).wait()?;
+        db.lease_revoke(kept.id()).wait()?;
         lost.wait()?;
         ensure!(keeper.is_lost(), "the keeper misses the revocation");
         Ok(())

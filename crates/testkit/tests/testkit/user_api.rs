@@ -1,14 +1,12 @@
 //! Tests of the testkit's API for users: simulations of their own code, live runs, and manual
 //! control.
 
-#![expect(deprecated, reason = "`Manual` and `RunHistory` were released with these forms of calls")]
-
 use quorate_kv_api::CommandResponse;
+use quorate_testkit::calls::{Query, Request, Response};
 use std::time::Duration;
 
 use quorate::api::{PutRequest, RangeRequest};
 use quorate::monitoring::Role;
-use quorate::seam::{Request, Response};
 use quorate::{Range, mod_revision, put};
 use quorate_testkit::plan::{Fault, Target, TimedFault};
 use quorate_testkit::rng::Stream;
@@ -172,7 +170,7 @@ fn quiet_plan() -> (Plan, Options) {
 #[test]
 fn a_deposed_leader_serves_no_reads() {
     let (plan, options) = quiet_plan();
-    let read = || Request::Range(RangeRequest::key("k").into());
+    let read = || Request::Read(Query::Range(RangeRequest::key("k").into()));
     manual(&plan, &options, |sim| {
         sim.run_for(secs(5))?;
         let old = sim.leader().expect("a leader is elected within seconds");

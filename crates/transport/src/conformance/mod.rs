@@ -23,9 +23,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{ByteSize, ClusterId, MemberId};
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::introductions;
 pub use factory::FactoryNetwork;
 pub use recorder::Recorder;
 #[doc(hidden)]

@@ -61,9 +61,6 @@ use parking_lot::Mutex;
 use quorate_streams::{Dialer, Socket};
 use quorate_types::MemberId;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::introduce;
 pub use config::{HANDSHAKE_COUNT_MAX, PEER_COUNT_MAX, TcpConfig};
 pub use contact::{ContactCaller, KeptContact, contact, contact_with};
 #[doc(hidden)]

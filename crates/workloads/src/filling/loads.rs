@@ -47,7 +47,7 @@ pub(super) async fn fill(db: &Client, shape: TurnShape) {
 async fn write(db: &Client, load: Load, items: Range<u64>, size: usize) -> Tried {
     let mut lease = 0;
     if load == Load::LeasedKeys {
-        lease = db.lease_grant(TIME_TO_LIVE.as_secs() as i64).await?.id;
+        lease = db.lease(TIME_TO_LIVE).await?.id();
     }
     let mut txn = db.txn();
     for item in items {

@@ -1,10 +1,10 @@
 //! Deliveries of the changes of a counter.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
+use std::future::pending;
 use std::sync::Arc;
 
-use quorate::recipes::{Delivery, RecipeError, WorkFault};
+use futures_util::future::{AbortHandle, abortable};
+use quorate::recipes::{Delivery, DeliveryRunner, RecipeError, WorkFault};
 use quorate::{Error, Event, Range, delete_prefix, put};
 use quorate_kv_api::KvError;
 use tokio::sync::oneshot;
@@ -26,9 +26,9 @@ struct Handled(i64);
 async fn consume(me: &Caller, poison: i64, seek: Option<i64>) -> Tried<Vec<i64>> {
     let delivery = Delivery::new(&me.own, NAME, "n/").attempts_max(3).backoff(millis(200), secs(1));
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let noted = calls.clone();
-    let running = delivery.run(move |event| {
-        noted.lock().push((number_in(Some(&event.kv)), now()));
+    let (signal, stop) = abortable(pending::<()>());
+    let running = delivery.runner().until(signal).run(async |event: &Event| {
+        calls.lock().push((number_in(Some(&event.kv)), now()));
         match number_in(Some(&event.kv)) == poison {
             true if chance(30) => std::panic::resume_unwind(Box::new("poison")),
             true => Err("poison"),
@@ -42,7 +42,7 @@ async fn consume(me: &Caller, poison: i64, seek: Option<i64>) -> Tried<Vec<i64>>
             delivery.seek(revision).await?;
         }
         let limit = secs(if seek.is_some() { 3 } else { 2 });
-        me.until(limit, "a delivery catches up", is_done).await.map(|()| delivery.stop())
+        me.until(limit, "a delivery catches up", is_done).await.map(|()| stop.abort())
     };
     try_join!(running, stopping)?;
     let calls = calls.lock().clone();
@@ -94,31 +94,30 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
 
 /// Stops two slow consumers within a revision, and removes the delivery under the next one.
 pub(super) async fn interrupt(me: &Caller) -> Tried {
-    let [first, next] = [(); 2].map(|()| Delivery::new(&me.own, NAME, "n/"));
-    first.create().await?;
+    let delivery = Delivery::new(&me.own, NAME, "n/");
+    delivery.create().await?;
     let puts = (1..=3).map(|number| put(format!("n/{number}"), number.to_string()));
     puts.fold(me.own.txn(), |txn, it| txn.then(it)).commit().await?;
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let run = async |delivery: &Delivery| {
-        let shared = (delivery.clone(), calls.clone());
-        let running = delivery.run_async(move |event: Event| {
-            let ((delivery, calls), number) = (shared.clone(), number_in(Some(&event.kv)));
-            async move {
-                sleep(SLACK).await;
-                let waiting = delivery.lag().await?.changes;
-                calls.lock().push((number, waiting));
-                match number {
-                    1 => {}
-                    2 => delivery.stop(),
-                    _ => delivery.remove().await?,
-                }
-                Tried::Ok(())
+    let [(first, first_stop), (second, second_stop)] = [(); 2].map(|()| abortable(pending::<()>()));
+    let run = async |runner: DeliveryRunner| {
+        let running = runner.run(async |event: &Event| {
+            let number = number_in(Some(&event.kv));
+            sleep(SLACK).await;
+            let waiting = delivery.lag().await?.changes;
+            calls.lock().push((number, waiting));
+            match number {
+                1 => {}
+                2 => [&first_stop, &second_stop].into_iter().for_each(AbortHandle::abort),
+                _ => delivery.remove().await?,
             }
+            Tried::Ok(())
         });
         let ended = timeout(secs(15), running).await.map_err(|_| Error::TimedOut)?;
         is_refused(ended, |it| matches!(it, Error::Recipe(RecipeError::NoDelivery { .. })))
     };
-    let ends = (try_join!(run(&first), run(&first))?, run(&next).await?);
+    let [first, second] = [first, second].map(|signal| delivery.runner().until(signal));
+    let ends = (try_join!(run(first), run(second))?, run(delivery.runner()).await?);
     me.expect(ends == ((false, false), true), "a consumer stops when it is asked to", ends);
     let is_right = *calls.lock() == [(1, 3), (2, 2), (3, 1)];
     me.expect(is_right, "one consumer runs, and stores its position every second", &calls);
@@ -149,14 +148,13 @@ async fn resume_anywhere(me: &Caller) -> Tried {
     while handled < changes.len() {
         let consumer = Delivery::new(&with_gaps, NAME, "n/");
         let last = (handled + pick(&[1, count, 2 * count])).min(changes.len() - 1);
-        let control = consumer.clone();
-        let known = changes.clone();
+        let (signal, stop) = abortable(pending::<()>());
         let (note, calls) = std::sync::mpsc::channel();
-        let running = consumer.run(move |event| {
+        let running = consumer.runner().until(signal).run(async |event: &Event| {
             let before = event.prev_kv.as_ref().map(|it| it.value.len());
-            let index = known.iter().position(|it| event.kv.key == it.0 && before == it.1);
+            let index = changes.iter().position(|it| event.kv.key == it.0 && before == it.1);
             if index.is_none_or(|it| it >= last) {
-                control.stop();
+                stop.abort();
             }
             note.send(index.unwrap_or(usize::MAX))
         });
@@ -220,9 +218,9 @@ async fn lose_turn(me: &Caller) -> Tried {
     next.create().await?;
     try_join!(me.own.add("b", 1), me.own.add("b", 1))?;
     let calls = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let run = |delivery: &Delivery, name: &'static str| {
+    let run = |runner: DeliveryRunner, name: &'static str| {
         let calls = calls.clone();
-        delivery.runner().run(async move |event: &Event| {
+        runner.run(async move |event: &Event| {
             calls.lock().push((name, number_in(Some(&event.kv))));
             let time = if calls.lock().len() == 1 { secs(9) } else { AT_ONCE };
             sleep(time).await;
@@ -236,13 +234,15 @@ async fn lose_turn(me: &Caller) -> Tried {
     let steps = async {
         reaches(1, 1).await?;
         backend.cut(secs(9));
-        try_join!(run(&next, "next"), async { reaches(7, 2).await.map(|()| next.stop()) })?;
+        let (signal, stop) = abortable(pending::<()>());
+        let running = run(next.runner().until(signal), "next");
+        try_join!(running, async { reaches(7, 2).await.map(|()| stop.abort()) })?;
         me.own.add("b", 1).await?;
         reaches(10, 3).await
     };
     tokio::select! {
         biased;
-        ended = run(&first, "first") => ensure(false, "a delivery catches up", ended),
+        ended = run(first.runner(), "first") => ensure(false, "a delivery catches up", ended),
         result = steps => result?,
     }
     let is_right = *calls.lock() == [("first", 1), ("next", 1), ("next", 2), ("first", 3)];

@@ -1,7 +1,5 @@
 //! Jobs: each step of one, their workers, and a queue of all processes.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 mod fates;
 mod states;
 mod steps;
@@ -9,7 +7,7 @@ mod steps;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use quorate::recipes::{Job, Jobs, RecipeError};
+use quorate::recipes::{Job, JobOptions, Jobs, RecipeError};
 use quorate::{Client, Error, Range, add, create_revision};
 use quorate_kv_api::KvError;
 use tokio::time::sleep;
@@ -18,6 +16,7 @@ pub(super) use self::fates::{lose_a_claim, undo_a_job};
 pub(super) use self::states::visit_states;
 pub(super) use self::steps::{roll_versions, step_late};
 use super::keeps_waiting;
+use super::runners::beside;
 use crate::caller::{
     AT_ONCE, Caller, SLACK, Tried, abandon, is_refused, linger, some_time, unique,
 };
@@ -36,11 +35,15 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
     let visibility = if chance(5) { secs(30) } else { some_time() };
     let jobs = if visibility == secs(30) { jobs } else { jobs.claim_ttl(visibility) };
     let mut due = now() + secs(pick(&[0, 2]));
-    let delay = due - now();
+    let delayed = JobOptions::default().delay(due - now());
     let mut id = match random(0..3) {
-        0 => Some(jobs.enqueue_after(&7, delay).await?),
-        1 => me.own.txn().then(jobs.enqueuing(&7, delay)?).commit().await.map(|_| None)?,
-        _ => me.own.transact(async |tx| tx.enqueue_after(&jobs, &7, delay)).await.map(|_| None)?,
+        0 => Some(jobs.enqueue_with(&7, &delayed).await?.id),
+        1 => me.own.txn().then_enqueue_with(&jobs, &7, &delayed)?.commit().await.map(|_| None)?,
+        _ => me
+            .own
+            .transact(async |tx| tx.enqueue_with(&jobs, &7, &delayed).await)
+            .await
+            .map(|_| None)?,
     };
     let mut attempt = 1;
     let mut former: Option<Job<i64>> = None;
@@ -190,13 +193,13 @@ pub(super) async fn work(me: &Caller) -> Tried {
         );
         Ok(())
     };
-    let error = tokio::select! {
+    let ended = tokio::select! {
         biased;
-        error = jobs.work(handler) => error,
-        error = jobs.work(handler) => error,
+        ended = jobs.runner().run(handler) => ended,
+        ended = jobs.runner().run(handler) => ended,
         result = producing => return result,
     };
-    ensure(false, "workers finish all jobs", error);
+    ensure(false, "workers finish all jobs", ended);
     Ok(())
 }
 
@@ -207,23 +210,19 @@ pub(super) async fn work_hindered(me: &Caller) -> Tried {
     let mut stalled = jobs.claim();
     keeps_waiting(me, &mut stalled).await?;
     jobs.enqueue(&0).await?;
-    let working = jobs.work(async |_: &Job<i64>| {
+    let working = jobs.runner().run(async |_: &Job<i64>| {
         backend.cut(millis(500));
         Tried::Ok(())
     });
     let counted = Jobs::new(&me.own, "jobs");
     let is_drained = async || counted.counts().await.map(|it| it.ready + it.claimed == 0);
-    tokio::select! {
-        biased;
-        error = working => Err(error),
-        result = me.until(secs(10), "workers finish all jobs", is_drained) => result,
-    }
+    beside(working, me.until(secs(10), "workers finish all jobs", is_drained)).await
 }
 
 /// Buries several jobs, and reads one page of them.
 pub(super) async fn bury(me: &Caller) -> Tried {
     let jobs = Jobs::<i64>::json(&me.own, "jobs").attempts_max(1);
-    let delayed = jobs.enqueue_after(&9, secs(60)).await?;
+    let delayed = jobs.enqueue_with(&9, &JobOptions::default().delay(secs(60))).await?.id;
     let ids = [jobs.enqueue(&0).await?, jobs.enqueue(&1).await?, jobs.enqueue(&2).await?];
     let counts = jobs.counts().await?;
     me.expect((counts.ready, counts.delayed) == (3, 1), "jobs are counted by their state", counts);

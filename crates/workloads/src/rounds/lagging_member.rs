@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::{Client, Pending};
-use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Command, Query, Response};
 
 use crate::intercept::{InnerBackend, Interceptor};
 use crate::platform::{millis, now};

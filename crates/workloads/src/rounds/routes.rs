@@ -80,7 +80,7 @@ pub(super) async fn change(me: &Caller) -> Tried {
 pub(super) async fn pass_a_write(me: &Caller) -> Tried {
     let owner = SwitchOwner(Switch::start(Default::default()).expect("a coroutine starts"));
     let db = owner.0.client(secs(10));
-    let lease = me.own.lease_grant(20).await?.id;
+    let lease = me.own.lease(secs(20)).await?.id();
     owner.0.set_route(Some(route(me, secs(3))));
     let first = db.put("key", "first");
     owner.0.set_route(Some(route(me, millis(1))));

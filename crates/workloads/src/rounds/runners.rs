@@ -1,7 +1,5 @@
 //! Runners and groups of jobs, also through the shutdown of their replica.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 mod handlers;
 mod shutdowns;
 
@@ -20,8 +18,7 @@ pub(super) use self::handlers::treat_handlers;
 pub(super) use self::shutdowns::shut_down;
 pub use self::shutdowns::{RelayKind, WorkRelay};
 use crate::caller::{AT_ONCE, Caller, SLACK, Tried, linger, tolerate};
-use crate::conditions::DROPS_REPLICA;
-use crate::conditions::{IDLE_UNTIL, IS_WORKING, is_calm_since};
+use crate::conditions::{DROPS_REPLICA, IDLE_UNTIL, IS_WORKING, is_calm_since};
 use crate::platform::{
     Exemption, chance, ensure, millis, now, pick, platform, secs, up_to, with_shared,
 };
@@ -201,7 +198,7 @@ pub(super) async fn drop_at_work(me: &Caller) -> Tried {
     let jobs = Jobs::<u8>::json(&me.own, "jobs").attempts_max(1);
     jobs.enqueue(&0).await?;
     let starts = Cell::new(0);
-    let working = jobs.work(async |job: &Job<u8>| {
+    let working = jobs.runner().run(async |job: &Job<u8>| {
         starts.set(starts.get() + 1);
         job.interrupted().await
     });

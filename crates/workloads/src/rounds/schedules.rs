@@ -1,7 +1,5 @@
 //! Schedules under each rule for missed ticks.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -95,7 +93,7 @@ pub(super) async fn run_hindered(me: &Caller) -> Tried {
     let (db, backend) = UnreliableBackend::wrap(&me.own);
     let schedule = Schedule::every(&db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
     let ticks = RefCell::new(Vec::new());
-    let running = schedule.claim_ttl(secs(20)).run(async |tick| {
+    let running = schedule.claim_ttl(secs(20)).runner().run(async |tick| {
         ticks.borrow_mut().push(seconds(tick));
         match (ticks.borrow().len(), random(0..3)) {
             (1, 0) => return Err(Error::NoLeader),
@@ -106,11 +104,7 @@ pub(super) async fn run_hindered(me: &Caller) -> Tried {
         Ok(())
     });
     let has_run = async || Ok(ticks.borrow().len() >= 3);
-    tokio::select! {
-        biased;
-        error = running => return Err(error),
-        result = me.until(secs(14), "a schedule ticks", has_run) => result?,
-    }
+    beside(running, me.until(secs(14), "a schedule ticks", has_run)).await?;
     let ticks = ticks.take();
     me.expect(ticks[0] == ticks[1] && ticks[1] < ticks[2], "only a failed tick runs again", ticks);
     Ok(())
@@ -241,7 +235,7 @@ async fn complete(db: &Client, tick: &Tick) -> Tried<bool> {
 
 pub(super) async fn contend(me: &Caller) -> Tried {
     let schedule = Schedule::every(&me.db, "schedule", INTERVAL).missed(MissedTicks::RunAll);
-    let running = schedule.claim_ttl(secs(3)).run(async |tick| match random(0..8) {
+    let running = schedule.claim_ttl(secs(3)).runner().run(async |tick| match random(0..8) {
         0 => Err(Error::NoLeader),
         1 => tick.completing().when(create_revision("absent").greater(0)).commit().await.map(drop),
         2 => me.db.put(format!("ran/{}", seconds(tick)), "").await.map(drop),

@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 use quorate::backend::is_local_txn;
 use quorate::error::StopCause;
 use quorate::{Client, Error, Pending};
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{HistoryCursor, KvError};
+use quorate_kv_api::{Command, HistoryCursor, KvError, Query, Response};
 use tokio::sync::{Notify, oneshot};
 
 use crate::caller::Tried;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::{Client, Error, Pending};
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Command, KvError, Query, Response};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 

@@ -1,7 +1,5 @@
 //! Permissions, limits and the history.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 mod repairs;
 
 use std::future::poll_fn;
@@ -16,6 +14,7 @@ use tokio::{join, try_join};
 
 pub(super) use self::repairs::revisit;
 use super::rest_of;
+use super::runners::beside;
 use crate::caller::{AT_ONCE, Caller, Tried, is_refused, linger, some_time, unique};
 use crate::platform::{chance, ensure, pick, random, secs};
 
@@ -97,7 +96,7 @@ pub(super) async fn count_calls(me: &Caller) -> Tried {
 pub(super) async fn confine(me: &Caller) -> Tried {
     let outer = me.without_gaps();
     let db = outer.namespaced("hidden/");
-    let lease = db.lease_grant(600).await?.id;
+    let lease = db.lease(secs(600)).await?.id();
     let mut watcher = db.watch(Watch::all().prev_kv()).await?;
     db.set_limits("k", PrefixLimits::default()).await?;
     let puts =
@@ -129,16 +128,12 @@ pub(super) async fn work_at_the_limit(me: &Caller) -> Tried {
     let jobs = Jobs::<i64>::json(&me.own, "jobs").attempts_max(1).backoff(secs(1), secs(1));
     me.own.set_limits("a/", PrefixLimits::default().keys(1)).await?;
     try_join!(me.own.put("a/1", ""), jobs.enqueue(&0))?;
-    let working = jobs.work(async |_: &Job<i64>| {
+    let working = jobs.runner().run(async |_: &Job<i64>| {
         let written = me.own.put("a/2", "").await;
         me.own.delete("a/1").await.and(written).map(drop)
     });
     let has_ended = async || jobs.counts().await.map(|it| it.ready + it.claimed + it.delayed == 0);
-    tokio::select! {
-        biased;
-        error = working => return Err(error),
-        result = me.until(secs(20), "workers finish all jobs", has_ended) => result?,
-    }
+    beside(working, me.until(secs(20), "workers finish all jobs", has_ended)).await?;
     let dead = jobs.dead("", 0).await?;
     me.expect(dead.is_empty(), "a refusal by a limit costs a job no attempt", dead);
     me.own.remove_limits("a/").await.map(drop)

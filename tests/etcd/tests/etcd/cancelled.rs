@@ -55,7 +55,8 @@ impl Line {
 
     /// Returns a request with a lease that outlives the test.
     fn entry(&self) -> EntryRequest {
-        let lease = self.served.node.lease_grant(3_600).wait().expect("it is served").id;
+        let lease =
+            self.served.node.lease(Duration::from_secs(3_600)).wait().expect("it is served").id();
         EntryRequest { name: "line".into(), lease }
     }
 

@@ -1,6 +1,7 @@
 //! Describes the users and roles of a member as text. They exist from format 6 on.
 
 use quorate::auth::PasswordHash;
+use quorate::gateway::GatewayHost;
 use quorate::{Error, Node};
 use quorate_kv_api::Api;
 
@@ -11,7 +12,7 @@ pub(crate) fn users(node: &Node) -> Result<String, Error> {
     let mut text = String::new();
     let auth = node.auth();
     let is_enabled = auth.is_enabled().wait()?;
-    let state = node.operator().logins().state();
+    let state = pollster::block_on(GatewayHost::from(node.operator()).users())?;
     let realm = state.realm(Api::V3);
     line(&mut text, format!("authentication {is_enabled} at revision {}", realm.revision()));
     for user in auth.users().wait()? {

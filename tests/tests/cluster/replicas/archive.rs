@@ -1,13 +1,12 @@
 //! Replicas without volumes, with an archive in a folder.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
-use std::fs;
+use std::future::pending;
 use std::path::Path;
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
+use futures_util::future::abortable;
 use quorate::auth::{Access, Permission};
 use quorate::error::{KvError, RemoteError, StopCause};
 use quorate::limits::PrefixLimits;
@@ -15,8 +14,7 @@ use quorate::monitoring::Problem;
 use quorate::recipes::{Delivery, Jobs};
 use quorate::replicas::WaitCause;
 use quorate::{
-    Archive, ClientCredentials, Config, Connector, Error, Event, Range, RemoteClients, Replica,
-    add, put,
+    Archive, ClientCredentials, Config, Connector, Error, Range, RemoteClients, Replica, add, put,
 };
 use tempfile::tempdir;
 
@@ -109,7 +107,7 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
     db.auth().grant_role("reports", "reader").wait().unwrap();
     db.set_limits("orders/", PrefixLimits::default().keys(1)).wait().unwrap();
     Delivery::new(&db, "billing", "orders/").create().wait().unwrap();
-    let lease = db.lease_grant(600).wait().unwrap().id;
+    let lease = db.lease(Duration::from_secs(600)).wait().unwrap().id();
     former.put("orders/1", "placed").wait().unwrap();
     former.put_with(put("orders/1", "paid").lease(lease)).wait().unwrap();
     fleet.stop(0);
@@ -127,10 +125,11 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
     let delivery = Delivery::new(&worker, "billing", "orders/");
     let (sender, values) = mpsc::channel();
     thread::scope(|scope| {
-        let running = delivery.run(move |event: &Event| sender.send(event.kv.value.clone()));
-        scope.spawn(|| running.wait());
+        let (signal, stop) = abortable(pending::<()>());
+        let runner = delivery.runner().until(signal);
+        scope.spawn(|| runner.run(async move |event| sender.send(event.kv.value.clone())).wait());
         let delivered = [(); 2].map(|()| values.recv_timeout(WAIT_MAX));
-        delivery.stop();
+        stop.abort();
         assert_eq!(delivered, [Ok("placed".into()), Ok("paid".into())]);
     });
 }
@@ -142,7 +141,7 @@ fn a_returning_folder_serves_nothing_without_the_claim() {
     fs::create_dir(&path).unwrap();
     let mut fleet = fleet_at(&path, 1);
     fleet.start(0);
-    let lease = fleet.client(0).lease_grant(600).wait().unwrap();
+    let lease = fleet.client(0).lease(Duration::from_secs(600)).wait().unwrap();
     fleet.stop(0);
     fs::rename(&path, &away).unwrap();
     fleet.start(0);

@@ -1,18 +1,17 @@
 //! The log in an archive: what the loss of all replicas leaves, and who goes on.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
-use std::fs;
+use std::future::pending;
 use std::path::Path;
 use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
+use futures_util::future::abortable;
 use quorate::error::KvError;
 use quorate::monitoring::Problem;
 use quorate::recipes::Delivery;
 use quorate::replicas::WaitCause;
-use quorate::{Archive, ByteSize, Config, Error, Event, Range, Replicas, add, put};
+use quorate::{Archive, ByteSize, Config, Error, Range, Replicas, add, put};
 use tempfile::tempdir;
 
 use super::archive::{NEW_KEY, OLD_KEY, fleet_at, problems};
@@ -86,10 +85,11 @@ fn the_loss_of_all_replicas_keeps_awaited_writes_with_their_history_results_and_
     let delivery = Delivery::new(&db, "billing", "orders/");
     let (sender, values) = mpsc::channel();
     thread::scope(|scope| {
-        let running = delivery.run(move |event: &Event| sender.send(event.kv.value.clone()));
-        scope.spawn(|| running.wait());
+        let (signal, stop) = abortable(pending::<()>());
+        let runner = delivery.runner().until(signal);
+        scope.spawn(|| runner.run(async move |event| sender.send(event.kv.value.clone())).wait());
         let delivered = [(); 3].map(|()| values.recv_timeout(WAIT_MAX));
-        delivery.stop();
+        stop.abort();
         assert_eq!(delivered, ["placed", "paid", "sent"].map(|value| Ok(value.into())));
     });
     [audit, delivery].iter().for_each(|it| it.remove().wait().unwrap());
@@ -142,7 +142,7 @@ fn a_replay_through_several_generations_makes_the_same_state() {
     let work = |fleet: &Fleet, pod, name: &'static str| {
         let db = fleet.client(pod);
         db.txn().then(add("paid", 5)).run_once(name).wait().unwrap();
-        let lease = db.lease_grant(600).wait().unwrap().id;
+        let lease = db.lease(Duration::from_secs(600)).wait().unwrap().id();
         db.put_with(put(name, "").lease(lease)).wait().unwrap();
         save(fleet, pod, "k", name)
     };

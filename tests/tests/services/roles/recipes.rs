@@ -1,7 +1,5 @@
 //! One use of each recipe. It holds its handles and waits for something while the roles change.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, try_join, try_join_all};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -121,14 +119,14 @@ async fn queues(trial: &Trial) -> Tried {
 async fn jobs(trial: &Trial) -> Tried {
     let jobs = Jobs::new(&trial.db, "jobs").claim_ttl(secs(10));
     jobs.enqueue(&Bytes::new()).await?;
-    let work = jobs.work(async |job| {
+    let work = jobs.runner().run(async |job| {
         assert_eq!(job.attempt(), 1, "the claim was not renewed");
         trial.roles_change().await;
         trial.db.txn().when(job.held()).then(add("done", 1)).commit().await.map(drop)
     });
     let mut done = trial.db.watch(Watch::key("done")).await?.stream();
     tokio::select! {
-        error = work => Err(error),
+        ended = work => ended.and(Err(quorate::Error::TimedOut)),
         done = done.try_next() => done.map(drop),
     }
 }

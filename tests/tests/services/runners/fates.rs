@@ -126,9 +126,9 @@ fn a_step_in_a_wide_group_writes_no_more_than_in_a_narrow_one() {
             let name = format!("{concurrency:02}");
             let jobs = Jobs::<u64>::json(&db, &name);
             let options = JobOptions::default().group("g", concurrency);
-            let job = jobs.enqueuing_with(&0, &options)?;
             for _ in 0..6 {
-                (0..20).fold(db.txn(), |txn, _| txn.then(job.clone())).commit().await?;
+                let add = |txn: quorate::Txn, _| txn.then_enqueue_with(&jobs, &0, &options);
+                (0..20).try_fold(db.txn(), add)?.commit().await?;
             }
             let (running, running_max, size_max) = (Cell::new(0), Cell::new(0), Cell::new(0));
             let work = jobs.runner().concurrency(100).run(async |_| {
@@ -189,10 +189,10 @@ fn the_handler_of_a_delivery_is_dropped_when_its_session_is_lost() {
         db.put("orders/1", "").await?;
         let calls = Arc::new(std::sync::Mutex::new(Vec::new()));
         let noted = calls.clone();
-        let work = delivery.run_async(move |_| {
+        let work = delivery.runner().run(async move |_| {
             let call = Arc::new(());
             noted.lock().unwrap().push(Arc::downgrade(&call));
-            async move { take(9_000).await.map(|()| drop(call)) }
+            take(9_000).await.map(|()| drop(call))
         });
         beside(work, async {
             take(2).await?;

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use quorate::recipes::{Delivery, Jobs, RecipeError, WorkFault};
+use quorate::recipes::{Delivery, JobOptions, Jobs, RecipeError, WorkFault};
 use quorate::{Client, Error};
 use quorate_testkit::secs;
 use quorate_testkit::service::ServiceResult;
@@ -65,7 +65,7 @@ fn a_job_that_fails_without_end_is_a_problem_until_it_succeeds() {
 fn the_delay_of_a_job_is_no_part_of_its_age() {
     check_at_length(async |db| {
         let jobs = Jobs::<u64>::json(&db, "reminders").attempts_max(u32::MAX);
-        jobs.enqueue_after(&0, secs(1_000)).await?;
+        jobs.enqueue_with(&0, &JobOptions::default().delay(secs(1_000))).await?;
         beside(jobs.runner().run(async |_| Err::<(), _>("503")), async {
             for _ in 0..15 {
                 assert!(faults_after(&db, 100).await.is_empty());
@@ -83,7 +83,7 @@ fn a_change_that_is_never_delivered_is_a_problem() {
         let delivery = Delivery::new(&db, "mirror", "orders/").attempts_max(u32::MAX);
         delivery.create().await?;
         db.put("orders/1", "").await?;
-        beside(delivery.run_async(async |_| Err::<(), _>("503")), async {
+        beside(delivery.runner().run(async |_| Err::<(), _>("503")), async {
             assert!(faults_after(&db, 500).await.is_empty());
             assert!(matches!(faults_after(&db, 300).await[..], [WorkFault::Undelivered(_)]));
             Ok(())
@@ -96,9 +96,10 @@ fn a_change_that_is_never_delivered_is_a_problem() {
 fn a_long_job_and_many_reminders_hide_no_failing_job() {
     check_at_length(async |db| {
         let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(u32::MAX);
-        let reminder = jobs.enqueuing(&1, secs(86_400))?;
+        let reminder = JobOptions::default().delay(secs(86_400));
         for _ in 0..100 {
-            (0..40).fold(db.txn(), |txn, _| txn.then(reminder.clone())).commit().await?;
+            let add = |txn: quorate::Txn, _| txn.then_enqueue_with(&jobs, &1, &reminder);
+            (0..40).try_fold(db.txn(), add)?.commit().await?;
         }
         jobs.enqueue(&3_000).await?;
         let work = jobs.runner().concurrency(2).run(async |job| match job.payload() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 
+use futures_util::future::abortable;
 use quorate::recipes::{
     Assignment, Delivery, JobCounts, JobOptions, JobState, Jobs, Schedule, ShardRoute,
 };
@@ -69,8 +70,8 @@ fn a_shutdown_gives_all_kinds_of_work_back_within_the_grace_period() {
         if env.number() == 0 {
             delivery.create().await?;
             db.put("id", jobs.enqueue(&0).await?).await?;
-            tokio::spawn(jobs.work(async |_| take(999).await));
-            tokio::spawn(delivery.run_async(|_| take(999)));
+            tokio::spawn(jobs.runner().run(async |_| take(999).await));
+            tokio::spawn(delivery.runner().run(async |_| take(999).await));
             let ticks = tokio::spawn(schedule.runner().run(async |_| take(999).await));
             sleep(secs(10)).await;
             let stopped = timeout(secs(28), replica.shutdown());
@@ -87,10 +88,10 @@ fn a_shutdown_gives_all_kinds_of_work_back_within_the_grace_period() {
             }
             let id = db.get("id").await?.unwrap().value;
             assert_eq!(state(&jobs, str::from_utf8(&id)?).await, Some((JobState::Ready, 0)));
-            let own = delivery.clone();
-            let delivered = delivery.run_async(move |_| {
-                own.stop();
-                take(0)
+            let (signal, stop) = abortable(pending::<()>());
+            let delivered = delivery.runner().until(signal).run(async |_| {
+                stop.abort();
+                take(0).await
             });
             let _tick =
                 timeout(secs(2), async { tokio::try_join!(schedule.next(), delivered) }).await??;
@@ -121,12 +122,12 @@ fn living_workers_keep_their_claims_through_an_outage() {
         let id = jobs.enqueue(&0).await?;
         let acknowledged = Jobs::<u64>::json(&db, "acknowledged").attempts_max(1);
         acknowledged.enqueue(&0).await?;
-        tokio::spawn(acknowledged.work(async |job| {
+        tokio::spawn(acknowledged.runner().run(async |job| {
             take(22).await?;
             job.acknowledging().commit().await.map(drop)
         }));
         let tick = Schedule::every(&db, "ticks", secs(1)).next().await?;
-        beside(jobs.work(async |_| take(999).await), async {
+        beside(jobs.runner().run(async |_| take(999).await), async {
             sleep(secs(90)).await;
             assert_eq!(state(&jobs, &id).await, Some((JobState::Claimed, 1)));
             assert_eq!(acknowledged.counts().await?, JobCounts::default());

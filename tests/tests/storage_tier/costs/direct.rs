@@ -7,9 +7,10 @@ use quorate::backend::{Backend, WatchPermit};
 use quorate::monitoring::{Consensus, Status};
 use quorate::{Client, Node, Pending};
 use quorate_kv_api::expiry::TickRequest;
-use quorate_kv_api::protocol::{Command, CommandResponse, Query, Response};
-use quorate_kv_api::{COMMANDS_VERSION, Caller, Constraint, KeySpan, KvError, Limits};
-use quorate_kv_api::{ResponseHeader, WatchUpdate};
+use quorate_kv_api::{
+    COMMANDS_VERSION, Caller, Command, CommandResponse, Constraint, KeySpan, KvError, Limits,
+    Query, Response, ResponseHeader, WatchUpdate,
+};
 
 use super::subject::{Kind, Subject};
 

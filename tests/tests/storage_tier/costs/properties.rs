@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{KeySpan, RangeRequest, SortOrder};
+use quorate_kv_api::{KeySpan, RangeRequest, Response, SortOrder, ViewQuery};
 use quorate_mvcc::{DiffQuery, HistoryQuery, WatchQuery};
 use quorate_types::SplitMix64;
 

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    COMMANDS_VERSION, CompactionRequest, DeleteRangeRequest, KeySpan, Member, MembersFoundRequest,
-    PutRequest, RangeRequest, RangeResponse, TxnRequest, prefix_end,
+    COMMANDS_VERSION, Command, CommandResponse, CompactionRequest, DeleteRangeRequest, KeySpan,
+    Member, MembersFoundRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest, prefix_end,
 };
 use quorate_mvcc::{FILTERED_TABLES, ReadLimits, Store, TABLES};
 use quorate_storage::Engine;

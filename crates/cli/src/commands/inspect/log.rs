@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate::repair::Inspection;
-use quorate_kv_api::protocol::{Command, Proposal};
+use quorate_kv_api::{Command, Proposal};
 use quorate_raft_node::{Membership, committed_entry};
 use quorate_storage::LogEntry;
 use quorate_types::LogIndex;

@@ -5,8 +5,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, TxnRequest};
+use quorate_kv_api::{
+    Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response, TxnRequest,
+};
 use quorate_runtime::activity::Activity;
 use quorate_runtime::executor::{Executor, TaskFuture};
 use quorate_types::Instant;

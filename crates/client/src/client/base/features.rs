@@ -12,9 +12,11 @@ use quorate_kv_api::group::GroupRequest;
 use quorate_kv_api::indexes::INDEXES_VERSION;
 use quorate_kv_api::jobs::{CLAIMS_VERSION, STEPS_VERSION};
 use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
-use quorate_kv_api::protocol::{Command, CommandResponse, CommandRow as _, Query, Response};
 use quorate_kv_api::queues::TAKE_VERSION;
-use quorate_kv_api::{COMMANDS_VERSION, GUARDED_VERSION, KvError, MembersResponse};
+use quorate_kv_api::{
+    COMMANDS_VERSION, Command, CommandResponse, CommandRow as _, GUARDED_VERSION, KvError,
+    MembersResponse, Query, Response,
+};
 
 use crate::client::base::background::in_background;
 use crate::client::base::error::Error;

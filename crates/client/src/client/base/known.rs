@@ -2,8 +2,9 @@
 
 use std::ops::Deref;
 
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{AlarmResponse, MembersResponse, RangeRequest, ResponseHeader};
+use quorate_kv_api::{
+    AlarmResponse, MembersResponse, Query, RangeRequest, Response, ResponseHeader,
+};
 
 use crate::client::Client;
 use crate::client::base::pending::Pending;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_runtime::time_slice::{self, YieldPoint};
 
 use crate::client::base::error::Error;

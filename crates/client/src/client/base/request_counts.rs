@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{Query, Response};
 
 use crate::client::Client;
 use crate::client::base::error::Error;

@@ -3,10 +3,9 @@
 pub(crate) mod password;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     Access, Api, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, Constraint, Permission,
-    ResponseHeader,
+    Query, Response, ResponseHeader,
 };
 #[cfg(doc)]
 use quorate_kv_api::{AuthError, KvError};

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Query;
-use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest};
+use quorate_kv_api::{KvError, MemberChangeKind, MembersChangeRequest, Query};
 pub use quorate_kv_api::{Member, MembersResponse};
 use quorate_types::errors::{CoreError, StopCause};
 use quorate_types::status::HealthReport;

@@ -1,9 +1,9 @@
 //! Reads and writes of keys.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
-    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeResponse, Read,
+    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, Query,
+    RangeResponse, Read, Response,
 };
 
 use crate::client::Client;

@@ -1,7 +1,6 @@
 //! Requests about the whole history: compaction and hashes.
 
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{CompactionRequest, CompactionResponse, StoreHash};
+use quorate_kv_api::{CompactionRequest, CompactionResponse, Query, Response, StoreHash};
 
 use crate::client::Client;
 use crate::client::base::pending::Pending;

@@ -6,9 +6,9 @@ mod selection;
 mod undo;
 mod version_5;
 
-use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::{
-    DiffQuery, Difference, GuardedRestoreRequest, KvError, RestoreRequest, Restored, TimeMark,
+    DiffQuery, Difference, GuardedRestoreRequest, KvError, Response, RestoreRequest, Restored,
+    TimeMark, ViewQuery,
 };
 
 pub use self::changes::History;

@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
+    LeaseTimeToLiveResponse, Query, Response,
 };
 use quorate_types::Instant;
 
@@ -27,16 +26,6 @@ use crate::client::base::remote_error::RemoteError;
 use crate::client::base::wait_line::WaitLine;
 
 impl Client {
-    /// Grants a lease with etcd's seconds and response. Applications use [`Self::lease`].
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::lease`].
-    #[doc(hidden)]
-    pub fn lease_grant(&self, ttl_seconds: i64) -> Pending<LeaseGrantResponse> {
-        self.lease_grant_with(LeaseGrantRequest { ttl: ttl_seconds, id: 0 })
-    }
-
     /// Grants a lease as [`Self::lease`] does, with etcd's request: the caller chooses the id, or 0
     /// lets the cluster choose.
     ///
@@ -92,18 +81,6 @@ impl Client {
     /// The [errors of every request](crate::Client#errors).
     pub fn lease_keep_alive(&self, lease: i64) -> Pending<LeaseKeepAliveResponse> {
         self.write(LeaseKeepAliveRequest { id: lease })
-    }
-
-    /// Renews the lease with this id, which has `ttl_seconds` left. Applications use
-    /// [`Lease::keep`], or [`Session::resume`](crate::recipes::Session::resume) for an id.
-    ///
-    /// # Errors
-    ///
-    /// None. If the lease does not exist or cannot be renewed in time, [`LeaseKeeper::is_lost`]
-    /// returns `true`.
-    #[doc(hidden)]
-    pub fn lease_keeper(&self, lease: i64, ttl_seconds: i64) -> LeaseKeeper {
-        self.lease_keeper_since(lease, ttl_seconds, self.now())
     }
 
     /// Renews a lease that was requested at `since`.

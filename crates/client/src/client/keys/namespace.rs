@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
 
 use crate::client::Client;
 use crate::client::base::backend::{Backend, WatchPermit};

@@ -1,8 +1,7 @@
 //! Limits and usage by prefix.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{PrefixLimits, SetLimitsRequest, Usage};
+use quorate_kv_api::{PrefixLimits, Response, SetLimitsRequest, Usage, ViewQuery};
 
 use crate::client::Client;
 use crate::client::base::pending::Pending;

@@ -7,8 +7,9 @@ use std::any::Any;
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
-use quorate_kv_api::protocol::{CommandResponse, Query, Response};
-use quorate_kv_api::{Compare, RequestOp, TxnRequest, TxnResponse};
+use quorate_kv_api::{
+    CommandResponse, Compare, Query, RequestOp, Response, TxnRequest, TxnResponse,
+};
 
 pub use self::idempotency::IdempotencyKey;
 pub use self::outcome::TxnOutcome;

@@ -6,8 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::check_v2_path;
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{Query, Response, check_v2_path};
 pub use quorate_kv_api::{
     V2Action, V2Error, V2ErrorKind, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl,
     V2Update, V2Wait, v2_path,

@@ -9,8 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{Event, ResponseHeader, WatchQuery, WatchUpdate};
+use quorate_kv_api::{Event, Query, Response, ResponseHeader, WatchQuery, WatchUpdate};
 use quorate_runtime::time_slice::YieldPoint;
 
 pub use self::events::Events;

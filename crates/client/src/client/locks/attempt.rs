@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quorate_kv_api::{Compare, Event, KvError};
 
@@ -99,7 +100,7 @@ impl TxnAttempt {
 
     /// Prevents the transaction from taking effect after the returned revision.
     async fn prevent(&self) -> Result<i64, Error> {
-        let lease = self.client.lease_grant(PREVENTION_SECONDS).await?.id;
+        let lease = self.client.lease(PREVENTION_TTL).await?.id();
         let txn = self.client.txn().when(self.may_happen());
         let txn = txn.then(put(self.void.clone(), "").lease(lease));
         let txn = txn.or_else(range(Range::key(self.void.clone()))).commit().await?;
@@ -158,4 +159,4 @@ impl TxnAttempt {
 const TRIES_MAX: u32 = 5;
 
 /// How long an attempt is prevented, in seconds. No transaction stays in flight for that long.
-const PREVENTION_SECONDS: i64 = 3_600;
+const PREVENTION_TTL: Duration = Duration::from_hours(1);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::room::SessionGrantRequest;
-use quorate_kv_api::{KvError, LeaseGrantResponse};
+use quorate_kv_api::{KvError, LeaseGrantRequest, LeaseGrantResponse};
 use quorate_types::Instant;
 
 use super::making::{CreationWait, TakeBack};
@@ -92,7 +92,8 @@ impl Session {
 
     /// Grants the lease of a session. A full store takes it from its reserve.
     async fn grant(client: &Client, ttl_seconds: i64) -> Result<LeaseGrantResponse, Error> {
-        let ordinary = Self::granted(client, client.lease_grant(ttl_seconds)).await;
+        let request = LeaseGrantRequest { ttl: ttl_seconds, id: 0 };
+        let ordinary = Self::granted(client, client.lease_grant_with(request)).await;
         if !matches!(ordinary, Err(Error::Refused(KvError::NoSpace))) {
             return ordinary;
         }
@@ -133,7 +134,8 @@ impl Session {
     ///
     /// None. If the lease does not exist, [`Self::is_lost`] returns `true` shortly afterwards.
     pub fn resume(client: &Client, lease: i64, ttl: Duration) -> Self {
-        Self::of(client.clone(), client.lease_keeper(lease, whole_seconds(ttl)), false)
+        let keeper = client.lease_keeper_since(lease, whole_seconds(ttl), client.now());
+        Self::of(client.clone(), keeper, false)
     }
 
     fn of(client: Client, keeper: LeaseKeeper, revokes: bool) -> Self {

@@ -8,8 +8,9 @@ use std::task::{Context, Poll, ready};
 use futures_util::future::BoxFuture;
 use quorate_kv_api::bookkeeping::marked;
 use quorate_kv_api::extended::{ExtendedRequest, TxnDetails};
-use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{DeleteRangeRequest, Event, KeyValue, KvError, OpResponse, TxnResponse};
+use quorate_kv_api::{
+    CommandResponse, DeleteRangeRequest, Event, KeyValue, KvError, OpResponse, TxnResponse,
+};
 
 use super::attempt::{RetryPolicy, TxnAttempt};
 use super::changes::ChangeFeed;

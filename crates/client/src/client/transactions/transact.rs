@@ -6,7 +6,6 @@
 //! revision. Between processes, it keeps the order of those that have conflicted.
 
 mod attempts;
-mod blocking;
 mod boxed;
 mod commit;
 mod draft;
@@ -24,8 +23,6 @@ mod request;
 mod result_slot;
 mod sequence;
 
-#[expect(deprecated, reason = "the released names")]
-pub use self::blocking::{Transaction, transact, transact_up_to};
 use self::boxed::BoxedTransaction;
 #[cfg(feature = "serde")]
 pub(crate) use self::draft::TxnDraft;
@@ -84,7 +81,7 @@ impl Client {
         E: From<Error>,
         F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
     {
-        let mut tx = BoxedTransaction::new(self, ATTEMPTS_MAX);
+        let mut tx = BoxedTransaction::new(self);
         LazyCall::new(self, async move {
             loop {
                 tx.begin().await?;
@@ -110,6 +107,3 @@ pub struct Transacted<T> {
     /// that did not exist were deleted, the newest revision at that time.
     pub revision: i64,
 }
-
-/// Transactions take turns. So many conflicts in a row mean that other writes keep changing a key.
-const ATTEMPTS_MAX: u32 = 100;

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Response;
-use quorate_kv_api::{PutRequest, PutResponse, ResponseHeader};
+use quorate_kv_api::{PutRequest, PutResponse, Response, ResponseHeader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

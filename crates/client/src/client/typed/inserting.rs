@@ -9,9 +9,8 @@ use std::any::Any;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_kv_api::PutRequest;
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{CommandResponse, PutRequest};
 
 use self::sending::InsertingTxn;
 use super::index::writing::TermChange;

@@ -1,6 +1,6 @@
 //! Delivery of every change of a prefix to a handler.
 
-pub(crate) mod consumer;
+mod consumer;
 mod keeper;
 mod monitor;
 mod records;
@@ -9,18 +9,15 @@ mod turn;
 mod version_5;
 
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::KvError;
 use quorate_kv_api::delivery::{
     self, CONSUMER, DeliveryRequest, DeliveryState, DeliveryStep, FAILED, POSITION, Position,
     is_delivered,
 };
 use quorate_kv_api::generation::may_be_lost;
-use quorate_kv_api::protocol::{CommandResponse, Response, ViewQuery};
+use quorate_kv_api::{CommandResponse, KvError, Response, ViewQuery};
 use quorate_types::Backoff;
 
 pub use self::records::{FailedChange, Lag};
@@ -75,9 +72,8 @@ pub struct Delivery {
     backoff: Backoff,
     held_revisions_max: u64,
     session_ttl: Duration,
-    pub(crate) timeout: Option<Duration>,
-    /// The released `stop` sets it, for this handle and its clones.
-    pub(crate) is_stopped: Arc<AtomicBool>,
+    /// That of the runner.
+    timeout: Option<Duration>,
     /// Each runner has its own.
     stop: WorkStop,
 }
@@ -94,7 +90,6 @@ impl Delivery {
             held_revisions_max: 1_000_000,
             session_ttl: Duration::from_secs(10),
             timeout: None,
-            is_stopped: Arc::default(),
             stop: WorkStop::new(client),
         }
     }

@@ -168,26 +168,6 @@ impl<I: Send + Unpin + 'static> Runner<I> {
             running.await
         })
     }
-
-    /// Runs until the member stops, and drops no handler.
-    pub(crate) fn run_for_good<E, F>(
-        mut self,
-        handler: F,
-    ) -> LazyCall<impl Future<Output = Error> + use<I, E, F>>
-    where
-        E: Into<Box<dyn std::error::Error + Send + Sync>>,
-        F: AsyncFnOnce(&I) -> Result<(), E> + Clone,
-    {
-        let client = self.settings.client.clone();
-        self.settings.drops_handlers = false;
-        let running = self.run(handler);
-        LazyCall::new(&client.clone(), async move {
-            match running.await {
-                Ok(()) => client.stopped().await,
-                Err(error) => error,
-            }
-        })
-    }
 }
 
 impl<I> std::fmt::Debug for Runner<I> {

@@ -6,8 +6,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_kv_api::generation::may_be_lost;
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits, RangeRequest, Read};
+use quorate_kv_api::{
+    Caller, Command, Constraint, KeySpan, KvError, Limits, Query, RangeRequest, Read, Response,
+};
 use quorate_types::Instant;
 
 use super::route::OpenWrite;

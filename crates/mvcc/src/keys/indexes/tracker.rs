@@ -7,8 +7,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::indexes::{IndexLayout, LOST, MARKED, STRIPPED, TRACKED_MAX, UNTIDY, joined};
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{KvError, OpRequest, TxnRequest, bookkeeping};
+use quorate_kv_api::{Command, KvError, OpRequest, TxnRequest, bookkeeping};
 
 use crate::StoreError;
 use crate::keys::FollowUp;

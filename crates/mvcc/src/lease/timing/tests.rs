@@ -1,6 +1,6 @@
 use super::*;
 use crate::lease::set::LeaseSet;
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_types::LogIndex;
 
 const TERM: Term = Term::new(1);

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType};
+use quorate_kv_api::{AlarmAction, AlarmMember, AlarmRequest, AlarmType, Command};
 use quorate_mvcc::Reader;
 use quorate_types::{Instant, MemberId};
 
@@ -71,7 +70,9 @@ mod tests {
     use quorate_types::{CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, Term};
 
     use super::*;
-    use crate::{Cluster, Config, Error, MemoryData, Node, Range, Watch, error::KvError, hub::Hub};
+    use crate::error::KvError;
+    use crate::hub::Hub;
+    use crate::{Cluster, Config, Error, MemoryData, Node, Range, Watch};
 
     /// Opens members. Also returns their configurations.
     fn open(count: usize) -> (Vec<Config>, Vec<Node>) {

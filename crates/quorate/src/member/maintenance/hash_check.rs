@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{HashMarkRequest, HashReportRequest};
+use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest};
 use quorate_mvcc::{Hashing, Reader, RequestError, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_types::{Instant, MemberId};
@@ -195,7 +194,9 @@ mod tests {
     use quorate_storage::{Engine as _, Table, WriteBatch};
 
     use super::*;
-    use crate::{Cluster, Config, Error, MemoryData, Node, error::KvError, hub::Hub};
+    use crate::error::KvError;
+    use crate::hub::Hub;
+    use crate::{Cluster, Config, Error, MemoryData, Node};
 
     /// Members that compare their hashes often.
     struct Compared {

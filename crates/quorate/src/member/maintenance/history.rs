@@ -7,8 +7,7 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::delivery::ReleaseRequest;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, TimeMark};
+use quorate_kv_api::{Command, CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, TimeMark};
 use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{ByteSize, Instant};
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_kv_api::receipts::ForgetClientsRequest;
 use quorate_mvcc::Reader;
 use quorate_types::Instant;

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Member, MemberChangeKind, MemberPublishRequest, MembersChangeRequest,
-    MembersFoundRequest, VersionRequest,
+    COMMANDS_VERSION, Command, Member, MemberChangeKind, MemberPublishRequest,
+    MembersChangeRequest, MembersFoundRequest, VersionRequest,
 };
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Member, MemberChangeKind, MembersChangeRequest};
+use quorate_kv_api::{Command, Member, MemberChangeKind, MembersChangeRequest};
 use quorate_mvcc::Members;
 use quorate_raft_node::core::HealthReport;
 use quorate_supervisor::internal::{RoleChange, Seat, next_fixed_change};

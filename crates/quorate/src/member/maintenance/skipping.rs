@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_mvcc::StoreError;
 use quorate_raft_node::driver::{Completer, Timers};
 use quorate_types::Instant;

@@ -8,7 +8,7 @@ mod giving_way;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
+use quorate_kv_api::Command;
 use quorate_mvcc::{Reader, StoreError};
 use quorate_types::{Instant, MemberId};
 

@@ -10,8 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_client::monitoring::ProblemKind;
-use quorate_kv_api::Usage;
-use quorate_kv_api::protocol::{Response, ViewQuery};
+use quorate_kv_api::{Response, Usage, ViewQuery};
 use quorate_mvcc::StoreMetrics;
 use quorate_raft_node::driver::DriverMetrics;
 use quorate_runtime::threads::is_simulated;

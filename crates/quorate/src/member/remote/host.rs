@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_client::protocol::{Heartbeat, MemberContact};
-use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{Caller, MembersResponse, ResponseHeader};
+use quorate_kv_api::{Caller, Command, MembersResponse, Response, ResponseHeader};
 use quorate_mvcc::Members;
 use quorate_types::lineage::Lineage;
 use quorate_types::{Instant, MemberId};

@@ -10,9 +10,10 @@ use std::time::Duration;
 use quorate_client::protocol::{
     ClientMessage, FrameError, FrameQueue, Lane, MemberMessage, RequestHead, WriteBody,
 };
-use quorate_kv_api::protocol::{Command, Proposal, Query, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{Caller, Constraint, KvError, ROOT, RangeRequest, Read};
+use quorate_kv_api::{
+    Caller, Command, Constraint, KvError, Proposal, Query, ROOT, RangeRequest, Read, Response,
+};
 
 use super::ClientHost;
 use super::reservations::Reservations;

@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_client::auth::PasswordHash;
-use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{Api, AuthError, Caller, Constraint, Credentials, KvError};
+use quorate_kv_api::{Api, AuthError, Caller, Command, Constraint, Credentials, KvError, Response};
 use quorate_mvcc::{AuditOutcome, Members};
 use quorate_transport::events::defer;
 use quorate_types::Throttle;

@@ -10,9 +10,9 @@ use quorate_client::dispatch::{DispatchOptions, Dispatcher, LinkAction, LinkFail
 use quorate_client::error::RemoteError;
 use quorate_client::protocol::{ClientMessage, FrameQueue, Lane, MemberMessage, MessageReader};
 use quorate_client::remote::switch::{Route, Switch};
-use quorate_kv_api::protocol::{CommandResponse, Query, ViewQuery};
 use quorate_kv_api::{
-    KvError, PrefixLimits, RangeRequest, ResponseHeader, TxnRequest, VersionRequest,
+    CommandResponse, KvError, PrefixLimits, Query, RangeRequest, ResponseHeader, TxnRequest,
+    VersionRequest, ViewQuery,
 };
 
 use super::{ClientConnection, ClientHost, ClientIdentity, ClientLimits};

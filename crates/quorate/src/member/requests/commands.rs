@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::protocol::shared_payload;
-use quorate_kv_api::protocol::{Command, Response};
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::room::FullStore;
-use quorate_kv_api::{AUTH_VERSION, KvError};
+use quorate_kv_api::{AUTH_VERSION, Command, KvError, Response};
 use quorate_mvcc::{LimitedPrefixes, Operation, Reader};
 
 use super::MemberBackend;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_raft_node::driver::{Deadline, block_on, completion, wake};
 use quorate_runtime::executor::TaskFuture;
 use quorate_runtime::threads;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Query, Response};
-use quorate_kv_api::{ResponseHeader, V2Wait, WatchUpdate};
+use quorate_kv_api::{Query, Response, ResponseHeader, V2Wait, WatchUpdate};
 use quorate_mvcc::{
     Milestone, Reader, RequestError, Subscription, V2Subscription, WatchBatch, WatchQuery,
 };

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan, KvError, Limits};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
 use quorate_raft_node::driver::{Deadline, block_on};
 use quorate_runtime::activity::{Activity, FutureKind, Tracker, poll_tracked};
 use quorate_runtime::executor::TaskFuture;

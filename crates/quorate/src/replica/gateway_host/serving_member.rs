@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Query, Response};
 use quorate_kv_api::receipts::RECEIPTS_VERSION;
+use quorate_kv_api::{KvError, Query, Response};
 
 use crate::client::Client;
 use crate::error::Error;

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::RangeRequest;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::room::VOTERS_KEY;
+use quorate_kv_api::{Command, RangeRequest};
 use quorate_runtime::clock::Clock;
 use quorate_runtime::threads;
 use quorate_supervisor::internal::{

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use quorate_etcd_files::{Action, LogTail, LoggedRequest};
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Api, AuthChange, Caller, Constraint, Credentials};
+use quorate_kv_api::{Api, AuthChange, Caller, Command, Constraint, Credentials};
 use quorate_mvcc::{Realm, Store, StoreError};
 use quorate_types::{CommandId, CommittedEntry, LogPosition, LoggedCommand, MemberId};
 
@@ -30,11 +29,6 @@ fn payload(request: &LoggedRequest, realm: &Realm) -> Result<Bytes, StoreError> 
     match &request.action {
         Action::Command(command) => {
             use Command::{DeleteRange, LeaseRevoke, Put, Txn};
-            let command =
-                Command::try_from(command.clone()).map_err(|_| StoreError::InvalidImport {
-                    what: format!("entry {} of the log", request.index),
-                    detail: "it has no command",
-                })?;
             let caller = match command {
                 // etcd grants no key to a user that logged in before the last change of any user.
                 Put(_) | DeleteRange(_) | Txn(_) | LeaseRevoke(_) => {

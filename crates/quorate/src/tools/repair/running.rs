@@ -2,14 +2,11 @@
 //! one member.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{fmt, io, thread};
 
-use quorate_kv_api::protocol::{Command, Proposal};
-use quorate_kv_api::{Member, MemberChangeKind};
+use quorate_kv_api::{Command, Member, MemberChangeKind, Proposal};
 use quorate_raft_node::committed_entry;
 use quorate_transport::TransportError;
 use quorate_transport::tcp::{Presence, find_presence_with};

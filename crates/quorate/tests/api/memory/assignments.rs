@@ -1,7 +1,5 @@
 //! Shards and schedules.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -27,7 +25,7 @@ fn spread(replicas: &[Shards], count: usize) -> BTreeSet<i64> {
 #[test]
 fn only_the_share_of_a_replica_moves_when_it_comes_and_goes() {
     let node = open();
-    let assignment = Assignment::new(&node, "shards", 600).ttl_seconds(3_600);
+    let assignment = Assignment::new(&node, "shards", 600).session_ttl(Duration::from_hours(1));
     let join = |name| assignment.join(name).wait().unwrap();
     let mut replicas = vec![join("a"), join("b")];
     let of_two = spread(&replicas, 600);
@@ -44,7 +42,7 @@ fn only_the_share_of_a_replica_moves_when_it_comes_and_goes() {
 #[test]
 fn a_singleton_moves_when_its_work_has_ended_or_the_time_is_over() {
     let node = open();
-    let singleton = Assignment::singleton(&node, "one").ttl_seconds(3_600);
+    let singleton = Assignment::singleton(&node, "one").session_ttl(Duration::from_hours(1));
     let join = |timeout| singleton.clone().handover_timeout(timeout).join("").wait().unwrap();
     let [first, second, third] = [HOUR, BRIEF, HOUR].map(join);
     let holds = |shard: &Shard| node.txn().when(shard.held()).commit().wait().unwrap().succeeded;
@@ -63,7 +61,11 @@ fn a_singleton_moves_when_its_work_has_ended_or_the_time_is_over() {
 #[test]
 fn a_replica_joins_again_after_its_lease_or_keys_are_gone() {
     let node = open();
-    let shards = Assignment::singleton(&node, "one").ttl_seconds(3_600).join("").wait().unwrap();
+    let shards = Assignment::singleton(&node, "one")
+        .session_ttl(Duration::from_hours(1))
+        .join("")
+        .wait()
+        .unwrap();
     for prefix in ["one/owners/", "one/replicas/", ""] {
         let revoked = shards.next().wait().unwrap().unwrap().revoked();
         let found = node.get(Range::prefix(prefix)).wait().unwrap().unwrap();
@@ -110,7 +112,7 @@ fn a_tick_that_was_dropped_or_has_failed_runs_again() {
     let schedule = Schedule::every(&node, "task", BRIEF).missed(MissedTicks::RunAll);
     let first = schedule.clone().claim_ttl(BRIEF).next().wait().unwrap().time();
     let times = RefCell::new(Vec::new());
-    let task = schedule.claim_ttl(HOUR).run(async |tick| {
+    let task = schedule.claim_ttl(HOUR).runner().run(async |tick| {
         times.borrow_mut().push(tick.time());
         if times.borrow().len() == 1 { Err("not yet") } else { Ok(()) }
     });

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quorate::api::PutRequest;
 use quorate::backup::{self, BackupError, Options, Restore};
@@ -12,7 +13,7 @@ use crate::memory::{RESPONDS, open};
 /// Returns the backup of a small store with everything that a store can have.
 fn small() -> Vec<u8> {
     let node = open();
-    let lease = node.lease_grant(600).wait().expect(RESPONDS).id;
+    let lease = node.lease(Duration::from_secs(600)).wait().expect(RESPONDS).id();
     for i in 0..5 {
         node.put(format!("k{i}"), "v").wait().expect(RESPONDS);
     }

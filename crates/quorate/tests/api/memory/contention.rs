@@ -10,8 +10,8 @@ use std::time::Duration;
 use quorate::auth::Access;
 use quorate::recipes::{Mutex, RecipeError, Session, Transacted};
 use quorate::{Client, Error, add, put, put_next, version};
+use quorate_kv_api::CommandRow as _;
 use quorate_kv_api::group::GroupRequest;
-use quorate_kv_api::protocol::CommandRow as _;
 
 use super::{open, open_three};
 use crate::memory::{RESPONDS, eventually};

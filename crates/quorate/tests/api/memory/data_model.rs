@@ -6,8 +6,7 @@ use quorate::api::{
     AlarmType, CompactionRequest, LeaseGrantRequest, PutRequest, SortOrder, SortTarget,
 };
 use quorate::error::KvError;
-use quorate::settings::AutoCompaction;
-use quorate::settings::Limits;
+use quorate::settings::{AutoCompaction, Limits};
 use quorate::{ByteSize, Config, Error, MemoryData, Range, Watch};
 
 use super::{Node, open};
@@ -253,7 +252,7 @@ fn revoked_leases_delete_their_keys() {
     assert_eq!(refused(node.lease_revoke(7).wait()), KvError::LeaseNotFound { lease: 7 });
     let put = PutRequest { lease: 7, ..PutRequest::new("k", "v") };
     assert_eq!(refused(node.put_with(put).wait()), KvError::LeaseNotFound { lease: 7 });
-    let long = node.lease_grant(9_000_000_001).wait();
+    let long = node.lease(Duration::from_secs(9_000_000_001)).wait();
     let ttl = 9_000_000_001;
     let limit = 9_000_000_000;
     assert_eq!(refused(long), KvError::LeaseTtlTooLarge { ttl, limit });
@@ -290,6 +289,15 @@ fn lease_gets_at_least_the_configured_time() {
             .heartbeat_interval(Duration::from_millis(10))
             .election_timeout(Duration::from_millis(100))
             .limits(Limits { lease_ttl_min, ..Limits::default() });
-        assert_eq!(Node::open(config).unwrap().lease_grant(1).wait().unwrap().ttl, granted);
+        assert_eq!(
+            Node::open(config)
+                .unwrap()
+                .lease(Duration::from_secs(1))
+                .wait()
+                .unwrap()
+                .ttl()
+                .as_secs(),
+            granted
+        );
     }
 }

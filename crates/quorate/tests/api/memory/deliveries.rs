@@ -1,10 +1,10 @@
 //! Delivery of changes to a handler.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
-use std::sync::mpsc;
+use std::cell::RefCell;
+use std::future::pending;
 use std::time::{Duration, Instant};
 
+use futures_util::future::{AbortHandle, abortable};
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::history::At;
@@ -17,18 +17,24 @@ use crate::memory::{RESPONDS, eventually, refusal};
 
 /// Runs a delivery until it has handled `count` changes, and returns their keys.
 pub(crate) fn take(delivery: Delivery, count: usize) -> Result<Vec<String>, Error> {
-    let (sender, receiver) = mpsc::channel();
-    let control = delivery.clone();
-    let mut left = count;
-    let handler = move |event: &Event| {
-        left -= 1;
-        if left == 0 {
-            control.stop();
+    let keys = RefCell::new(Vec::new());
+    run(&delivery, |event, stop| {
+        keys.borrow_mut().push(event.kv.key.escape_ascii().to_string());
+        if keys.borrow().len() == count {
+            stop.abort();
         }
-        sender.send(event.kv.key.escape_ascii().to_string())
-    };
-    delivery.run(handler).wait()?;
-    Ok(receiver.into_iter().collect())
+        Ok(())
+    })?;
+    Ok(keys.take())
+}
+
+/// Runs a delivery until `handler` stops it.
+fn run(
+    delivery: &Delivery,
+    handler: impl Fn(&Event, &AbortHandle) -> Result<(), String>,
+) -> Result<(), Error> {
+    let (signal, stop) = abortable(pending::<()>());
+    delivery.runner().until(signal).run(async |event| handler(event, &stop)).wait()
 }
 
 pub(crate) fn compact(client: &Client) -> Result<(), Error> {
@@ -89,19 +95,16 @@ fn the_pause_after_a_failed_call_doubles() {
     let delivery = Delivery::new(&node, "d", "p/").backoff(pause, pause * 100);
     delivery.create().wait().unwrap();
     node.put("p/k", "").wait().unwrap();
-    let (sender, calls) = mpsc::channel();
-    let control = delivery.clone();
-    let mut count = 0;
-    let handler = move |_: &Event| {
-        sender.send(Instant::now()).expect("the test listens");
-        count += 1;
-        if count == 5 {
-            control.stop();
+    let calls = RefCell::new(Vec::new());
+    let handler = |_: &Event, stop: &AbortHandle| {
+        calls.borrow_mut().push(Instant::now());
+        if calls.borrow().len() == 5 {
+            stop.abort();
         }
-        Err("the receiver is down")
+        Err("the receiver is down".to_owned())
     };
-    delivery.run(handler).wait().unwrap();
-    let calls: Vec<Instant> = calls.iter().collect();
+    run(&delivery, handler).unwrap();
+    let calls = calls.take();
     for (index, factor) in [1, 2, 4, 8].into_iter().enumerate() {
         assert!(calls[index + 1] - calls[index] >= pause * factor, "{calls:?}");
     }
@@ -117,18 +120,17 @@ fn a_change_that_keeps_failing_is_moved_aside() {
     for (key, value) in [("p/bad", &large[..]), ("p/bad", &large), ("p/good", "")] {
         node.put(key, value.to_owned()).wait().unwrap();
     }
-    let (sender, calls) = mpsc::channel();
-    let control = delivery.clone();
-    let handler = move |event: Event| {
-        sender.send(event.revision()).expect("the test listens");
-        let is_good = event.kv.key == "p/good";
-        if is_good {
-            control.stop();
+    let calls = RefCell::new(Vec::new());
+    let handler = |event: &Event, stop: &AbortHandle| {
+        calls.borrow_mut().push(event.revision());
+        if event.kv.key != "p/good" {
+            return Err("ä".repeat(500));
         }
-        async move { if is_good { Ok(()) } else { Err("ä".repeat(500)) } }
+        stop.abort();
+        Ok(())
     };
-    pollster::block_on(delivery.run_async(handler)).unwrap();
-    assert_eq!(calls.iter().count(), 3 + 3 + 1);
+    run(&delivery, handler).unwrap();
+    assert_eq!(calls.take().len(), 3 + 3 + 1);
     let failed = delivery.failed().wait().unwrap();
     let shape = failed.iter().map(|it| (it.is_truncated, it.event.kv.value.len(), it.error.len()));
     assert_eq!(shape.collect::<Vec<_>>(), [(false, 1 << 20, 256), (true, 0, 256)]);
@@ -186,9 +188,12 @@ fn deliveries_make_no_revisions_and_let_compactions_pass() {
     let all = (0..150).map(|number| Delivery::new(&node, format!("d/{number}"), ""));
     let all: Vec<Delivery> = all.collect();
     all.iter().for_each(|delivery| delivery.create().wait().unwrap());
-    let handler = |_: &Event| Ok::<(), Error>(());
-    let running = all.iter().map(|delivery| delivery.run(handler));
-    let running: Vec<_> = running.map(|run| std::thread::spawn(|| run.wait())).collect();
+    let start = |delivery: &Delivery| {
+        let (signal, stop) = abortable(pending::<()>());
+        let runner = delivery.runner().until(signal);
+        (stop, std::thread::spawn(|| runner.run(async |_| Ok::<(), Error>(())).wait()))
+    };
+    let (stops, running): (Vec<_>, Vec<_>) = all.iter().map(start).unzip();
     let mut last = node.revision_at(At::Now).wait().unwrap();
     for _ in 0..3 {
         last += 1;
@@ -198,7 +203,7 @@ fn deliveries_make_no_revisions_and_let_compactions_pass() {
         }
         node.compact(last).wait().unwrap();
     }
-    all.iter().for_each(Delivery::stop);
+    stops.iter().for_each(AbortHandle::abort);
     running.into_iter().for_each(|thread| thread.join().unwrap().unwrap());
     assert_eq!(node.revision_at(At::Now).wait().unwrap(), last);
 }
@@ -230,16 +235,15 @@ fn a_change_that_makes_the_handler_panic_is_moved_aside() {
     delivery.create().wait().unwrap();
     other.create().wait().unwrap();
     node.txn().then(put("p/bad", "")).then(put("p/good", "")).commit().wait().unwrap();
-    let control = delivery.clone();
-    let handler = move |event: &Event| {
+    let handler = |event: &Event, stop: &AbortHandle| {
         if event.kv.key == "p/bad" {
             // This unwinds like `panic!`, and prints nothing.
             std::panic::resume_unwind(Box::new("no such customer"));
         }
-        control.stop();
-        Ok::<(), Error>(())
+        stop.abort();
+        Ok(())
     };
-    delivery.run(handler).wait().unwrap();
+    run(&delivery, handler).unwrap();
     let errors: Vec<_> = delivery.failed().wait().unwrap().into_iter().map(|it| it.error).collect();
     assert_eq!(errors, ["the handler panicked: no such customer"]);
     assert_eq!(other.lag().wait().unwrap().changes, 0);
@@ -255,10 +259,14 @@ fn a_delivery_goes_on_at_the_limits_of_its_prefix() {
     tenant.put("p/good", "").wait().unwrap();
     let usage = PrefixLimits::default().keys(3).bytes(1);
     node.set_limits("t/", usage).wait().unwrap();
-    let control = delivery.clone();
-    let handler =
-        move |event: &Event| (event.kv.key == "p/good").then(|| control.stop()).ok_or("refused");
-    delivery.run(handler).wait().unwrap();
+    let handler = |event: &Event, stop: &AbortHandle| {
+        if event.kv.key != "p/good" {
+            return Err("refused".to_owned());
+        }
+        stop.abort();
+        Ok(())
+    };
+    run(&delivery, handler).unwrap();
     assert_eq!(delivery.lag().wait().unwrap().changes, 0);
     assert!(delivery.failed().wait().unwrap()[0].is_truncated);
 }

@@ -1,16 +1,14 @@
 //! Shutdown of members, and its effect on pending calls.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate::backend::{ResponsePromise, Runtime, TaskHandle, TaskKind, Unique};
 use quorate::error::StopCause;
-use quorate::recipes::{Instance, LiveConfig, ServiceRegistry, Session, transact};
+use quorate::recipes::{Instance, LiveConfig, ServiceRegistry, Session};
 use quorate::{Client, Config, Error, Instant, MemberId, MemoryData, Node, Pending, Range, Watch};
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 use quorate_runtime::executor::TaskFuture;
 
 use crate::memory::{attempts, eventually, open, open_three, open_three_with};
@@ -43,8 +41,7 @@ fn maximum_durations_are_valid_timeouts() {
     assert!(later.wait_timeout(Duration::ZERO).is_none());
     let mut watcher = client.watch(Watch::key("k").from_revision(2)).wait().unwrap();
     assert_eq!(watcher.next_timeout(Duration::MAX).unwrap().unwrap().events.len(), 1);
-    let lease = client.lease_grant(10).wait().unwrap().id;
-    let lost = client.lease_keeper(lease, i64::MAX).lost();
+    let lost = client.lease(Duration::from_secs(9_000_000_000)).wait().unwrap().keep().lost();
     assert!({ lost }.wait_timeout(Duration::MAX).unwrap().is_ok());
     let waits = std::thread::spawn(move || later.wait_timeout(Duration::MAX));
     node.close().wait().unwrap();
@@ -179,9 +176,9 @@ fn dropped_handles_leave_no_tasks() {
     let count = || Arc::strong_count(&tasks) - 2;
     let runtime = TaskCounter { member: node.runtime(), tasks: tasks.clone() };
     let client = Client::over(node.backend().clone(), Arc::new(runtime), Duration::from_secs(5));
-    let lease = client.lease_grant(1_000_000).wait().unwrap().id;
+    let lease = client.lease(Duration::from_secs(1_000_000)).wait().unwrap();
     let config = LiveConfig::from_text(&client, "k", 1).wait().unwrap();
-    let keeper = client.lease_keeper(lease, 1_000_000);
+    let keeper = lease.keep();
     let kept: Vec<_> = (0..1_000).map(|_| client.after(Duration::from_secs(3_600))).collect();
     let cached = client.cached("p/").wait().unwrap();
     assert!(count() >= 1_004);
@@ -254,7 +251,7 @@ fn a_transaction_reports_the_end_of_its_member() {
     let node = open();
     let client = node.client();
     node.close().wait().unwrap();
-    let result = transact(&client, |tx| tx.get("k"));
+    let result = client.transact(async |tx| tx.read("k").await).wait();
     assert!(matches!(result, Err(Error::Stopped(_))));
 }
 
@@ -262,14 +259,14 @@ fn a_transaction_reports_the_end_of_its_member() {
 fn workers_schedules_and_shards_end_with_their_member() {
     use quorate::recipes::{Assignment, Jobs, Schedule};
     let node = crate::memory::open();
-    let worker = Jobs::new(&node, "jobs").work(async |_| Ok::<(), Error>(()));
+    let worker = Jobs::new(&node, "jobs").runner().run(async |_| Ok::<(), Error>(()));
     let hourly = Schedule::every(&node, "task", Duration::from_secs(3_600));
-    let task = hourly.run(async |_| Ok::<(), Error>(()));
+    let task = hourly.runner().run(async |_| Ok::<(), Error>(()));
     let threads = [std::thread::spawn(|| worker.wait()), std::thread::spawn(|| task.wait())];
     let shards = Assignment::singleton(&node, "one").join("").wait().unwrap();
     let shard = shards.next().wait().unwrap().unwrap();
     node.close().wait().unwrap();
     shard.revoked().wait().unwrap();
     assert!(shards.next().wait().unwrap().is_none());
-    assert!(threads.into_iter().all(|it| matches!(it.join().unwrap(), Error::Stopped(_))));
+    threads.into_iter().for_each(|thread| thread.join().unwrap().expect("a close is orderly"));
 }

@@ -1,7 +1,5 @@
 //! Contended transactions have the effects of the same calls one after the other.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::history::Keys;
 use quorate::limits::PrefixLimits;
-use quorate::recipes::{Transacted, transact};
+use quorate::recipes::Transacted;
 use quorate::{Client, Error, Node, add, create_revision, delete, put, put_next};
 
 use super::contention::join_all;
@@ -101,13 +99,13 @@ fn limits_count_each_transaction() {
 fn blocking_closures_get_their_own_revisions() {
     let node = open();
     let append = || {
-        let done = transact(&node, |tx| {
-            let text = [&tx.get("text")?.unwrap_or_default()[..], b"x"].concat();
+        let done = node.transact(async |tx| {
+            let text = [&tx.read("text").await?.unwrap_or_default()[..], b"x"].concat();
             node.sleep(Duration::from_millis(1));
-            tx.put("text", text.clone());
+            tx.write(quorate::put("text", text.clone()));
             Ok::<_, Error>(text.len() as i64)
         });
-        done.map(|it| (it.value, it.revision)).expect(RESPONDS)
+        done.wait().map(|it| (it.value, it.revision)).expect(RESPONDS)
     };
     let done: BTreeSet<_> = std::thread::scope(|scope| {
         let threads = [(); 8].map(|()| scope.spawn(|| [(); 20].map(|()| append())));

@@ -125,7 +125,7 @@ fn a_restore_is_one_revision_of_ordinary_changes() {
 #[test]
 fn a_key_does_not_come_back_without_its_lease() {
     let node = open();
-    let [kept, ended] = [(); 2].map(|()| node.lease_grant(600).wait().unwrap().id);
+    let [kept, ended] = [(); 2].map(|()| node.lease(Duration::from_secs(600)).wait().unwrap().id());
     let both = node.txn().then(put("l/a", "").lease(kept)).then(put("l/b", "").lease(ended));
     let good = both.commit().wait().unwrap().header.revision;
     node.delete("l/a").wait().unwrap();

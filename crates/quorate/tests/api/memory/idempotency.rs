@@ -4,8 +4,8 @@ use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
 use quorate::{Client, Cluster, Config, Error, MemoryData, Node, Range, add};
+use quorate_kv_api::CommandResponse;
 use quorate_kv_api::extended::{ExtendedRequest, ReceiptKey};
-use quorate_kv_api::protocol::CommandResponse;
 
 use super::contention::join_all;
 use super::{RESPONDS, open, refusal};

@@ -134,7 +134,7 @@ fn a_put_that_lacks_the_index_conflicts_with_a_find() {
 fn entries_end_with_their_values_and_no_earlier() {
     let node = open();
     let ttl = Duration::from_secs(1);
-    let lease = node.lease_grant(600).wait().unwrap().id;
+    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
     node.put_with(put("n/leased", "1").lease(lease)).wait().unwrap();
     node.typed("n/").put_with_ttl("plain", &1, ttl).wait().unwrap();
     for name in ["stays", "ends"] {

@@ -42,7 +42,7 @@ fn a_value_that_becomes_permanent_keeps_its_entries() {
             tx.put(&users, "at once", &mail("at once")).await
         });
         at_once.wait().unwrap();
-        let lease = node.lease_grant(3_600).wait().unwrap().id;
+        let lease = node.lease(Duration::from_secs(3_600)).wait().unwrap().id();
         node.put_with(put("users/leased", "\"leased\"").lease(lease)).wait().unwrap();
         users.reindex().wait().unwrap();
         users.put("leased", &"leased".to_owned()).wait().unwrap();

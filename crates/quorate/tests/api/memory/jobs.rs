@@ -1,14 +1,12 @@
 //! Jobs.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use quorate::api::AlarmType;
 use quorate::auth::Access;
 use quorate::limits::PrefixLimits;
-use quorate::recipes::{JobCounts, Jobs, RecipeError};
+use quorate::recipes::{JobCounts, JobOptions, Jobs, RecipeError};
 use quorate::{Error, Range, add};
 
 use super::open;
@@ -47,7 +45,8 @@ fn a_failing_job_waits_longer_each_time_and_ends_as_a_dead_letter() {
     let node = open();
     let jobs = Jobs::new(&node, "jobs").attempts_max(3).backoff(BRIEF * 4, BRIEF * 100);
     let begun = Instant::now();
-    let id = jobs.enqueue_after(&"a".into(), BRIEF * 4).wait().unwrap();
+    let id =
+        jobs.enqueue_with(&"a".into(), &JobOptions::default().delay(BRIEF * 4)).wait().unwrap().id;
     jobs.claim().wait().unwrap().release().wait().unwrap();
     for (attempt, waited) in [(1, 4), (2, 8), (3, 16)] {
         let job = jobs.claim().wait().unwrap();
@@ -162,7 +161,7 @@ fn a_job_outlasts_a_panic_a_refusal_and_a_failed_acknowledgement() {
     let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF);
     jobs.enqueue(&"".into()).wait().unwrap();
     let attempts = std::cell::RefCell::new(Vec::new());
-    let worker = jobs.work(async |job| {
+    let worker = jobs.runner().run(async |job| {
         attempts.borrow_mut().push(job.attempt());
         let txn = match attempts.borrow().len() {
             1 => panic!("a bug"),
@@ -181,12 +180,12 @@ fn a_worker_repeats_a_failure_and_extends_its_claim_while_the_handler_blocks() {
     let node = open();
     let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF).claim_ttl(BRIEF * 40);
     jobs.enqueue(&"".into()).wait().unwrap();
-    let worker = jobs.work(async |job| {
+    let worker = jobs.runner().run(async |job| {
         let steps = node.metrics().successes("Job");
         eventually(|| (node.metrics().successes("Job") > steps).then_some(()));
         if job.attempt() == 1 { Err("not yet") } else { Ok(()) }
     });
     run_until(worker, || node.range(Range::all()).wait().unwrap().count == 0);
-    let error = jobs.attempts_max(0).work(async |_| Ok::<(), Error>(())).wait();
-    assert!(matches!(error, Error::Recipe(RecipeError::ZeroCount { .. })));
+    let error = jobs.attempts_max(0).runner().run(async |_| Ok::<(), Error>(())).wait();
+    assert!(matches!(error, Err(Error::Recipe(RecipeError::ZeroCount { .. }))));
 }

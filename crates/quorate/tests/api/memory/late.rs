@@ -9,11 +9,8 @@ use quorate::backend::{Backend, ResponsePromise, WatchPermit};
 use quorate::monitoring::{Consensus, Status};
 use quorate::recipes::{Mutex, PriorityQueue, Queue, RwLock, Session};
 use quorate::settings::Limits;
-use quorate::{Client, put};
-use quorate::{Error, Node, Pending, Range};
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Command, Query, Response};
-use quorate_kv_api::{Caller, Constraint, KeySpan};
+use quorate::{Client, Error, Node, Pending, Range, put};
+use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Query, Response};
 
 use crate::memory::{eventually, open};
 

@@ -17,7 +17,7 @@ impl Wake for Idle {
 #[test]
 fn dropped_waits_leave_no_wakers() {
     let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
-    let keeper = node.lease_keeper(node.lease_grant(10).wait().unwrap().id, 10);
+    let keeper = node.lease(Duration::from_secs(10)).wait().unwrap().keep();
     let task = Arc::new(Idle);
     for _ in 0..10 {
         let waker = Waker::from(task.clone());

@@ -1,7 +1,5 @@
 //! Handles that are confined to a prefix.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,10 +10,10 @@ use quorate::api::{
     RequestOp, TxnRequest,
 };
 use quorate::error::KvError;
-use quorate::recipes::{Mutex, Session, transact};
+use quorate::recipes::{Mutex, Session};
 use quorate::settings::Limits;
 use quorate::{Client, Error, KeyValue, Range, Watch, mod_revision, put, value, version};
-use quorate_kv_api::protocol::Response;
+use quorate_kv_api::Response;
 
 use super::{Node, open};
 use crate::memory::RESPONDS;
@@ -253,11 +251,11 @@ fn recipes_run_in_a_namespace() {
     let _other = Mutex::new(&outer, "lock").try_lock().wait().unwrap().expect("another lock");
     assert!(Mutex::new(&outer, "app/lock").try_lock().wait().unwrap().is_none());
     assert!(guard.key().starts_with("lock/"));
-    let done = transact(&inside, |tx| -> Result<usize, Error> {
-        tx.put("k", "v");
-        Ok(tx.prefix("")?.len())
+    let done = inside.transact(async |tx| -> Result<usize, Error> {
+        tx.write(put("k", "v"));
+        Ok(tx.read_prefix("").await?.len())
     });
-    assert_eq!(done.unwrap().value, 2);
+    assert_eq!(done.wait().unwrap().value, 2);
     assert!(node.get("app/k").wait().unwrap().is_some());
 }
 

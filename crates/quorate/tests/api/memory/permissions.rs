@@ -59,7 +59,7 @@ fn nested_transactions_need_permissions_in_all_branches() {
 fn previous_values_and_leases_reveal_nothing() {
     let node = open();
     let app = user(&node, "app", &[Permission::prefix("app/", Write)]);
-    let lease = node.lease_grant(600).wait().unwrap().id;
+    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
     app.put_with(put("app/own", "").lease(lease)).wait().unwrap();
     app.lease_keep_alive(lease).wait().unwrap();
     node.put_with(put("secret", "").lease(lease)).wait().unwrap();

@@ -1,5 +1,7 @@
 //! Limits and usage by prefix.
 
+use std::time::Duration;
+
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
@@ -49,7 +51,7 @@ fn usage_of_nested_prefixes_survives_a_restart_and_is_in_the_metrics() {
     for prefix in ["", "t/", "t/a/", "t/b/"] {
         node.set_limits(prefix, PrefixLimits::default().keys(9)).wait().unwrap();
     }
-    let lease = node.lease_grant(600).wait().unwrap().id;
+    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
     node.put_with(put("t/a/leased", "v").lease(lease)).wait().unwrap();
     for key in ["t/a/1", "t/b/1", "t/c", "z"] {
         node.put(key, "a value of some size").wait().unwrap();

@@ -103,13 +103,13 @@ fn the_leases_of_a_tenant_leave_room_for_the_keys_of_others() {
     let node = Node::open(config).unwrap();
     let tenant = node.restricted_to("a/", Access::ReadWrite);
     let grant_many = |_| {
-        let grants = Vec::from_iter((0..200).map(|_| tenant.lease_grant(3_600)));
+        let grants = Vec::from_iter((0..200).map(|_| tenant.lease(Duration::from_secs(3_600))));
         grants.into_iter().find_map(|grant| grant.wait().err())
     };
     let refused = (0..1_000).find_map(grant_many).unwrap();
     assert_eq!(refusal::<()>(Err(refused)), KvError::NoSpace);
     node.put("b/k", vec![0; 50_000]).wait().unwrap();
-    node.lease_grant(3_600).wait().unwrap();
+    node.lease(Duration::from_secs(3_600)).wait().unwrap();
     assert_eq!(node.alarms().wait().unwrap().alarms, []);
 }
 

@@ -35,7 +35,7 @@ fn a_key_expires() {
 #[test]
 fn a_lease_expires() {
     check(Duration::from_millis(600), Duration::from_secs(2), |node| {
-        let lease = node.lease_grant(2).wait().unwrap().id;
+        let lease = node.lease(Duration::from_secs(2)).wait().unwrap().id();
         node.txn().then(put("key", "").lease(lease)).commit().wait().unwrap();
     });
 }

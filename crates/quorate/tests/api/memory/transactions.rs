@@ -1,36 +1,32 @@
 //! Transactions that read, decide and write.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
+use std::cell::Cell;
 
 use quorate::error::KvError;
-use quorate::recipes::{RecipeError, Transaction, transact, transact_up_to};
-use quorate::{Client, Error, Range};
+use quorate::recipes::{AsyncTransaction, RecipeError};
+use quorate::{Client, Error, Range, delete, put};
 
 use super::{Node, open};
 use crate::memory::RESPONDS;
 
-fn number(tx: &mut Transaction, key: &str) -> Result<i64, Error> {
-    let found = tx.get(key.to_owned())?;
+async fn number(tx: &AsyncTransaction, key: &str) -> Result<i64, Error> {
+    let found = tx.read(key).await?;
     Ok(found.map_or(0, |text| std::str::from_utf8(&text).expect(RESPONDS).parse().expect(RESPONDS)))
 }
 
 /// Moves an amount if the balance suffices. Returns whether it did.
 fn transfer(client: &Client, from: &str, to: &str, amount: i64) -> bool {
-    let moved = transact(client, |tx| -> Result<bool, Error> {
-        let left = number(tx, from)?;
-        let right = number(tx, to)?;
+    let moved = client.transact(async |tx| -> Result<bool, Error> {
+        let left = number(tx, from).await?;
+        let right = number(tx, to).await?;
         if left < amount {
             return Ok(false);
         }
-        tx.put(from.to_owned(), (left - amount).to_string());
-        tx.put(to.to_owned(), (right + amount).to_string());
+        tx.write(put(from.to_owned(), (left - amount).to_string()));
+        tx.write(put(to.to_owned(), (right + amount).to_string()));
         Ok(true)
     });
-    moved.expect(RESPONDS).value
-}
-
-fn conflict(attempts: u32) -> RecipeError {
-    RecipeError::TooManyConflicts { attempts }
+    moved.wait().expect(RESPONDS).value
 }
 
 #[test]
@@ -54,12 +50,12 @@ fn transfers_keep_the_sum() {
     });
     // While they run, every consistent view has the same sum.
     while threads.iter().any(|thread| !thread.is_finished()) {
-        let sum = transact(&node, |tx| -> Result<i64, Error> {
-            assert_eq!(tx.prefix("account/")?.len(), 3);
+        let sum = node.transact(async |tx| -> Result<i64, Error> {
+            assert_eq!(tx.read_prefix("account/").await?.len(), 3);
             let [a, b, c] = accounts;
-            Ok(number(tx, a)? + number(tx, b)? + number(tx, c)?)
+            Ok(number(tx, a).await? + number(tx, b).await? + number(tx, c).await?)
         });
-        assert_eq!(sum.unwrap().value, 300);
+        assert_eq!(sum.wait().unwrap().value, 300);
     }
     for thread in threads {
         assert!(thread.join().unwrap() > 0);
@@ -72,28 +68,27 @@ fn transfers_keep_the_sum() {
     assert!(balances.iter().all(|balance| *balance >= 0));
 }
 
-/// Runs a transaction with one attempt. `between` runs after its reads and before its write.
-/// Returns whether it was committed.
+/// Runs a transaction, and `between` after the reads of its first attempt. Returns whether that
+/// attempt was committed.
 fn interrupted(
     node: &Node,
-    read: impl Fn(&mut Transaction) -> Result<(), Error>,
+    read: impl AsyncFn(&AsyncTransaction) -> Result<(), Error>,
     between: impl Fn(&Node),
 ) -> bool {
-    let result = transact_up_to(node, 1, |tx| -> Result<(), Error> {
-        read(tx)?;
-        between(node);
-        tx.put("result", "written");
+    let attempts = Cell::new(0);
+    let done = node.transact(async |tx| -> Result<(), Error> {
+        attempts.update(|count| count + 1);
+        if attempts.get() == 1 {
+            read(tx).await?;
+            between(node);
+        }
+        tx.write(put("result", "written"));
         Ok(())
     });
-    match result {
-        Ok(done) => {
-            let written = node.get("result").wait().expect(RESPONDS).expect(RESPONDS);
-            assert_eq!(written.mod_revision, done.revision);
-            true
-        }
-        Err(Error::Recipe(cause)) if cause == conflict(1) => false,
-        Err(error) => panic!("{error:?}"),
-    }
+    let done = done.wait().expect(RESPONDS);
+    let written = node.get("result").wait().expect(RESPONDS).expect(RESPONDS);
+    assert_eq!(written.mod_revision, done.revision);
+    attempts.get() == 1
 }
 
 #[test]
@@ -104,9 +99,9 @@ fn changed_reads_conflict() {
     }
     let put = |key: &'static str| move |node: &Node| drop(node.put(key, "1").wait().unwrap());
     let delete = |key: &'static str| move |node: &Node| drop(node.delete(key).wait().unwrap());
-    let key = |tx: &mut Transaction| tx.get("r/b").map(drop);
-    let absent = |tx: &mut Transaction| tx.get("r/x").map(drop);
-    let range = |tx: &mut Transaction| tx.prefix("r/").map(drop);
+    let key = async |tx: &AsyncTransaction| tx.read("r/b").await.map(drop);
+    let absent = async |tx: &AsyncTransaction| tx.read("r/x").await.map(drop);
+    let range = async |tx: &AsyncTransaction| tx.read_prefix("r/").await.map(drop);
 
     assert!(interrupted(&node, key, put("other")));
     assert!(!interrupted(&node, key, put("r/b")));
@@ -127,7 +122,9 @@ fn changed_reads_conflict() {
         put("r/y")(node);
         delete("r/y")(node);
     }));
-    let none = |tx: &mut Transaction| tx.prefix("none/").map(|found| assert!(found.is_empty()));
+    let none = async |tx: &AsyncTransaction| {
+        tx.read_prefix("none/").await.map(|found| assert!(found.is_empty()))
+    };
     assert!(interrupted(&node, none, put("other")));
     assert!(!interrupted(&node, none, put("none/1")), "a phantom in an empty range");
 }
@@ -136,25 +133,26 @@ fn changed_reads_conflict() {
 fn conflicting_transaction_is_retried_with_new_reads() {
     let node = open();
     node.put("k", "1").wait().unwrap();
-    let mut attempts = 0;
-    let done = transact(&node, |tx| -> Result<i64, Error> {
-        attempts += 1;
-        let found = number(tx, "k")?;
-        if attempts < 4 {
-            node.put("k", (10 * attempts).to_string()).wait()?;
+    let attempts = Cell::new(0);
+    let done = node.transact(async |tx| -> Result<i64, Error> {
+        attempts.update(|count| count + 1);
+        let found = number(tx, "k").await?;
+        if attempts.get() < 4 {
+            node.put("k", (10 * attempts.get()).to_string()).await?;
         }
-        tx.put("k", (found + 1).to_string());
+        tx.write(put("k", (found + 1).to_string()));
         Ok(found)
     });
-    assert_eq!((done.unwrap().value, attempts), (30, 4));
-    let error = transact_up_to(&node, 3, |tx| -> Result<(), Error> {
-        tx.get("k")?;
-        node.put("k", "0").wait()?;
-        tx.put("k", "1");
+    assert_eq!((done.wait().unwrap().value, attempts.get()), (30, 4));
+    let error = node.transact(async |tx| -> Result<(), Error> {
+        tx.read("k").await?;
+        node.put("k", "0").await?;
+        tx.write(put("k", "1"));
         Ok(())
     });
+    let error = error.wait();
     let Err(Error::Recipe(cause)) = error else { panic!("{error:?}") };
-    assert_eq!(cause, conflict(3));
+    assert_eq!(cause, RecipeError::TooManyConflicts { attempts: 100 });
     assert_eq!(&node.get("k").wait().unwrap().unwrap().value[..], b"0");
 }
 
@@ -164,50 +162,50 @@ fn reads_are_of_one_revision_and_see_own_writes() {
     for key in ["k/a", "k/b", "k/c"] {
         node.put(key, "old").wait().unwrap();
     }
-    let read = transact(&node, |tx| -> Result<_, Error> {
-        let first = tx.get("k/a")?.unwrap();
-        node.put("k/b", "new").wait()?;
-        Ok((first, tx.get("k/b")?.unwrap()))
+    let read = node.transact(async |tx| -> Result<_, Error> {
+        let first = tx.read("k/a").await?.unwrap();
+        node.put("k/b", "new").await?;
+        Ok((first, tx.read("k/b").await?.unwrap()))
     });
-    let read = read.unwrap();
+    let read = read.wait().unwrap();
     assert_eq!(read.value, ("old".into(), "old".into()), "nothing is written: nothing conflicts");
     assert_eq!(read.revision, 4);
 
-    let written = transact(&node, |tx| -> Result<_, Error> {
-        tx.put("k/d", "mine");
-        tx.put("k/a", "mine");
-        tx.delete("k/b");
-        tx.put("l", "outside");
-        assert_eq!(tx.get("k/a")?.unwrap(), "mine");
-        assert_eq!(tx.get("k/b")?, None);
-        tx.prefix("k/")
+    let written = node.transact(async |tx| -> Result<_, Error> {
+        tx.write(put("k/d", "mine"));
+        tx.write(put("k/a", "mine"));
+        tx.write(delete("k/b"));
+        tx.write(put("l", "outside"));
+        assert_eq!(tx.read("k/a").await?.unwrap(), "mine");
+        assert_eq!(tx.read("k/b").await?, None);
+        tx.read_prefix("k/").await
     });
-    let written = written.unwrap();
+    let written = written.wait().unwrap();
     let expected = [("k/a", "mine"), ("k/c", "old"), ("k/d", "mine")];
     let found = written.value.iter().map(|(key, value)| (&key[..], &value[..]));
     assert!(found.eq(expected.map(|(key, value)| (key.as_bytes(), value.as_bytes()))));
     assert_eq!(written.revision, 6);
     let all = node.range(Range::all().keys_only()).wait().unwrap();
     assert!(all.kvs.iter().map(|kv| &kv.key[..]).eq([b"k/a", b"k/c", b"k/d", &b"l"[..]]));
-    assert_eq!(transact(&node, |_| Ok::<_, Error>(())).unwrap().revision, 6);
+    assert_eq!(node.transact(async |_| Ok::<_, Error>(())).wait().unwrap().revision, 6);
 }
 
 #[test]
 fn compaction_restarts_a_transaction() {
     let node = open();
     node.put("k", "1").wait().unwrap();
-    let mut attempts = 0;
-    let done = transact(&node, |tx| -> Result<_, Error> {
-        attempts += 1;
-        tx.get("k")?;
-        if attempts == 1 {
-            node.put("k", "2").wait()?;
-            node.compact(3).wait()?;
+    let attempts = Cell::new(0);
+    let done = node.transact(async |tx| -> Result<_, Error> {
+        attempts.update(|count| count + 1);
+        tx.read("k").await?;
+        if attempts.get() == 1 {
+            node.put("k", "2").await?;
+            node.compact(3).await?;
         }
-        tx.get("other")?;
-        Ok(tx.get("k")?.unwrap())
+        tx.read("other").await?;
+        Ok(tx.read("k").await?.unwrap())
     });
-    assert_eq!((&done.unwrap().value[..], attempts), (&b"2"[..], 2));
+    assert_eq!((&done.wait().unwrap().value[..], attempts.get()), (&b"2"[..], 2));
 }
 
 #[test]
@@ -223,23 +221,24 @@ fn errors_are_returned() {
             Self::Failed(error)
         }
     }
-    let result = transact(&node, |tx| -> Result<(), Mine> {
-        tx.put("k", "never");
+    let result = node.transact(async |tx| -> Result<(), Mine> {
+        tx.write(put("k", "never"));
         Err(Mine::TooPoor)
     });
-    assert!(matches!(result, Err(Mine::TooPoor)));
+    assert!(matches!(result.wait(), Err(Mine::TooPoor)));
     assert!(node.get("k").wait().unwrap().is_none());
     for (key, reads, expected) in [
         ("", 0, KvError::EmptyKey),
         ("k", 10_001, KvError::TooManyOperations { count: 10_001, limit: 10_000 }),
     ] {
-        let result = transact(&node, |tx| -> Result<(), Mine> {
+        let result = node.transact(async |tx| -> Result<(), Mine> {
             for i in 0..reads {
-                tx.get(format!("{i}"))?;
+                tx.read(format!("{i}")).await?;
             }
-            tx.put(key, "never");
+            tx.write(put(key, "never"));
             Ok(())
         });
+        let result = result.wait();
         let Err(Mine::Failed(Error::Refused(cause))) = result else { panic!("{result:?}") };
         assert_eq!(cause, expected);
     }

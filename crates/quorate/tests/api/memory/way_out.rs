@@ -198,7 +198,7 @@ fn requests_of_etcd_are_refused_as_in_etcd() {
     let node = Node::open(config().space_quota(QUOTA)).unwrap();
     fill(&node);
     eventually(|| node.alarms().wait().ok()?.alarms.pop());
-    assert!(lacks_room(node.lease_grant(10).wait()));
+    assert!(lacks_room(node.lease(Duration::from_secs(10)).wait()));
     assert!(lacks_room(node.txn().or_else(put("k", "v")).commit().wait()));
 }
 

@@ -1,12 +1,11 @@
 //! Valid and invalid histories, made by hand.
 
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    AlarmMember, AlarmResponse, CompactionRequest, CompactionResponse, Compare, CompareResult,
-    Event, KeySpan, KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesResponse,
-    LeaseStatus, LeaseTimeToLiveResponse, OpResponse, PutRequest, PutResponse, RangeRequest,
-    RangeResponse, ResponseHeader, SortOrder, SortTarget, StoreHash, TargetUnion, TxnResponse,
-    WatchBatch, WatchPosition,
+    AlarmMember, AlarmResponse, Command, CommandResponse, CompactionRequest, CompactionResponse,
+    Compare, CompareResult, Event, KeySpan, KeyValue, LeaseGrantRequest, LeaseGrantResponse,
+    LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveResponse, OpResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget, StoreHash, TargetUnion,
+    TxnResponse, WatchBatch, WatchPosition,
 };
 use quorate_types::{
     CommandId, CommittedEntry, LogIndex, LogPosition, LoggedCommand, MemberId, Term,

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Command, CommandResponse};
+use quorate_kv_api::{Command, CommandResponse, KvError};
 use quorate_types::Instant;
 
 use crate::oracle::applied::AppliedLog;

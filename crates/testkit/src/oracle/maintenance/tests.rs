@@ -1,8 +1,7 @@
 //! Valid and invalid proposals, made by hand.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{HashMarkRequest, HashReportRequest, LeaseGrantRequest, PutRequest};
+use quorate_kv_api::{Command, HashMarkRequest, HashReportRequest, LeaseGrantRequest, PutRequest};
 use quorate_types::{CommandId, MemberId};
 
 use super::*;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorate_kv_api::jobs::JobStep;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{AlarmMember, AlarmRequest, AlarmResponse, KvError, OpRequest, TxnRequest};
+use quorate_kv_api::{
+    AlarmMember, AlarmRequest, AlarmResponse, Command, KvError, OpRequest, TxnRequest,
+};
 
 use super::{Model, Moment, Moments, header};
 

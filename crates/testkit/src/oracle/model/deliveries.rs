@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{self, Advance, DeliveryRequest, DeliveryStep, Position};
-use quorate_kv_api::protocol::CommandResponse;
 use quorate_kv_api::{
-    KeyValue, KvError, LeaseGrantRequest, LeaseGrantResponse, PutRequest, TxnResponse, bookkeeping,
+    CommandResponse, KeyValue, KvError, LeaseGrantRequest, LeaseGrantResponse, PutRequest,
+    TxnResponse, bookkeeping,
 };
 use quorate_types::CommandId;
 

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Caller, KvError, PutRequest};
+use quorate_kv_api::{Caller, Command, KvError, PutRequest};
 
 use super::Model;
 use super::job_groups::JobNotes;

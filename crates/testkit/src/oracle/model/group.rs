@@ -2,8 +2,7 @@
 
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult, GroupedTxn};
-use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
-use quorate_kv_api::{TargetUnion, TxnRequest};
+use quorate_kv_api::{Command, CommandResponse, Proposal, TargetUnion, TxnRequest};
 use quorate_types::CommandId;
 
 use super::{CommandEffect, Model, header};

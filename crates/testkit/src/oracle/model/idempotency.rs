@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, ReceiptKey};
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    Caller, Constraint, KeyValue, KvError, OpResponse, PutRequest, RangeResponse, bookkeeping, kept,
+    Caller, Command, Constraint, KeyValue, KvError, OpResponse, PutRequest, RangeResponse,
+    bookkeeping, kept,
 };
 use quorate_types::codec;
 

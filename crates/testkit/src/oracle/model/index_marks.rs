@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::indexes::{IndexLayout, TRACKED_MAX, joined};
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{Caller, DeleteRangeRequest, KvError, OpRequest, TxnRequest, bookkeeping};
+use quorate_kv_api::{
+    Caller, Command, DeleteRangeRequest, KvError, OpRequest, TxnRequest, bookkeeping,
+};
 
 use super::follow_up::Writes;
 use super::{Model, ModelChange};

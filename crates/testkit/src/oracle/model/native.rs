@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    Caller, GuardedRestoreRequest, HoldRequest, KeyValue, KvError, LimitKind, PrefixLimits,
-    PutRequest, Restored, SetLimitsRequest, TimeMark,
+    Caller, Command, CommandResponse, GuardedRestoreRequest, HoldRequest, KeyValue, KvError,
+    LimitKind, PrefixLimits, PutRequest, Restored, SetLimitsRequest, TimeMark,
 };
 
 use super::deliveries::ModelHold;

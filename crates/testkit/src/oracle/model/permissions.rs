@@ -5,10 +5,10 @@ use bytes::Bytes;
 use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::delivery::{self, DeliveryStep};
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::{Command, CommandResponse, Query, ViewQuery};
 use quorate_kv_api::{
-    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Constraint, GuardedRestoreRequest,
-    KeySpan, KeyValue, KvError, OpRequest, Permission, prefix_end,
+    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Command, CommandResponse,
+    Constraint, GuardedRestoreRequest, KeySpan, KeyValue, KvError, OpRequest, Permission, Query,
+    ViewQuery, prefix_end,
 };
 
 use super::users::Users;

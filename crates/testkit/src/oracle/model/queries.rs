@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{Caller, KeySpan, KvError, TimeMark};
+use quorate_kv_api::{Caller, KeySpan, KvError, Response, TimeMark, ViewQuery};
 use quorate_mvcc::{DiffPage, DiffQuery, HistoryPage, HistoryQuery};
 
 use super::native::check_readable;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Command, CommandResponse, Proposal};
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, ReceiptFault, WriteTag};
+use quorate_kv_api::{Command, CommandResponse, KvError, Proposal};
 use quorate_types::CommandId;
 
 use super::{CommandEffect, Model};

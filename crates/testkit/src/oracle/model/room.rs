@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_kv_api::jobs::steps::marks_first_step;
-use quorate_kv_api::protocol::{Command, Proposal};
 use quorate_kv_api::room::KeyPurpose::{self, Claim, Data, Record};
-use quorate_kv_api::{KeyValue, KvError, LimitKind};
+use quorate_kv_api::{Command, KeyValue, KvError, LimitKind, Proposal};
 
 use super::{Model, takes_space};
 

@@ -1,9 +1,8 @@
 //! Validation of requests, before anything is proposed or read.
 
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::protocol::Command;
 use quorate_kv_api::{
-    DeleteRangeRequest, KvError, Limits, Member, MemberChange, MemberChangeKind,
+    Command, DeleteRangeRequest, KvError, Limits, Member, MemberChange, MemberChangeKind,
     MembersChangeRequest, OpRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, V2Action,
     V2Error, V2ErrorKind, V2Request,
 };

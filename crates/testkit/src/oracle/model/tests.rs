@@ -4,10 +4,9 @@ mod follow_ups;
 
 use std::sync::Arc;
 
-use quorate_kv_api::protocol::{Command, CommandResponse};
 use quorate_kv_api::{
-    COMMANDS_VERSION, Compare, CompareResult, LeaseExpireRequest, LeaseTimeToLiveRequest, Limits,
-    Member, MembersFoundRequest, TargetUnion,
+    COMMANDS_VERSION, Command, CommandResponse, Compare, CompareResult, LeaseExpireRequest,
+    LeaseTimeToLiveRequest, Limits, Member, MembersFoundRequest, TargetUnion,
 };
 use quorate_mvcc::{RequestError, Store, V2History};
 use quorate_types::{

@@ -1,9 +1,10 @@
 //! Valid and invalid watch responses, made by hand: one for each rule.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{Event, EventType, KeySpan, KeyValue, PutRequest, RangeRequest};
-use quorate_kv_api::{PutResponse, RangeResponse, ResponseHeader};
+use quorate_kv_api::{
+    Command, CommandResponse, Event, EventType, KeySpan, KeyValue, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, ResponseHeader,
+};
 use quorate_mvcc::WatchBatch;
 use quorate_types::{
     CommandId, CommittedEntry, Instant, LogIndex, LogPosition, LoggedCommand, MemberId, Term,

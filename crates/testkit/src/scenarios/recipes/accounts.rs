@@ -1,10 +1,8 @@
 //! Actors that transfer money between accounts.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use bytes::Bytes;
-use quorate::recipes::{RecipeError, Transaction, transact};
-use quorate::{Client, Error, Range, range};
+use quorate::recipes::{AsyncTransaction, RecipeError};
+use quorate::{Client, Error, Range, put, range};
 
 use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
@@ -35,21 +33,21 @@ fn move_money(me: &Actor) -> Result<(), ActorError> {
         let from = me.random(0..BUSY) * APART;
         let to = me.random(0..BUSY) * APART;
         let looks_at_all = me.random(0..3) == 0;
-        let moved = transact(&me.db(), |tx| {
+        let moved = me.db().transact(async |tx| {
             if looks_at_all {
-                let all = tx.prefix(PREFIX)?;
+                let all = tx.read_prefix(PREFIX).await?;
                 let sum = sum(all.into_iter().map(|(_, value)| value))?;
                 ensure!(sum == ACCOUNTS * SHARE, "{sum} instead of {}", ACCOUNTS * SHARE);
             }
-            let amount = balance(tx, from)?.min(me.random(1..50));
+            let amount = balance(tx, from).await?.min(me.random(1..50));
             me.sleep(millis(me.random(0..30)));
-            let left = balance(tx, from)? - amount;
-            tx.put(key(from), left.to_string());
-            let sum = balance(tx, to)? + amount;
-            tx.put(key(to), sum.to_string());
+            let left = balance(tx, from).await? - amount;
+            tx.write(put(key(from), left.to_string()));
+            let sum = balance(tx, to).await? + amount;
+            tx.write(put(key(to), sum.to_string()));
             Ok(())
         });
-        match moved {
+        match moved.wait() {
             Err(ActorError::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => {}
             other => look_elsewhere(me, other?.revision)?,
         }
@@ -64,15 +62,15 @@ fn move_money(me: &Actor) -> Result<(), ActorError> {
 /// Takes the next number, which is the count of all tickets so far and must be unique.
 fn take_ticket(me: &Actor) -> Result<(), ActorError> {
     let name = format!("{TICKETS}{}-{}", me.number(), me.random(0..u64::MAX));
-    let taken = transact(&me.db(), |tx| {
-        let number = tx.prefix(TICKETS)?.len();
+    let taken = me.db().transact(async |tx| {
+        let number = tx.read_prefix(TICKETS).await?.len();
         // A transaction can compare only a limited number of keys.
         if number < TICKETS_MAX {
-            tx.put(name.clone(), number.to_string());
+            tx.write(put(name.clone(), number.to_string()));
         }
         Ok(())
     });
-    match taken {
+    match taken.wait() {
         Err(ActorError::Request(Error::Recipe(RecipeError::TooManyConflicts { .. }))) => Ok(()),
         other => other.map(drop),
     }
@@ -123,8 +121,8 @@ fn key(account: u64) -> String {
     format!("{PREFIX}{account:02}")
 }
 
-fn balance(tx: &mut Transaction, account: u64) -> Result<u64, ActorError> {
-    let value = tx.get(key(account))?.unwrap_or_default();
+async fn balance(tx: &AsyncTransaction, account: u64) -> Result<u64, ActorError> {
+    let value = tx.read(key(account)).await?.unwrap_or_default();
     sum([value])
 }
 

@@ -1,14 +1,15 @@
 //! Consumers that compete for a delivery, crash and stop, while the store is compacted.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::{AbortHandle, abortable};
 use quorate::error::KvError;
 use quorate::history::At;
-use quorate::recipes::Delivery;
-use quorate::{ByteSize, Client, Error, Event, Range, put};
+use quorate::recipes::{Delivery, DeliveryRunner};
+use quorate::{ByteSize, Client, Error, Event, Pending, Range, put};
 
 use super::faults;
 use super::half_way::half;
@@ -28,8 +29,7 @@ pub fn deliveries() -> Sim {
 }
 
 fn delivery(db: &Client) -> Delivery {
-    let delivery =
-        Delivery::new(db, "delivery", SOURCE).session_ttl(secs(2)).timeout(crate::sim::secs(60));
+    let delivery = Delivery::new(db, "delivery", SOURCE).session_ttl(secs(2));
     delivery.attempts_max(3).backoff(millis(5), millis(20)).held_revisions_max(100_000)
 }
 
@@ -55,20 +55,34 @@ fn consume(me: &Actor) -> Result<(), ActorError> {
         if db.get(DONE).wait()?.is_some() && delivery.lag().wait()?.changes == 0 {
             return Ok(());
         }
-        let mut running = delivery.run(move |event: &Event| {
+        let own = db.clone();
+        let runner = delivery.runner().timeout(secs(60));
+        let (mut running, stop) = stoppable(&db, runner, move |event| {
             if event.kv.value == POISON {
                 return Err("poison".to_owned());
             }
-            let record = db.put([SEEN.as_bytes(), &event.kv.key].concat(), "").wait();
+            let record = own.put([SEEN.as_bytes(), &event.kv.key].concat(), "").wait();
             record.map(drop).map_err(|error| error.to_string())
         });
         running.wait_timeout(millis(me.random(0..3_000))).transpose()?;
         // Otherwise it is dropped, like in a crash.
         if me.random(0..2) == 0 {
-            delivery.stop();
+            stop.abort();
             running.wait()?;
         }
     }
+}
+
+/// Returns the call of a runner whose handler blocks, and what stops that runner in order.
+pub(super) fn stoppable(
+    db: &Client,
+    runner: DeliveryRunner,
+    handler: impl Fn(&Event) -> Result<(), String> + Send + Sync + 'static,
+) -> (Pending<()>, AbortHandle) {
+    let (signal, stop) = abortable(pending::<()>());
+    let handler = Arc::new(handler);
+    let running = runner.until(signal).run(async move |event: &Event| handler(event));
+    (Pending::steps(db.runtime(), running), stop)
 }
 
 pub(super) fn compact(me: &Actor, pause_ms_max: u64) -> Result<(), ActorError> {
@@ -99,7 +113,9 @@ fn drop_calls(me: &Actor) -> Result<(), ActorError> {
         let other = other.attempts_max(1).held_revisions_max(10);
         half(me, "delivery::create", other.create());
         half(me, "delivery::seek", other.seek(db.revision_at(At::Now).wait()? - 3));
-        drop(other.run(|_| Err("refused")).wait_timeout(millis(me.random(0..500))));
+        let (mut refusing, _) = stoppable(&db, other.runner(), |_| Err("refused".to_owned()));
+        refusing.wait_timeout(millis(me.random(0..500)));
+        drop(refusing);
         // Its timeout, the signal or its own end comes first.
         let handler = async |_: &Event| db.after(millis(me.random(0..400))).await;
         let runner = other.runner().timeout(millis(300)).grace_period(millis(100));

@@ -229,7 +229,7 @@ impl SessionPair<'_> {
         let [one, other] = self.clients();
         let ends = Watch::key("leased").without_puts();
         let mut ends = other.watch(ends).wait()?;
-        let lease = one.lease_grant(1).wait()?;
+        let lease = one.lease(secs(1)).wait()?;
         let granted = self.me.now();
         one.txn().then(put("leased", "").lease(lease.id)).commit().wait()?;
         let ended = ends.next().transpose()?;

@@ -1,8 +1,6 @@
 //! Actors that use the handles which are built on plain requests: typed values, scans, leases, and
 //! reports about the cluster. They run beside those of the caches, under their compactions.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::str::from_utf8;
@@ -10,12 +8,9 @@ use std::task::{Context, Poll};
 
 use quorate::error::KvError;
 use quorate::history::Keys;
-use quorate::recipes::{
-    Election, Instance, InstanceChange, Mutex, ServiceRegistry, Session, Transaction,
-    transact_up_to,
-};
+use quorate::recipes::{Election, Instance, InstanceChange, Mutex, ServiceRegistry, Session};
 use quorate::typed::{Change, Changes, Json, Typed};
-use quorate::{Client, Error, Range};
+use quorate::{Client, Error, Range, delete, put};
 
 use crate::actors::actor::{Actor, ActorError};
 use crate::ensure;
@@ -147,13 +142,14 @@ fn use_lease(me: &Actor, db: &Client) -> Result<(), ActorError> {
     let name = format!("leased/{:020}", lease.id());
     let guard = Mutex::new(&session, &name).lock().wait()?;
     db.put(format!("{name}-draft"), "").wait()?;
-    transact_up_to(db, 1, |tx: &mut Transaction| {
-        for (key, _) in tx.between(format!("{name}-"), format!("{name}."))? {
-            tx.delete(key);
+    let publishing = db.transact(async |tx| {
+        for (key, _) in tx.read_between(format!("{name}-"), format!("{name}.")).await? {
+            tx.write(delete(key));
         }
-        tx.put_with_lease(name.clone(), "", guard.session().lease());
+        tx.write(put(name.clone(), "").lease(guard.session().lease()));
         Ok::<_, Error>(())
-    })?;
+    });
+    publishing.wait()?;
     me.sleep(millis(me.random(0..500)));
     let keys = lease.keys().wait()?;
     let left = lease.time_left().wait()?;

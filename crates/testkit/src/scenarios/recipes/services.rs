@@ -1,8 +1,6 @@
 //! Actors that use the calls of a service, each round in a namespace of its own, so that every
 //! result is known. Some calls are dropped half-way.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -113,8 +111,9 @@ fn work(me: &Actor, db: &Client) -> Outcome {
     let jobs = Jobs::<i64>::json(db, "jobs").claim_ttl(secs(1)).attempts_max(1_000);
     let jobs = jobs.backoff(millis(10), millis(100));
     db.txn().then_enqueue(&jobs, &1)?.commit().wait()?;
-    db.transact(async |tx| tx.enqueue_after(&jobs, &2, millis(100))).wait()?;
-    let worker = jobs.work(async |job: &Job<i64>| {
+    let delayed = JobOptions::default().delay(millis(100));
+    db.transact(async |tx| tx.enqueue_with(&jobs, &2, &delayed).await).wait()?;
+    let worker = jobs.runner().run(async |job: &Job<i64>| {
         db.txn().when(job.held()).then(add("begun", 1)).commit().await?;
         job.acknowledging().then(add("sum", *job.payload())).commit().await.map(drop)
     });
@@ -285,7 +284,7 @@ fn until_gone(db: &Client, prefix: &'static str) -> Outcome {
 /// Runs work that does not end by itself until `is_done`.
 fn until(
     me: &Actor,
-    work: impl Future<Output = Error>,
+    work: impl Future<Output = Result<(), Error>>,
     is_done: impl AsyncFn() -> Result<bool, Error>,
 ) -> Outcome {
     let db = me.db();
@@ -297,7 +296,8 @@ fn until(
         Ok(())
     });
     me.block_on(poll_fn(|context| match work.as_mut().poll(context) {
-        Poll::Ready(error) => Poll::Ready(Err(error.into())),
+        Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
+        Poll::Ready(Ok(())) => Poll::Ready(Err(ActorError::broken("a runner ends without a stop"))),
         Poll::Pending => done.as_mut().poll(context),
     }))
 }

@@ -1,7 +1,5 @@
 //! Actors that keep sessions and ask whether they live.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use quorate::recipes::Session;
 use quorate_types::Instant;
 
@@ -26,7 +24,7 @@ pub fn sessions() -> Sim {
 fn keep(me: &Actor) -> Result<(), ActorError> {
     while !me.faults_over() {
         let seconds = if me.random(0..2) == 0 { 1 } else { 2 };
-        let session = Session::open(&me.db(), seconds).wait()?;
+        let session = Session::start(&me.db(), secs(seconds)).wait()?;
         let end = me.now() + secs(me.random(1..10));
         while me.now() < end && goes_on(me, &session) {
             me.sleep(millis(me.random(5..100)));
@@ -62,7 +60,7 @@ fn hold(me: &Actor) -> Result<(), ActorError> {
 fn delete(me: &Actor) -> Result<(), ActorError> {
     let db = me.db().with_timeout(secs(60));
     me.sleep(secs(5));
-    let lease = db.lease_grant(60).wait()?.id;
+    let lease = db.lease(secs(60)).wait()?.id();
     for key in 0..4 {
         db.put(format!("many/{key}"), "").wait()?;
     }

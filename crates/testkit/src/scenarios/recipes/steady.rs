@@ -4,15 +4,13 @@
 //! An actor at each member makes every kind of call. Each must succeed within its limit, and no
 //! session may end. The world checks that the leader stays.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::history::{At, Keys};
 use quorate::limits::PrefixLimits;
 use quorate::members::{MemberChange, NewMember};
-use quorate::recipes::{Barrier, Election, Mutex, Queue, Semaphore, Session, transact};
+use quorate::recipes::{Barrier, Election, Mutex, Queue, Semaphore, Session};
 use quorate::{ByteSize, Client, Error, MemberId, Range, Watch, put};
 
 use crate::actors::actor::{Actor, ActorError};
@@ -153,7 +151,7 @@ impl TimedCaller<'_> {
     }
 
     fn leases(&self) -> Outcome {
-        let lease = self.call("a grant", 1, |db| db.lease_grant(3_600).wait())?.id;
+        let lease = self.call("a grant", 1, |db| db.lease(secs(3_600)).wait())?.id();
         self.call("a renewal", 1, |db| db.lease_keep_alive(lease).wait())?;
         self.call("a time to live", 1, |db| db.lease_time_to_live(lease, true).wait())?;
         self.call("a list of leases", 1, |db| db.leases().wait())?;
@@ -196,11 +194,12 @@ impl TimedCaller<'_> {
         self.call("a job", 2, |db| Queue::new(db, self.key("jobs")).add("").wait())?;
         self.call("taking a job", 2, |db| Queue::new(db, self.key("jobs")).try_take().wait())?;
         self.call("an optimistic transaction", 2, |db| {
-            transact(db, |txn| {
-                let value = txn.get(self.key("count"))?;
-                txn.put(self.key("count"), value.unwrap_or_default());
+            let transaction = db.transact(async |tx| {
+                let value = tx.read(self.key("count")).await?;
+                tx.write(put(self.key("count"), value.unwrap_or_default()));
                 Ok::<_, Error>(())
-            })
+            });
+            transaction.wait()
         })
         .map(drop)
     }

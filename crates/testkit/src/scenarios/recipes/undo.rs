@@ -67,7 +67,7 @@ pub(super) fn write(me: &Actor) -> Result<(), Error> {
         0 => db.delete_prefix(pick(me, PREFIXES)).wait().map(drop),
         1 => db.delete(key()).wait().map(drop),
         2 => db
-            .lease_grant(2)
+            .lease(secs(2))
             .wait()
             .and_then(|lease| db.put_with(put(key(), value()).lease(lease.id)).wait().map(drop)),
         3 => {

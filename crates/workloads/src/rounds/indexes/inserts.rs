@@ -1,7 +1,5 @@
 //! Inserts beside all other writers of a collection, against a model of its values.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -64,14 +62,17 @@ async fn insert(me: &Caller, model: &mut InsertModel, key: &str) -> Tried {
     let new = BTreeMap::from_iter((0..pick(&[1, 1, 2])).map(|_| some_row()));
     let is_wanted = chance(90);
     let indexed = rows(&me.own)?;
-    let job = Jobs::json(&me.own, "shipping").enqueuing(&key.to_owned(), Default::default())?;
+    let jobs = Jobs::json(&me.own, "shipping");
     let txn = || {
         let txn = me.own.txn().when(version("never").equals(i64::from(!is_wanted)));
-        let txn = txn.then(add("count", 1)).then(job.clone()).or_else(Range::key("count"));
-        new.iter().fold(txn, |txn: Txn, (name, row)| txn.then_insert(&indexed, name, row))
+        let txn = txn.then(add("count", 1)).then_enqueue(&jobs, &key.to_owned())?;
+        let txn = txn.or_else(Range::key("count"));
+        Tried::Ok(
+            new.iter().fold(txn, |txn: Txn, (name, row)| txn.then_insert(&indexed, name, row)),
+        )
     };
     let expected = is_wanted.then(|| obstacle(model, &new)).flatten();
-    let first = match txn().run_once(key).await {
+    let first = match txn()?.run_once(key).await {
         Err(Error::Recipe(
             cause @ (RecipeError::AlreadyExists { .. } | RecipeError::NotUnique { .. }),
         )) => {
@@ -90,7 +91,7 @@ async fn insert(me: &Caller, model: &mut InsertModel, key: &str) -> Tried {
         && first.number(0).unwrap_or(0) == model.count
         && first.responses.len() == if is_wanted { 2 + new.len() } else { 1 };
     ensure(is_right, "an insert is one operation of its transaction", (&first, &model));
-    let again = txn().run_once(key).await;
+    let again = txn()?.run_once(key).await;
     let is_kept = match &again {
         Ok(again) => again.is_repeated && again.number(0) == first.number(0),
         Err(error) => !matches!(error, Error::Recipe(_)) || error.is_retryable(),

@@ -8,8 +8,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use quorate::recipes::{PriorityQueue, Queue};
 use quorate::{Error, Pending};
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Command, Query, Response};
+use quorate_kv_api::{Command, KvError, Query, Response};
 use tokio::time::sleep;
 use tokio::try_join;
 

@@ -87,7 +87,7 @@ async fn break_once(me: &Caller, dispatcher: &Dispatcher, db: &Client, near: &Cl
     let (is_hasty, is_limited) = pick(&[(false, false), (true, false), (false, true)]);
     let writer = if is_hasty { db.with_timeout(millis(80)) } else { db.clone() };
     let write = |number: usize| writer.put(format!("w/{number}"), "");
-    let lease = db.lease_grant(30).await?.id;
+    let lease = db.lease(secs(30)).await?.id();
     let seen = db.put("first", "").await?.header.revision;
     let mut writes = Vec::from_iter((0..pick(&[1, 3, 3, 40])).map(write));
     let confined = db.restricted_to("other", Access::ReadWrite);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use quorate::recipes::{Job, JobState, Jobs, WorkFault};
 use quorate::{Client, Error};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio::try_join;
 
 use super::{FOR_LONG, beside, expect_problem};
@@ -51,7 +51,7 @@ const CONDUCTS: [(HandlerConduct, Option<(u32, u64)>); 14] = [
 ];
 
 pub(in super::super) async fn treat_handlers(me: &Caller) -> Tried {
-    try_join!(end_in_each_way(me), fill_and_stop(me), leave_behind(me)).map(drop)
+    try_join!(end_in_each_way(me), fill_and_stop(me)).map(drop)
 }
 
 fn in_outage<T>(backend: &UnreliableBackend, send: impl FnOnce() -> T) -> T {
@@ -174,29 +174,5 @@ async fn fill_and_stop(me: &Caller) -> Tried {
     let found = (is_early, status.map(|it| (it.state, it.attempts)), jobs.counts().await?.ready);
     let is_right = found == (false, Some((JobState::Ready, 0)), concurrency as u64 + 2);
     me.expect(is_right, "a runner gives its jobs back after the grace period", found);
-    Ok(())
-}
-
-/// Lets the first handler of a worker outlast its claim.
-async fn leave_behind(me: &Caller) -> Tried {
-    let jobs = Jobs::<usize>::json(&me.own, "hanging").claim_ttl(secs(3));
-    enqueue_all(&me.own, &jobs, 3).await?;
-    let steps = RefCell::new(Vec::new());
-    let working = jobs.work(async |job: &Job<usize>| {
-        if *job.payload() > 0 {
-            steps.borrow_mut().push("the next starts");
-            return me.own.after(FOR_LONG).await;
-        }
-        jobs.cancel(job.id()).await?;
-        for (time, step) in [(millis(2_500), "is alone"), (secs(5), "ends")] {
-            sleep(time).await;
-            steps.borrow_mut().push(step);
-        }
-        me.expect(job.is_interrupted(), "a worker leaves only a hanging handler behind", job);
-        Ok(())
-    });
-    timeout(secs(11), working).await.map_or(Ok(()), Err)?;
-    let is_right = *steps.borrow() == ["is alone", "the next starts", "ends"];
-    me.expect(is_right, "a worker leaves only a hanging handler behind", steps);
     Ok(())
 }

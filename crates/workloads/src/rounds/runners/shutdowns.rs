@@ -9,7 +9,7 @@ use quorate::{Client, Error, Event, add};
 
 use super::{FOR_LONG, all_of, beside};
 use crate::caller::{Caller, SLACK, Tried, unique};
-use crate::platform::{chance, millis, now, pick, secs};
+use crate::platform::{millis, now, pick, secs};
 use crate::rounds::number_in;
 use crate::unreliable::UnreliableBackend;
 
@@ -85,10 +85,7 @@ impl WorkRelay {
                     jobs.enqueue_with(&item, &JobOptions::default().group("all", 1)).await?;
                 }
                 let handler = async |job: &Job<i64>| handle(*job.payload()).await;
-                if chance(50) {
-                    return Err(jobs.work(handler).await);
-                }
-                jobs.runner().concurrency(2).run(handler).await
+                jobs.runner().concurrency(pick(&[1, 2])).run(handler).await
             }
             RelayKind::Ticks => {
                 let schedule = Schedule::every(&db, "ticks", secs(4)).missed(MissedTicks::RunAll);

@@ -11,7 +11,7 @@ use quorate_kv_api::KvError;
 use super::super::staged_member::{StagedBackend, read_around};
 use crate::caller::{Caller, Tried, is_refused};
 use crate::conditions::IS_COMPACTED;
-use crate::platform::{Exemption, chance, ensure, pick, random};
+use crate::platform::{Exemption, chance, ensure, pick, random, secs};
 
 struct RevisionModel {
     db: Client,
@@ -23,7 +23,7 @@ struct RevisionModel {
 
 pub(in super::super) async fn revisit(me: &Caller) -> Tried {
     let db = StagedBackend::wrap(&me.own).0.namespaced("past/");
-    let lease = db.lease_grant(3_600).await?.id;
+    let lease = db.lease(secs(3_600)).await?.id();
     // A plan reads 64 keys at once.
     let count = if chance(10) { 120 } else { 8 };
     let names =

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use quorate::api::{SortOrder, SortTarget};
 use quorate::recipes::{AsyncTransaction, RecipeError};
-use quorate::{Client, Error, Pending, Range, Txn};
-use quorate::{add, delete, delete_prefix, put, put_next, version};
-use quorate_kv_api::KvError;
+use quorate::{
+    Client, Error, Pending, Range, Txn, add, delete, delete_prefix, put, put_next, version,
+};
 use quorate_kv_api::extended::parse_number;
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{KvError, Query, Response};
 use tokio::time::sleep;
 use tokio::try_join;
 

@@ -79,7 +79,7 @@ fn a_worker_follows_its_files() {
     let refused = worker.connected().wait().unwrap_err().to_string();
     assert!(refused.contains("expired"), "{refused}");
     run(&listener.folder, "cp plain.pem worker.pem");
-    db.lease_grant(60).wait().unwrap();
+    db.lease(Duration::from_secs(60)).wait().unwrap();
 }
 
 struct Listener {

@@ -4,8 +4,7 @@ use std::iter::FusedIterator;
 use std::task::{Context, Poll};
 
 use quorate_kv_api::generation::may_be_lost;
-use quorate_kv_api::protocol::{Response, ViewQuery};
-use quorate_kv_api::{Change, HistoryQuery, KeySpan, KvError};
+use quorate_kv_api::{Change, HistoryQuery, KeySpan, KvError, Response, ViewQuery};
 
 use super::paged::{Page, Paged};
 use super::{At, IN_KIND};

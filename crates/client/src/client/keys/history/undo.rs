@@ -4,14 +4,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Response, ViewQuery};
 use quorate_kv_api::undo::{
     ConflictRule, ExpiryChanges, RevisionRange, UndoOptions, UndoneKeys, is_restored,
     needs_expiry_check,
 };
 use quorate_kv_api::{
-    DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KeyValue, KvError,
-    RestoreRequest, Restored,
+    DiffPage, DiffQuery, Difference, GuardedRestoreRequest, KeySpan, KeyValue, KvError, Response,
+    RestoreRequest, Restored, ViewQuery,
 };
 
 use super::Keys;

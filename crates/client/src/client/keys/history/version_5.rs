@@ -2,8 +2,7 @@
 
 use std::future::poll_fn;
 
-use quorate_kv_api::protocol::RestoreResponse;
-use quorate_kv_api::{KvError, RestoreRequest};
+use quorate_kv_api::{KvError, RestoreRequest, RestoreResponse};
 
 use super::Keys;
 use crate::client::Client;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::KvError;
+use quorate_kv_api::{KvError, LeaseGrantRequest};
 use quorate_types::Instant;
 
 use super::{LeaseKeeper, whole_seconds};
@@ -65,7 +65,7 @@ impl Client {
     pub fn lease(&self, ttl: Duration) -> Pending<Lease> {
         let client = self.clone();
         let since = Arc::new(AtomicU64::new(self.now().as_nanos()));
-        let granted = self.lease_grant(whole_seconds(ttl));
+        let granted = self.lease_grant_with(LeaseGrantRequest { ttl: whole_seconds(ttl), id: 0 });
         granted.then(move |granted| {
             let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
             Ok(Lease { client, id: granted.id, ttl, since })

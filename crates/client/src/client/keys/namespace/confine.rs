@@ -1,8 +1,9 @@
 //! Requests into a namespace: the prefix is added to their keys.
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::{Command, Query, ViewQuery};
-use quorate_kv_api::{CommandRequest as _, KeySpan, KvError, prefix_end};
+use quorate_kv_api::{
+    Command, CommandRequest as _, KeySpan, KvError, Query, ViewQuery, prefix_end,
+};
 
 /// Adds the prefix to every key of a command.
 pub(super) fn command(prefix: &Bytes, command: &mut Command) -> Result<(), KvError> {

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorate_kv_api::group::GroupedResult;
-use quorate_kv_api::protocol::{CommandResponse, Response};
-use quorate_kv_api::{DeleteRangeResponse, KeyValue, OpResponse, TxnResponse};
+use quorate_kv_api::{
+    CommandResponse, DeleteRangeResponse, KeyValue, OpResponse, Response, TxnResponse,
+};
 
 /// Removes the prefix from every key of a response.
 pub(super) fn response(prefix: &Bytes, response: &mut Response) {

@@ -4,8 +4,7 @@ use std::ops::Deref;
 
 use prost::Message as _;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
-use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{AuthError, KvError, ResponseHeader, TxnResponse};
+use quorate_kv_api::{AuthError, CommandResponse, KvError, ResponseHeader, TxnResponse};
 
 use super::{IdempotencyKey, Txn, once_reached};
 use crate::client::base::error::Error;

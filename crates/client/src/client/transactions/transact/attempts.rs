@@ -39,11 +39,8 @@ pub(super) struct TxnState {
 #[derive(Default)]
 pub(super) struct TxnAttempts {
     count: u32,
-    count_max: u32,
     /// Whether it is the only one of its group.
-    is_alone: bool,
-    /// Whether its closure blocks, and so cannot be dropped half-way.
-    pub(super) is_blocking: bool,
+    pub(super) is_alone: bool,
     /// Whether the closure is to be dropped, and whether that has happened before.
     is_interrupted: Arc<AtomicBool>,
     was_interrupted: bool,
@@ -82,12 +79,12 @@ pub(super) struct AttemptState {
 }
 
 impl AsyncTransaction {
-    pub(super) fn new(client: &Client, count_max: u32) -> Self {
+    pub(super) fn new(client: &Client) -> Self {
         let state = TxnState {
             client: client.clone(),
             draft: TxnDraft::default(),
             attempt: AttemptState::default(),
-            attempts: TxnAttempts { count_max, ..TxnAttempts::default() },
+            attempts: TxnAttempts::default(),
         };
         Self {
             client: client.clone(),
@@ -182,13 +179,11 @@ impl AsyncTransaction {
         wait_max: Option<Duration>,
     ) -> Result<(), Error> {
         let Some(seat) = seat else { return Ok(()) };
-        let TxnAttempts { is_alone, is_blocking, was_interrupted, took, .. } =
-            self.state.lock().attempts;
+        let TxnAttempts { is_alone, was_interrupted, took, .. } = self.state.lock().attempts;
         let allowed = (TXN_TURN_MIN + took * 3).min(self.client.timeout / 2);
-        let needs_complete_view = is_blocking || was_interrupted;
         let request = TxnTurnRequest {
             is_alone,
-            needs_complete_view,
+            needs_complete_view: was_interrupted,
             allowed,
             timeout: wait_max.unwrap_or(self.client.timeout),
             is_optional: wait_max.is_some(),
@@ -248,13 +243,13 @@ impl AsyncTransaction {
 impl TxnState {
     /// Begins an attempt. Returns the keys that the last one has read.
     fn begin(&mut self, features: Features) -> Result<Vec<Bytes>, Error> {
-        if self.attempts.count == self.attempts.count_max {
+        if self.attempts.count == ATTEMPTS_MAX {
             return Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into());
         }
         self.attempts.count += 1;
         // The last attempt must not fail because another transaction does.
         self.attempts.is_alone |=
-            self.attempts.count == self.attempts.count_max || !features.has(Feature::Groups);
+            self.attempts.count == ATTEMPTS_MAX || !features.has(Feature::Groups);
         self.attempts.is_nested =
             crate::client::transactions::transact::nesting::is_within_closure();
         self.draft = TxnDraft::new(features, self.client.namespace.clone());
@@ -329,7 +324,7 @@ impl TxnState {
         attempt.changed.retain(|key| draft.writes.contains_key(key));
         // The last attempt yields to no other.
         let may_yield =
-            attempts.count < attempts.count_max && draft.revision.is_some() && !attempts.is_nested;
+            attempts.count < ATTEMPTS_MAX && draft.revision.is_some() && !attempts.is_nested;
         if let Some(seat) = &attempts.seat {
             // Transactions that share no command gain nothing from a common lane.
             if (!attempts.is_alone || attempt.changed.len() == 1)
@@ -373,6 +368,9 @@ impl TxnAttempts {
             && (!blocks_many || self.count >= UNQUEUED_ATTEMPTS_MAX)
     }
 }
+
+/// A transaction fails with `TooManyConflicts` after so many runs of its closure.
+const ATTEMPTS_MAX: u32 = 100;
 
 /// A transaction that may only read does not wait for a lane that has stood still for this long.
 const FIRST_WAIT_MAX: Duration = Duration::from_millis(50);

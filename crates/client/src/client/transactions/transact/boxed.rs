@@ -15,8 +15,8 @@ use crate::client::transactions::transact::AsyncTransaction;
 pub(super) struct BoxedTransaction(Box<dyn BorrowMut<AsyncTransaction> + Send + Sync>);
 
 impl BoxedTransaction {
-    pub(super) fn new(client: &Client, attempts_max: u32) -> Self {
-        Self(Box::new(AsyncTransaction::new(client, attempts_max)))
+    pub(super) fn new(client: &Client) -> Self {
+        Self(Box::new(AsyncTransaction::new(client)))
     }
 
     pub(super) fn get(&self) -> &AsyncTransaction {

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, Turn, TurnWait};
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
-use quorate_kv_api::protocol::{Command, CommandResponse};
-use quorate_kv_api::{KvError, TxnRequest};
+use quorate_kv_api::{Command, CommandResponse, KvError, TxnRequest};
 use quorate_types::{Backoff, Instant};
 
 use crate::client::base::error::Error;

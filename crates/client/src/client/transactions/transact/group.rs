@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::extended::PutOptions;
-use quorate_kv_api::protocol::KeyWrite;
-use quorate_kv_api::{CommandRequest as _, KeySpan, Limits, prefix_end};
+use quorate_kv_api::{CommandRequest as _, KeySpan, KeyWrite, Limits, prefix_end};
 
 use crate::client::transactions::transact::draft::{KeyRead, TxnDraft, first_key, within};
 use crate::client::transactions::transact::request::PreparedTxn;

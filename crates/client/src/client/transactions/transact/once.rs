@@ -14,7 +14,7 @@ use crate::client::base::{json::canonical_json, malformed::malformed};
 use crate::client::keys::txn::IdempotencyKey;
 use crate::client::transactions::transact::boxed::BoxedTransaction;
 use crate::client::transactions::transact::result_slot::ResultSlot;
-use crate::client::transactions::transact::{ATTEMPTS_MAX, AsyncTransaction, Transacted, nesting};
+use crate::client::transactions::transact::{AsyncTransaction, Transacted, nesting};
 
 impl Client {
     /// Runs a transaction as [`Self::transact`] does, at most once for `key`. A repetition from any
@@ -70,7 +70,7 @@ where
     E: From<Error>,
     F: AsyncFnOnce(&mut AsyncTransaction) -> Result<T, E> + Clone,
 {
-    let mut tx = BoxedTransaction::new(client, ATTEMPTS_MAX);
+    let mut tx = BoxedTransaction::new(client);
     LazyCall::new(client, async move {
         let client = tx.get().client.clone();
         let mut slot = ResultSlot::new(receipt?);

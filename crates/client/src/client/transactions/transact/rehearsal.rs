@@ -9,8 +9,8 @@ use crate::client::transactions::transact::AsyncTransaction;
 impl AsyncTransaction {
     /// Begins such a transaction. It joins no group, so it sees only committed writes.
     pub(crate) async fn for_rehearsal(client: &Client) -> Result<Self, Error> {
-        // The last attempt of a transaction runs alone.
-        let mut tx = Self::new(client, 1);
+        let mut tx = Self::new(client);
+        tx.state.get_mut().attempts.is_alone = true;
         tx.begin().await?;
         Ok(tx)
     }

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_kv_api::extended::{ExtendedRequest, ReceiptKey};
 use quorate_kv_api::kept::is_stand_in;
-use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{KvError, bookkeeping};
+use quorate_kv_api::{CommandResponse, KvError, bookkeeping};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

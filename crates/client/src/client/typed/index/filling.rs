@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_kv_api::extended::{PutOptions, TxnDetails};
 use quorate_kv_api::indexes::{KeptIndex, LOST, MARKED, joined};
-use quorate_kv_api::protocol::CommandResponse;
-use quorate_kv_api::{Compare, KeyValue, KvError, OpResponse, TxnResponse, bookkeeping};
+use quorate_kv_api::{
+    CommandResponse, Compare, KeyValue, KvError, OpResponse, TxnResponse, bookkeeping,
+};
 
 use super::OpenIndex;
 use super::coverage::TermedValue;

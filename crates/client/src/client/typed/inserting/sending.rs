@@ -8,8 +8,7 @@ use quorate_kv_api::extended::{
     ExtendedRequest, HALT_REVISION, PutOptions, TxnDetails, count_puts,
 };
 use quorate_kv_api::indexes::KeptIndex;
-use quorate_kv_api::protocol::{CommandResponse, Response};
-use quorate_kv_api::{Compare, KvError, RequestOp, TxnRequest};
+use quorate_kv_api::{CommandResponse, Compare, KvError, RequestOp, Response, TxnRequest};
 
 use super::Insert;
 use crate::client::base::backend::TaskKind;

@@ -2,7 +2,6 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,12 +13,11 @@ use tracing::{Instrument as _, info_span, warn};
 use super::keeper::STORE_INTERVAL;
 use super::monitor::monitor;
 use super::records::FailedChange;
-use super::turn::{ConsumerTurn, End, is_stopped};
+use super::turn::{ConsumerTurn, End};
 use super::{Delivery, is_temporary};
 use crate::client::base::backend::TaskKind;
 use crate::client::base::background::{RETRY_INTERVAL, unless};
 use crate::client::base::error::Error;
-use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
 use crate::client::keys::watch::Watch;
 use crate::client::work::runner::claim::AttemptEnd;
@@ -27,19 +25,15 @@ use crate::client::work::runner::interruption::call_handler;
 use crate::client::work::stop::RETURN_TIME;
 
 /// The application's handler. It is a trait object, so that the loop is compiled only once.
-pub(crate) type EventHandler =
+pub(super) type EventHandler =
     Box<dyn FnMut(Event) -> BoxFuture<'static, Result<(), String>> + Send>;
 
-pub(crate) struct Consumer {
+pub(super) struct Consumer {
     handler: EventHandler,
     entry: Arc<WorkEntry>,
 }
 
 impl Consumer {
-    pub(crate) fn request(delivery: &Delivery, handler: EventHandler) -> LazyRequest<()> {
-        LazyRequest::new(delivery.client.runtime(), Self::run(delivery.clone(), handler))
-    }
-
     pub(super) async fn run(delivery: Delivery, handler: EventHandler) -> Result<(), Error> {
         let entry = delivery.client.work_entry("delivery", delivery.folder.trim_end_matches('/'));
         let monitor = Box::pin(monitor(delivery.clone(), entry.clone()));
@@ -51,7 +45,7 @@ impl Consumer {
             consumer.entry.set_ended(&error);
             return Err(error);
         }
-        while !is_stopped(&delivery) {
+        while !delivery.stop.has_begun() {
             // Without a quorum, the last requests of the turn would outlast the grace period.
             let turn = consumer.take_consumer_turn(&delivery, &mut is_created);
             let end = unless(delivery.stop.overdue(RETURN_TIME), Box::pin(turn)).await;
@@ -65,7 +59,7 @@ impl Consumer {
             }
         }
         // After a shutdown it ends with the member, as the runner of jobs does.
-        while !delivery.stop.has_begun_alone() && !delivery.is_stopped.load(Ordering::Relaxed) {
+        while !delivery.stop.has_begun_alone() {
             delivery.client.after(RETRY_INTERVAL).await?;
         }
         Ok(())

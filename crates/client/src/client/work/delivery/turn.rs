@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -170,7 +169,7 @@ impl<'a> ConsumerTurn<'a> {
 async fn claim(delivery: &Delivery) -> Result<Session, End> {
     let client = &delivery.client;
     let ttl = whole_seconds(delivery.session_ttl).max(client.backend.limits().lease_ttl_min);
-    while !is_stopped(delivery) {
+    while !delivery.stop.has_begun() {
         if delivery.state().await?.1.consumer == 0 {
             let asked = client.now();
             let grant = delivery.send(Some(DeliveryStep::Claim(ttl)));
@@ -202,11 +201,7 @@ async fn unless_ended<T>(
 }
 
 fn check(delivery: &Delivery, session: &Session) -> Result<(), End> {
-    if is_stopped(delivery) { Err(End::Stopped) } else { Ok(session.check()?) }
-}
-
-pub(super) fn is_stopped(delivery: &Delivery) -> bool {
-    delivery.is_stopped.load(Ordering::Relaxed) || delivery.stop.has_begun()
+    if delivery.stop.has_begun() { Err(End::Stopped) } else { Ok(session.check()?) }
 }
 
 /// How often a waiting process checks whether it must end, or can become the consumer.

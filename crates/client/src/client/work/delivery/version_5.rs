@@ -2,9 +2,8 @@
 //! key, and the consumer is the holder of a lock.
 
 use bytes::Bytes;
-use quorate_kv_api::HoldRequest;
 use quorate_kv_api::delivery::{CONSUMER, POSITION, Position, failed_key};
-use quorate_kv_api::protocol::CommandResponse;
+use quorate_kv_api::{CommandResponse, HoldRequest};
 
 use super::Delivery;
 use crate::client::base::error::Error;

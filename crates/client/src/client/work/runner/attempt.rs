@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -27,9 +26,6 @@ pub(crate) struct RunContext {
     pub(crate) entry: Arc<WorkEntry>,
     pub(crate) concurrency: usize,
     pub(super) timeout: Option<Duration>,
-    pub(super) drops_handlers: bool,
-    /// The handlers that still run although they were interrupted.
-    pub(super) orphans: AtomicUsize,
     /// The first and the last time of a refusal that concerns all its work.
     pub(super) refused: Mutex<Option<(Instant, Instant)>>,
 }
@@ -61,20 +57,10 @@ where
         let end = {
             // A handler may panic before it has returned its future.
             let call = pin!(async { handler(&item).await });
-            let mut handled = pin!(failure_of(call));
             let mut failure = None;
             // The handler is polled first, so it sees its interruption before it is dropped.
-            let returned = async { failure = handled.as_mut().await };
+            let returned = async { failure = failure_of(call).await };
             let interruption = unless(returned, claim.interruption()).await;
-            // Its caller may rely on one handler at a time, so only one that hangs is left behind.
-            if interruption.is_some()
-                && !context.drops_handlers
-                && unless(handled.as_mut(), claim.client.after(claim.timeout)).await.is_some()
-            {
-                context.orphans.fetch_add(1, Ordering::Relaxed);
-                failure = handled.await;
-                context.orphans.fetch_sub(1, Ordering::Relaxed);
-            }
             let end = interruption.or_else(|| claim.noticed_interruption());
             end.unwrap_or(failure.map_or(AttemptEnd::Succeeded, AttemptEnd::Failed))
         };
@@ -188,7 +174,7 @@ async fn keep(KeeperEnd(work): &KeeperEnd, context: &RunContext) {
         return;
     }
     claim.interrupt(AttemptEnd::Stopped);
-    // A runner drops its handler first, unless that blocks or must not be dropped.
+    // A runner drops its handler first, unless that blocks.
     if claim.client.after(DROP_TIME).await.is_ok() {
         end_claim(work, &AttemptEnd::Stopped).await;
     }

@@ -1,6 +1,5 @@
 //! Claims work for a runner, whatever the type of its items and of its handler.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -30,7 +29,6 @@ pub(crate) struct RunSettings {
     pub(super) timeout: Option<Duration>,
     pub(super) signal: Option<BoxFuture<'static, ()>>,
     pub(super) grace_period: Duration,
-    pub(super) drops_handlers: bool,
 }
 
 impl RunSettings {
@@ -42,7 +40,6 @@ impl RunSettings {
             timeout: None,
             signal: None,
             grace_period: GRACE_PERIOD,
-            drops_handlers: true,
         }
     }
 
@@ -84,8 +81,6 @@ impl WorkClaimPump {
             entry,
             concurrency: settings.concurrency,
             timeout: settings.timeout,
-            drops_handlers: settings.drops_handlers,
-            orphans: AtomicUsize::new(0),
             refused: Mutex::default(),
         });
         let stopped = Pending::steps(client.runtime(), async move { Err(client.stopped().await) });
@@ -101,8 +96,7 @@ impl WorkClaimPump {
         if self.settings.signal.take_if(|it| it.as_mut().poll(context).is_ready()).is_some() {
             self.end(Ok(()));
         }
-        let busy = running - self.context.orphans.load(Ordering::Relaxed).min(ORPHANS_MAX);
-        let free = self.settings.concurrency.saturating_sub(busy).min(CLAIMS_MAX);
+        let free = self.settings.concurrency.saturating_sub(running).min(CLAIMS_MAX);
         loop {
             match self.claims.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(None))) => {}
@@ -174,8 +168,5 @@ async fn next_claim(
 
 /// The claims of a runner that wait or are in flight. More would fill no further batch.
 const CLAIMS_MAX: usize = 128;
-
-/// Handlers that never end must not fill the memory.
-const ORPHANS_MAX: usize = 256;
 
 const PAUSE: Duration = Duration::from_secs(1);

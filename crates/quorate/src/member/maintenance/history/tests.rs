@@ -1,8 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{COMMANDS_VERSION, Member, MembersFoundRequest, PutRequest};
+use quorate_kv_api::{COMMANDS_VERSION, Command, Member, MembersFoundRequest, PutRequest};
 use quorate_mvcc::{Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_types::{

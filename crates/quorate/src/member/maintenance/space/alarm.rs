@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::protocol::Command;
-use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType};
+use quorate_kv_api::{AlarmAction, AlarmRequest, AlarmType, Command};
 use quorate_mvcc::Reader;
 use quorate_types::{Instant, MemberId};
 

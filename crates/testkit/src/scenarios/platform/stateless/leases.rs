@@ -83,10 +83,7 @@ pub(super) async fn outlast_lease() {
 /// Grants a lease that is never renewed.
 fn grant_at(pod: usize, time_to_live: Duration) {
     let Some((process, db)) = machines::process(pod).zip(at_work::client_of(pod)) else { return };
-    executor::spawn(
-        process,
-        async move { _ = db.lease_grant(time_to_live.as_secs() as i64).await },
-    );
+    executor::spawn(process, async move { _ = db.lease(time_to_live).await });
 }
 
 /// Reads at the member of a pod, past the replica that holds the requests of its client back.

@@ -1,14 +1,13 @@
 //! Deliveries of the keys of all features: one of the tenant, and one of the whole store.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::AbortHandle;
 use quorate::error::KvError;
 use quorate::history::At;
 use quorate::recipes::Delivery;
-use quorate::{Client, Error, Event, LazyRequest};
+use quorate::{Client, Error, Event, Pending};
 
 use super::tenant::{self, HOME};
 use super::{Feature, Outcome, repeat};
@@ -16,6 +15,7 @@ use crate::actors::actor::{Actor, ActorError};
 use crate::actors::record::RunHistory;
 use crate::ensure;
 use crate::oracle::facts::Facts;
+use crate::scenarios::recipes::deliveries::stoppable;
 use crate::sim::{millis, secs};
 
 pub(super) const FEATURE: Feature = Feature {
@@ -48,13 +48,13 @@ impl Feed {
     }
 
     /// Returns a consumer that notes each change. Its handler fails at some, and panics at others.
-    fn run(self, me: &Actor, delivery: &Delivery) -> LazyRequest<()> {
+    fn run(self, me: &Actor, db: &Client) -> (Pending<()>, AbortHandle) {
         let note = me.noting();
-        delivery.run(move |event: &Event| {
+        stoppable(db, self.of(db).runner(), move |event: &Event| {
             let key = String::from_utf8_lossy(&event.kv.key);
             note(self.name, format!("{} {}{key}", event.revision(), self.home));
             match &*key {
-                REFUSED if !event.is_delete() => Err("refused"),
+                REFUSED if !event.is_delete() => Err("refused".to_owned()),
                 FATAL if !event.is_delete() => std::panic::resume_unwind(Box::new("fatal")),
                 _ => Ok(()),
             }
@@ -64,14 +64,13 @@ impl Feed {
     /// Consumes for a while, and then stops or crashes.
     fn consume(self, me: &Actor) -> Outcome {
         let db = me.db();
-        let delivery = self.of(&db);
         if me.random(0..3) == 0 {
             (self.handle)(db.clone()).put([REFUSED, FATAL][me.random(0..2) as usize], "").wait()?;
         }
-        let mut running = self.run(me, &delivery);
+        let (mut running, stop) = self.run(me, &db);
         let mut end = running.wait_timeout(millis(me.random(0..3_000)));
         if end.is_none() && me.random(0..3) > 0 {
-            delivery.stop();
+            stop.abort();
             end = Some(running.wait());
         }
         end.map_or(Ok(()), |end| self.go_on(me, &db, end))
@@ -103,11 +102,11 @@ impl Feed {
         let delivery = self.of(&db);
         let now = db.revision_at(At::Now).wait()?;
         let deadline = me.now() + CAUGHT_UP_WITHIN;
-        let mut running = self.run(me, &delivery);
+        let (mut running, mut stop) = self.run(me, &db);
         loop {
             if let Some(end) = running.wait_timeout(millis(250)) {
                 self.go_on(me, &db, end)?;
-                running = self.run(me, &delivery);
+                (running, stop) = self.run(me, &db);
             }
             let lag = delivery.lag().wait();
             if lag.as_ref().is_ok_and(|lag| lag.changes == 0) {
@@ -116,7 +115,7 @@ impl Feed {
             ensure!(me.now() < deadline, "{} does not catch up: {lag:?}", self.name);
         }
         me.note("caught up", format!("{} {now}", self.name));
-        delivery.stop();
+        stop.abort();
         self.go_on(me, &db, running.wait())
     }
 
@@ -192,7 +191,8 @@ fn rest(me: &Actor) -> Outcome {
     let db = me.db();
     let idle = |number| Delivery::new(&db, format!("{IDLE}{number}"), "quiet/");
     let idle = [0, 1, 2, 3].map(|number| idle(number).held_revisions_max(4).session_ttl(secs(60)));
-    let mut running: Vec<_> = idle.iter().map(|it| it.run(|_| Ok::<(), String>(()))).collect();
+    let mut running =
+        Vec::from_iter(idle.iter().map(|it| it.runner().run(async |_| Ok::<(), Error>(()))));
     let deadline = me.now() + CAUGHT_UP_WITHIN;
     let mut before = 0;
     loop {

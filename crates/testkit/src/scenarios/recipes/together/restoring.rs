@@ -49,7 +49,7 @@ fn restore_recipes(me: &Actor) -> Outcome {
 /// Lets the tenant ask for a key whose lease also has a key of another user.
 fn restore_into_foreign_lease(me: &Actor) -> Outcome {
     let db = me.db();
-    let lease = db.lease_grant(2).wait()?.id;
+    let lease = db.lease(secs(2)).wait()?.id();
     let key = format!("cart/{lease}");
     let own = put(format!("{HOME}{key}"), "").lease(lease);
     let at = db.txn().then(own).then(put(key.clone(), "").lease(lease)).commit().wait()?;

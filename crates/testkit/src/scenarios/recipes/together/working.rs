@@ -1,7 +1,5 @@
 //! Jobs whose workers are slow, fail or vanish, and which restores delete and bring back.
 
-#![expect(deprecated, reason = "the released forms are tested, too")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::recipes::{AsyncTransaction, Job, JobCounts, JobOptions, Jobs, RecipeError};
@@ -50,7 +48,10 @@ fn step(me: &Actor) -> Outcome {
                     .and(jobs.enqueue_with(&7, &unique).wait())?,
             ),
             3 => drop(db.transact(async |tx| tx.enqueue_with(&jobs, &7, &unique).await).wait()?),
-            0 => drop(jobs.enqueue_after(&7, millis(me.random(0..300))).wait()?),
+            0 => drop(
+                jobs.enqueue_with(&7, &JobOptions::default().delay(millis(me.random(0..300))))
+                    .wait()?,
+            ),
             _ => drop(db.transact(async |tx| tx.enqueue(&jobs, &7)).wait()?),
         }
         return Ok(());

@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_kv_api::KvError;
-use quorate_kv_api::protocol::{Query, Response};
+use quorate_kv_api::{KvError, Query, Response};
 
 use crate::client::Client;
 use crate::client::base::error::Error;

@@ -7,15 +7,15 @@ use quorate_types::positional::{wire_enum, wire_message, wire_struct};
 
 use crate::delivery::{DeliveryState, Position};
 use crate::extended::{ExtendedResponse, TurnWait};
-use crate::protocol::{CommandResponse, Query, Response, RestoreResponse, ViewQuery};
 use crate::{
-    Access, AlarmResponse, Api, AuthInfo, AuthQuery, Caller, Change, CompactionResponse,
-    Constraint, Credentials, DeleteRangeResponse, DiffPage, DiffQuery, Difference, Event,
-    HistoryCursor, HistoryPage, HistoryQuery, KeySpan, KeyValue, LeaseGrantResponse,
-    LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, Limits, Member, MembersResponse, Permission, PrefixLimits,
-    PutResponse, RangeRequest, RangeResponse, Read, ResponseHeader, Restored, StoreHash,
-    TxnRequest, TxnResponse, Usage, WatchBatch, WatchPosition, WatchQuery, WatchUpdate,
+    Access, AlarmResponse, Api, AuthInfo, AuthQuery, Caller, Change, CommandResponse,
+    CompactionResponse, Constraint, Credentials, DeleteRangeResponse, DiffPage, DiffQuery,
+    Difference, Event, HistoryCursor, HistoryPage, HistoryQuery, KeySpan, KeyValue,
+    LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Limits, Member, MembersResponse, Permission,
+    PrefixLimits, PutResponse, Query, RangeRequest, RangeResponse, Read, Response, ResponseHeader,
+    RestoreResponse, Restored, StoreHash, TxnRequest, TxnResponse, Usage, ViewQuery, WatchBatch,
+    WatchPosition, WatchQuery, WatchUpdate,
 };
 
 wire_enum! {
