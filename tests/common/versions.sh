@@ -1,7 +1,7 @@
 # Folders with the sources of this version and of earlier ones. Scripts source this file after `build.sh`.
 
 # The commits of the releases. Add a line with every release.
-declare -A RELEASES=([0.1.0]=df56fd6 [0.1.1]=844b4851 [0.1.2]=03f809bb [0.1.3]=24ffcada)
+declare -A RELEASES=([0.1.0]=df56fd6 [0.1.1]=844b4851 [0.1.2]=03f809bb [0.1.3]=24ffcada [0.1.4]=3376a319)
 VERSION="$(sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")"
 
 # The checkout may belong to another user.

@@ -30,7 +30,6 @@ mod tests;
 
 pub use error::ArchiveError;
 pub use settings::Archive;
-#[doc(hidden)]
 pub use {
     catalog::{BackupName, Catalog, Claim, RestorePlan},
     chain::{Segment, SegmentReader},

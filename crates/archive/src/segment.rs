@@ -103,7 +103,6 @@ pub struct ChainPart {
 /// What a segment means for its chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
 #[repr(i32)]
-#[doc(hidden)]
 pub enum SegmentKind {
     /// Further segments may follow.
     Log = 0,

@@ -33,7 +33,6 @@ pub struct Archive {
 
 /// What the settings of an archive say about encryption.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Encryption {
     /// Nothing. So the data may be written in the clear only if they have been so far.
     Unstated,

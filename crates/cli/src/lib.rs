@@ -24,7 +24,6 @@ use failure::Failure;
 use report::Output;
 
 /// Runs the program; the first word is its name. Applications must not use it.
-#[doc(hidden)]
 pub fn main(words: Vec<OsString>) -> ExitCode {
     // etcd's flags follow other rules than ours.
     if words.get(1).is_some_and(|command| command == "member") {

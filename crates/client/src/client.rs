@@ -35,9 +35,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{CommandRow, Query, Response, V2_VERSION, ViewQuery};
+use quorate_kv_api::{CommandRow, Query, Response, ViewQuery};
 use quorate_types::errors::StopCause;
-use quorate_types::{Instant, SplitMix64};
+use quorate_types::{Instant, SplitMix64, since};
 
 use crate::client::base::backend::{Backend, Runtime};
 use crate::client::base::error::Error;
@@ -79,7 +79,7 @@ use crate::client::keys::staleness::LastQuorumRead;
 /// - [`Error::TimedOut`]: no quorum responded within [`Self::timeout`]. If
 ///   the request was a write, it was not applied and never will be.
 /// - [`Error::OutcomeUnknown`] and
-///   [`Error::AnswerLost`], writes only: the write may have been carried
+///   [`Error::ResponseLost`], writes only: the write may have been carried
 ///   out.
 /// - [`Error::Stopped`]: the member has stopped. A pending write may have
 ///   been carried out.
@@ -250,7 +250,7 @@ impl Client {
     /// Returns a number that looks random, and that a simulation repeats.
     pub(crate) fn random(&self) -> u64 {
         let name = self.runtime.unique();
-        let parts = [name.member, name.boot_id(), name.number];
+        let parts = [name.member, name.boot_id, name.number];
         parts.into_iter().fold(0, |mixed, part| SplitMix64::new(mixed ^ part).draw())
     }
 
@@ -261,7 +261,7 @@ impl Client {
             return Pending::ready(Err(refused.into()));
         }
         self.local.owner.check();
-        let pending = match R::SINCE >= V2_VERSION {
+        let pending = match R::SINCE >= since::V2_STORE {
             true => self.once_supported(command),
             false => self.backend.submit(command, self.timeout),
         };

@@ -102,7 +102,7 @@ seed! { in once_reached: let Some(revision) = mutant!(M113, at_least, None) else
 seed! { in heard_within: alive_within: mutant!(M128, time, self.alive_within) }
 
 // client/cluster/members.rs
-seed! { in settled: mutant!(M150, consensus.survey.as_deref().is_some_and(is_known), true) }
+seed! { in settled: mutant!(M150, consensus.health_report.as_deref().is_some_and(is_known), true) }
 
 // dispatch/replies.rs
 seed! { in of_write:

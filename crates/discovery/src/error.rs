@@ -71,15 +71,15 @@ pub enum DiscoveryError {
     },
     /// The server at the address is not a discovery service.
     #[error("discovery: bad discovery endpoint: {detail}")]
-    InvalidAnswer {
+    InvalidResponse {
         /// What is wrong with its response.
         detail: String,
     },
     /// The discovery service refused the request.
-    #[error("discovery: refused by the service: {answer}")]
+    #[error("discovery: refused by the service: {response}")]
     Refused {
         /// The text of its response.
-        answer: String,
+        response: String,
     },
     /// The DNS has no records of members.
     #[error("error querying DNS SRV records for {services}: {detail}")]

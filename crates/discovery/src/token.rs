@@ -181,7 +181,7 @@ impl TokenRegistry<'_> {
                 Ok(HttpResponse { status: 200, body, .. }) => {
                     return serde_json::from_slice(&body).map_err(|error| {
                         let detail = format!("not a response of etcd's v3 API: {error}");
-                        DiscoveryError::InvalidAnswer { detail }
+                        DiscoveryError::InvalidResponse { detail }
                     });
                 }
                 response => self.try_another(response)?,

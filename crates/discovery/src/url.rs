@@ -204,7 +204,7 @@ impl UrlFailure {
         match self {
             Self::Final(error) => error,
             Self::Passing(response) | Self::Refused(_, response) => {
-                DiscoveryError::Refused { answer: response }
+                DiscoveryError::Refused { response }
             }
         }
     }
@@ -293,7 +293,7 @@ fn read(response: Result<HttpResponse, HttpFailure>) -> Result<(Node, u64), UrlF
 
 fn not_etcd(error: &serde_json::Error) -> UrlFailure {
     let detail = format!("not a response of etcd's v2 API: {error}");
-    UrlFailure::Final(DiscoveryError::InvalidAnswer { detail })
+    UrlFailure::Final(DiscoveryError::InvalidResponse { detail })
 }
 
 /// Encodes the text as a value in a form body.

@@ -36,17 +36,11 @@ mod schema;
 mod wal;
 mod writing;
 
-#[doc(hidden)]
 pub use bolt::writer::Layout;
-#[doc(hidden)]
 pub use bolt::{START_SIZE, is_database};
 pub use error::FileError;
 pub use reading::EtcdFile;
-#[doc(hidden)]
 pub use schema::{Origin, Summary};
-#[doc(hidden)]
 pub use wal::LogTail;
-#[doc(hidden)]
 pub use wal::request::{Action, LoggedRequest};
-#[doc(hidden)]
 pub use writing::SnapshotWriter;

@@ -18,7 +18,7 @@ pub(crate) fn status(error: Error) -> Status {
         Error::TimedOut | Error::OutcomeUnknown => {
             Status::unavailable("etcdserver: request timed out")
         }
-        Error::AnswerLost => Status::unavailable(
+        Error::ResponseLost => Status::unavailable(
             "etcdserver: request timed out, waiting for the applied index took too long",
         ),
         Error::Stopped(_) => stopped(),

@@ -23,9 +23,6 @@ pub enum Api {
     V2 = 1,
 }
 
-/// The first cluster version with users and roles.
-pub const AUTH_VERSION: u32 = 3;
-
 /// The role that permits everything, and the user that has it while authentication is enabled.
 pub const ROOT: &str = "root";
 

@@ -31,7 +31,6 @@ use crate::{
 /// Top numbers up to 1,999 are those of etcd's `InternalRaftRequest`, so that the size of a
 /// command, which [`Limits`] bounds, equals its size in etcd. A new command takes the next nested
 /// number. All members refuse a command until the cluster has its version.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! with_commands {
     ($define:ident) => {

@@ -219,10 +219,10 @@ pub enum KvError {
     Receipt(ReceiptFault),
     /// The v2 store refused the request.
     #[error(transparent)]
-    Tree(#[from] V2Error),
+    V2(#[from] V2Error),
     /// The v2 store belongs to the whole cluster and cannot be used within a namespace.
     #[error("v2 store is not available within a namespace")]
-    NoTreeInNamespace,
+    NoV2InNamespace,
     /// The caller lacks a permission, or a change of users and roles is invalid.
     #[error(transparent)]
     Auth(#[from] AuthError),
@@ -350,7 +350,7 @@ impl KvError {
         match self {
             Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
             Self::Auth(cause) => cause.is_retryable(),
-            Self::Tree(cause) => cause.is_retryable(),
+            Self::V2(cause) => cause.is_retryable(),
             Self::Unrecognized(record) => record.flags.is_retryable,
             other => matches!(
                 other,
@@ -415,8 +415,8 @@ impl KvError {
                 "etcdserver: not capable"
             }
             Self::Auth(cause) => cause.etcd_status().1,
-            Self::Tree(cause) => cause.kind.message(),
-            Self::NoTreeInNamespace => "v2 store is not available within a namespace",
+            Self::V2(cause) => cause.kind.message(),
+            Self::NoV2InNamespace => "v2 store is not available within a namespace",
             Self::LimitExceeded { kind, .. } if kind.is_of_load() => {
                 "etcdserver: too many requests"
             }
@@ -458,8 +458,8 @@ impl KvError {
             Self::NotKnownToAll
             | Self::MemberNotStarted { .. }
             | Self::Receipt(_)
-            | Self::Tree(_)
-            | Self::NoTreeInNamespace => FAILED_PRECONDITION,
+            | Self::V2(_)
+            | Self::NoV2InNamespace => FAILED_PRECONDITION,
             Self::NoSpace
             | Self::LimitExceeded { .. }
             | Self::TooManyWatches { .. }

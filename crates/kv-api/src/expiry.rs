@@ -3,16 +3,13 @@
 //! For the crates of this workspace; applications must not use this module.
 
 use bytes::Bytes;
+use quorate_types::since;
 
-use crate::jobs::CLAIMS_VERSION;
 use crate::validate::check_key;
 use crate::{CommandRequest, KeyVisitor, KvError, Limits};
 
 /// The most timers that one command starts, and the most that it ends.
 pub const TIMERS_PER_TICK_MAX: usize = 2_000;
-
-/// The cluster version from which new timers are stored in the order of their revisions.
-pub const APPENDED_TIMERS_VERSION: u32 = 8;
 
 /// Advances the expiry clock, starts new timers, and ends the keys that are due.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -33,7 +30,7 @@ pub struct TickRequest {
 
 impl CommandRequest for TickRequest {
     fn since(&self) -> u32 {
-        if self.grace_ms > 0 { CLAIMS_VERSION } else { 0 }
+        if self.grace_ms > 0 { since::JOB_CLAIMS } else { 0 }
     }
 }
 

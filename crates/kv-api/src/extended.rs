@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use quorate_types::since;
 
 use crate::expiry::check_ttl;
-use crate::indexes::{INDEXES_VERSION, KeptIndex};
-use crate::kept::OWNED_RESULTS_VERSION;
+use crate::indexes::KeptIndex;
 use crate::{
     CommandRequest, KeyVisitor, KvError, Limits, OpRequest, PutRequest, RequestOp, ResponseHeader,
     TxnRequest, TxnResponse, jobs, queues,
@@ -24,10 +24,6 @@ pub const RESULT_SIZE_MAX: usize = 1 << 20;
 
 /// The longest time for which a transaction lets others go first.
 pub const TURN_MS_MAX: u32 = 5_000;
-
-/// The cluster version from which a key that keeps its value but gets another expiry is not taken
-/// for unchanged: by [`PutOptions::unless_equal`], and by differences, restores and undos.
-pub const EXPIRY_COMPARED_VERSION: u32 = 8;
 
 /// A transaction with an insert reads this revision to be refused. It is not the highest number,
 /// which an application might read.
@@ -418,20 +414,20 @@ impl CommandRequest for ExtendedRequest {
 
     fn since(&self) -> u32 {
         if self.queue_rank_size().is_some() || self.queue_name_size().is_some() {
-            return queues::TAKE_VERSION;
+            return since::QUEUE_TAKES;
         }
         if self.options.iter().any(|options| options.unless_equal) {
-            return EXPIRY_COMPARED_VERSION;
+            return since::COMPARED_EXPIRIES;
         }
         let has_value = self.receipt.as_ref().is_some_and(|receipt| receipt.value.is_some());
-        let labels = self.options.iter().any(|put| put.is_label).then_some(jobs::CLAIMS_VERSION);
+        let labels = self.options.iter().any(|put| put.is_label).then_some(since::JOB_CLAIMS);
         let is_new = self.options.iter().any(|put| put.ends_with_compared)
             || self.indexes().iter().any(|index| index.layout.is_some())
             || self.details.iter().any(|details| !details.key_counts.is_empty());
         has_value
-            .then_some(OWNED_RESULTS_VERSION)
+            .then_some(since::OWNED_RESULTS)
             .max(labels)
-            .max(is_new.then_some(INDEXES_VERSION))
+            .max(is_new.then_some(since::INDEX_MARKS))
             .unwrap_or(0)
     }
 }

@@ -95,10 +95,6 @@ impl Generation {
     }
 }
 
-/// The cluster version from which the log goes to the archive. It also brings the lease, the phase
-/// [`Phase::Forked`], and gaps between revisions.
-pub const SHIPPING_VERSION: u32 = 8;
-
 /// The revisions that a cluster skips after a loss: five days of 10,000 writes a second.
 pub const LOST_REVISIONS_MAX: u64 = 1 << 32;
 

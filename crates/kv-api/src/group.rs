@@ -45,7 +45,6 @@ pub struct GroupResponse {
 
 /// What has become of one transaction of a group.
 #[derive(Clone, PartialEq, Debug)]
-#[doc(hidden)]
 pub enum GroupedResult {
     /// Its comparisons have chosen a branch.
     Executed(Box<ExtendedResponse>),

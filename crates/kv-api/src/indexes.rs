@@ -7,13 +7,6 @@ use bytes::Bytes;
 use crate::validate::{check_key, check_name};
 use crate::{KeyVisitor, KvError};
 
-/// The cluster version from which indexes are tracked.
-pub const INDEXES_VERSION: u32 = 7;
-
-/// The cluster version from which a restricted caller has only a share of [`TRACKED_MAX`], the
-/// marks of a put count for the limits of prefixes, and there is the flag [`STRIPPED`].
-pub const INDEX_GUARDS_VERSION: u32 = 8;
-
 /// The most tracked indexes. Every member keeps their layouts in memory.
 pub const TRACKED_MAX: usize = 50_000;
 

@@ -11,7 +11,7 @@ pub mod parts;
 pub mod steps;
 
 use bytes::Bytes;
-use quorate_types::CommandId;
+use quorate_types::{CommandId, since};
 
 use crate::expiry::check_ttl;
 use crate::extended::{SEQUENCE_SIZE, fill_digits, parse_number, sequence};
@@ -28,13 +28,6 @@ pub const TAKEN: &str = "taken/";
 pub const LATER: &str = "later/";
 /// Jobs without further attempts. The value continues with the reason.
 pub const DEAD: &str = "dead/";
-
-/// The cluster version of labels, renewals, the grace of claims, and kept errors.
-pub const CLAIMS_VERSION: u32 = 7;
-
-/// The cluster version of steps, claimants, the marks of states, the seats of groups, the series of
-/// ids, and whole jobs after a restore.
-pub const STEPS_VERSION: u32 = 8;
 
 /// Ends the key of the pair in the response to a claim that names the series of the job's id.
 pub const SERIES: &str = "series";
@@ -82,7 +75,7 @@ pub struct JobRequest {
     #[prost(string, tag = "14")]
     pub resumes_after: String,
     /// For a claim and its withdrawal: a random number. Workers that know no steps send 0. It is
-    /// ignored before [`STEPS_VERSION`], so a worker need not know the version.
+    /// ignored before [`since::JOB_STEPS`], so a worker need not know the version.
     #[prost(fixed32, tag = "15")]
     pub claimant: u32,
 }
@@ -207,13 +200,13 @@ impl CommandRequest for JobRequest {
     fn since(&self) -> u32 {
         if matches!(self.step, Some(JobStep::Withdraw(()) | JobStep::Defer(_) | JobStep::Sleep(_)))
         {
-            return STEPS_VERSION;
+            return since::JOB_STEPS;
         }
         let is_in_order = !self.prefers_postponed && self.resumes_after.is_empty();
         if is_in_order && self.reason.is_empty() && self.dead_ttl_ms.is_none() {
             0
         } else {
-            CLAIMS_VERSION
+            since::JOB_CLAIMS
         }
     }
 

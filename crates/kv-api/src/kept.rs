@@ -5,12 +5,10 @@
 use bytes::Bytes;
 use quorate_types::codec::{Output, Record};
 use quorate_types::positional::Wire;
+use quorate_types::since;
 
 use crate::bookkeeping;
 use crate::extended::ReceiptKey;
-
-/// The cluster version from which results are kept as protobuf, and belong to their users.
-pub const OWNED_RESULTS_VERSION: u32 = 7;
 
 /// The start of the keys with the results of users. It sorts before the keys that are usually
 /// granted.
@@ -19,7 +17,7 @@ pub const OWNED_PREFIX: &str = "!quorate/results/";
 /// Appends a result as all members of a cluster version encode it.
 pub fn append(result: &(impl Record + Wire), cluster_version: u32, out: &mut Vec<u8>) {
     match cluster_version {
-        ..OWNED_RESULTS_VERSION => result.put(out),
+        ..since::OWNED_RESULTS => result.put(out),
         _ => result.write_fields(&mut Output::stored(out)),
     }
 }

@@ -10,7 +10,6 @@ use crate::{DeleteRangeRequest, OpRequest, TxnRequest};
 
 /// A change of keys that a command may make.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub enum KeyWrite<'a> {
     /// A new version of this key.
     Put(&'a Bytes),

@@ -5,8 +5,9 @@
 //! [`LeaseCheckpointRequest`], which are never sent to clients.
 
 use bytes::Bytes;
+use quorate_types::since;
 
-use crate::{CommandRequest, KvError, Limits, ResponseHeader, V2_VERSION};
+use crate::{CommandRequest, KvError, Limits, ResponseHeader};
 
 /// Creates a lease; etcd's `LeaseGrantRequest`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -173,17 +174,10 @@ pub struct LeaseCheckpointRequest {
 impl CommandRequest for LeaseCheckpointRequest {
     fn since(&self) -> u32 {
         if self.checkpoints.iter().any(|it| it.remaining_ttl < 0) {
-            return Self::MILLISECONDS_VERSION;
+            return since::CHECKPOINT_MILLISECONDS;
         }
-        if self.of_nodes { V2_VERSION } else { 0 }
+        if self.of_nodes { since::V2_STORE } else { 0 }
     }
-}
-
-impl LeaseCheckpointRequest {
-    /// The cluster version from which checkpoints may have milliseconds. Applications must not use
-    /// it.
-    #[doc(hidden)]
-    pub const MILLISECONDS_VERSION: u32 = 7;
 }
 
 /// Deletes an expired lease and its keys. Only the leader proposes it. Not in etcd, which sends an
@@ -205,7 +199,7 @@ pub struct LeaseExpireRequest {
 
 impl CommandRequest for LeaseExpireRequest {
     fn since(&self) -> u32 {
-        if self.of_node { V2_VERSION } else { 0 }
+        if self.of_node { since::V2_STORE } else { 0 }
     }
 }
 

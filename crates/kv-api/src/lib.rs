@@ -10,29 +10,20 @@
 
 mod alarm;
 mod auth;
-#[doc(hidden)]
 pub mod bookkeeping;
 mod codec;
 mod command;
 mod compaction;
 mod decode;
-#[doc(hidden)]
 pub mod delivery;
 mod error;
-#[doc(hidden)]
 pub mod expiry;
-#[doc(hidden)]
 pub mod extended;
-#[doc(hidden)]
 pub mod generation;
-#[doc(hidden)]
 pub mod group;
 mod history;
-#[doc(hidden)]
 pub mod indexes;
-#[doc(hidden)]
 pub mod jobs;
-#[doc(hidden)]
 pub mod kept;
 mod key_value;
 mod key_writes;
@@ -46,20 +37,16 @@ mod positional;
 mod prefix_limits;
 mod proposal;
 mod query;
-#[doc(hidden)]
 pub mod queues;
 mod range;
-#[doc(hidden)]
 pub mod receipts;
 mod request;
 mod request_error;
 mod response;
-#[doc(hidden)]
 pub mod room;
 mod span;
 mod stored;
 mod txn;
-#[doc(hidden)]
 pub mod undo;
 mod v2;
 mod v2_error;
@@ -68,24 +55,17 @@ mod watch;
 mod write;
 
 pub use alarm::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
-#[doc(hidden)]
 pub use auth::operation::Operation;
-#[doc(hidden)]
-pub use auth::{
-    AUTH_VERSION, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, GUEST, Login, ROOT, Secret,
-};
 pub use auth::{Access, Api, AuthError, Caller, Constraint, Credentials, Permission};
+pub use auth::{AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, GUEST, Login, ROOT, Secret};
 pub use command::{Command, CommandRow};
 pub use compaction::{CompactionRequest, CompactionResponse};
 pub use error::{ErrorKind, KvError};
-#[doc(hidden)]
 pub use history::GuardedRestoreRequest;
 pub use history::{Change, ChangeKind, Difference, Restored};
-#[doc(hidden)]
 pub use history::{HoldRequest, RestoreRequest, TimeMark};
 pub use key_value::{KeyValue, ResponseHeader};
 pub use key_writes::KeyWrite;
-#[doc(hidden)]
 pub use lease::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -96,37 +76,25 @@ pub use lease::{
 };
 pub use limits::Limits;
 pub use maintenance::StoreHash;
-#[doc(hidden)]
 pub use maintenance::{HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest};
-#[doc(hidden)]
-pub use members::GUARDED_VERSION;
-#[doc(hidden)]
 pub use members::{
     COMMANDS_VERSION, MemberChange, MemberChangeKind, MemberPublishRequest, MembersChangeRequest,
-    MembersFoundRequest, NATIVE_VERSION, VersionRequest,
+    MembersFoundRequest, VersionRequest,
 };
 pub use members::{Member, MembersResponse};
-#[doc(hidden)]
 pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};
-#[doc(hidden)]
 pub use prefix_limits::SetLimitsRequest;
 pub use prefix_limits::{LimitKind, PrefixLimits, Usage};
 pub use proposal::Proposal;
 pub use query::{Query, Response, ViewQuery};
-#[doc(hidden)]
 pub use range::Read;
 pub use range::{RangeRequest, RangeResponse, SortOrder, SortTarget};
-#[doc(hidden)]
 pub use request::{CommandRequest, KeyVisitor};
-#[doc(hidden)]
 pub use request_error::RequestError;
 pub use response::{CommandResponse, RestoreResponse};
-#[doc(hidden)]
 pub use span::KeySpan;
-#[doc(hidden)]
 pub use span::key_after;
 pub use span::prefix_end;
-#[doc(hidden)]
 pub use stored::{
     Stored, StoredAuth, StoredChange, StoredLease, StoredRole, StoredRow, StoredUser,
     StoredUserOptions,
@@ -135,13 +103,11 @@ pub use txn::{
     Compare, CompareResult, CompareTarget, OpRequest, OpResponse, RequestOp, ResponseOp,
     TargetUnion, TxnRequest, TxnResponse,
 };
-#[doc(hidden)]
-pub use v2::{V2_VERSION, check_v2_path};
+pub use v2::check_v2_path;
 pub use v2::{
     V2Action, V2Event, V2Node, V2Read, V2Request, V2Response, V2Ttl, V2Update, V2Wait, v2_path,
 };
 pub use v2_error::{V2Error, V2ErrorKind};
 pub use watch::{Event, EventType};
-#[doc(hidden)]
 pub use watch::{WatchBatch, WatchPosition, WatchQuery, WatchUpdate};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};

@@ -6,19 +6,7 @@
 use crate::{CommandRequest, CommandRow as _, KvError, Limits, ResponseHeader};
 
 /// The newest command version that this build supports, and so the highest version of a cluster
-/// that it can join.
-///
-/// | version | introduced |
-/// |---|---|
-/// | 0 | the commands of the first version of Quorate |
-/// | 1 | replicated membership, which can change |
-/// | 2 | the v2 store |
-/// | 3 | users, roles and callers |
-/// | 4 | the first value of a key is stored once |
-/// | 5 | restores, time marks, limits by prefix and holds; the time and the user of each revision |
-/// | 6 | guarded restores; deliveries keep their state in their holds; old versions; receipts |
-/// | 7 | groups of transactions; kept results are protobuf, and belong to users; generations |
-/// | 8 | compared expiries; guards of indexes; merged waiters; the reserve; taking from queues |
+/// that it can join. [`since`](quorate_types::since) has the rules of each version.
 pub const COMMANDS_VERSION: u32 = 8;
 
 /// A member of a cluster: etcd's `Member` with additional fields.
@@ -44,7 +32,7 @@ pub struct Member {
     pub data_id: u64,
     /// The incarnation number, which increases each time the member is opened.
     #[prost(uint64, tag = "101")]
-    pub life: u64,
+    pub incarnation: u64,
     /// The newest command version that the member supports.
     #[prost(uint32, tag = "102")]
     pub version: u32,
@@ -60,7 +48,7 @@ pub struct Member {
     /// The boot id, a random number drawn each time the member is opened. It distinguishes two
     /// copies of one data folder that have the same incarnation number.
     #[prost(fixed64, tag = "106")]
-    pub birth: u64,
+    pub boot_id: u64,
 }
 
 /// Records the bootstrap members, once. The leader proposes it while the replicated state has no
@@ -168,20 +156,6 @@ impl From<MemberChangeKind> for MemberChange {
 }
 
 impl Member {
-    /// Returns the incarnation.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn incarnation(&self) -> u64 {
-        self.life
-    }
-
-    /// Returns the boot id.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn boot_id(&self) -> u64 {
-        self.birth
-    }
-
     fn check(&self) -> Result<(), KvError> {
         let texts = || [&self.name].into_iter().chain(&self.peer_urls).chain(&self.client_urls);
         let count = self.peer_urls.len().max(self.client_urls.len());
@@ -231,13 +205,6 @@ impl CommandRequest for VersionRequest {
         Self::SINCE
     }
 }
-
-/// The cluster version from which restores, time marks, limits by prefix and holds are applied.
-pub const NATIVE_VERSION: u32 = 5;
-
-/// The cluster version from which restores respect leases, recipes and the quota, and deliveries
-/// keep their state in their holds.
-pub const GUARDED_VERSION: u32 = 6;
 
 #[cfg(test)]
 mod tests {

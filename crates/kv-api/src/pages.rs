@@ -27,10 +27,8 @@ pub struct HistoryCursor {
     /// Its number among all changes of that revision.
     pub event: i64,
     /// Whether the keys have too many versions to list their revisions first.
-    #[doc(hidden)]
     pub has_many_versions: bool,
     /// Whether so many changes were those of the keys that such a list would save little.
-    #[doc(hidden)]
     pub is_dense: bool,
 }
 

@@ -6,12 +6,13 @@ use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
     encoded_len_varint, key_len, message, skip_field, uint32,
 };
+use quorate_types::since;
 
 use crate::command::{Command, CommandField, NESTING};
 use crate::decode::{check_parts, for_each_message, is_transient};
 use crate::receipts::WriteTag;
 use crate::room::FullStore;
-use crate::{AUTH_VERSION, AuthChange, Caller, KvError, Limits, PutRequest};
+use crate::{AuthChange, Caller, KvError, Limits, PutRequest};
 
 /// A command with its caller, as it was read from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -142,7 +143,7 @@ impl Proposal {
                 AUTH | CALLER if field.len() > Limits::AUTH_CHANGE_SIZE_MAX as usize => {
                     return None;
                 }
-                AUTH if first.is_some() || since < AUTH_VERSION => return None,
+                AUTH if first.is_some() || since < since::USERS => return None,
                 AUTH => later = Some(AuthChange::decode(field).ok()?.into()),
                 NESTING if !matches!(later, Some(Command::Auth(_))) => {
                     let fields = match is_transient(field) {
@@ -245,7 +246,7 @@ mod tests {
         let command = Some(command);
         assert_eq!(
             read,
-            Proposal { command, since: AUTH_VERSION, caller: user(), tag: None, full: None }
+            Proposal { command, since: since::USERS, caller: user(), tag: None, full: None }
         );
     }
 

@@ -14,7 +14,6 @@ use crate::{
 
 /// A request that changes nothing in the cluster.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub enum Query {
     /// A read of a range of keys.
     Range(Read),
@@ -58,7 +57,6 @@ pub enum Query {
 
 /// A read of a bounded page from one view of the member's own state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum ViewQuery {
     /// A page of changes.
     History(HistoryQuery),
@@ -105,7 +103,6 @@ impl ViewQuery {
 
 /// The response to a command or a [`Query`], of the corresponding kind.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub enum Response {
     /// The response to a command, or to a read-only transaction or a list of alarms.
     Command(CommandResponse),

@@ -11,9 +11,6 @@ use bytes::Bytes;
 
 use crate::{KeySpan, OpRequest, PutRequest, TxnRequest};
 
-/// The cluster version from which the state machine sets stamps, and finds the first item.
-pub const TAKE_VERSION: u32 = 8;
-
 /// The most keys that the state machine compares for that. A restore makes all items younger than
 /// all stamps. The command is then refused as too many operations, and the taker compares them.
 pub const COMPARED_ITEMS_MAX: u32 = 1_024;

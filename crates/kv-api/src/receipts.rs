@@ -1,7 +1,7 @@
 //! Writes that a remote client may send more than once, and that are applied at most once.
 //!
 //! Such a write has a [`WriteTag`]. The state keeps a *receipt* with its result. From cluster
-//! version [`RECEIPTS_VERSION`] on, the first of these rules that fits decides a tagged command:
+//! version [`since::RECEIPTS`](quorate_types::since::RECEIPTS) on, the first of these rules that fits decides a tagged command:
 //!
 //! 1. The write has a receipt: nothing changes, and the result is that of the receipt.
 //! 2. Its sequence is below the highest floor of its client, or [`RECEIPTS_PER_CLIENT_MAX`] or more
@@ -12,9 +12,6 @@
 use thiserror::Error;
 
 use crate::CommandRequest;
-
-/// The cluster version from which tags have an effect.
-pub const RECEIPTS_VERSION: u32 = 6;
 
 /// How far the sequences of a client may be ahead of its floor.
 pub const RECEIPTS_PER_CLIENT_MAX: u64 = 1 << 15;
@@ -71,7 +68,6 @@ impl CommandRequest for ForgetClientsRequest {}
 
 /// Why a copy of a tagged write has no response. Callers never see it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[doc(hidden)]
 pub enum ReceiptFault {
     /// No copy was applied, and none will be.
     #[error("the write was withdrawn")]

@@ -10,9 +10,6 @@ use crate::{
     CommandRequest, KvError, LeaseGrantRequest, Limits, PutRequest, TxnRequest, bookkeeping,
 };
 
-/// The cluster version from which a full store judges a command by what it frees, too.
-pub const ROOM_VERSION: u32 = 8;
-
 /// Says that the member which proposes a command knows of no room for growth.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct FullStore {

@@ -29,14 +29,12 @@ pub struct StoredChange {
 
 impl StoredChange {
     /// Creates the change without a key that etcd records when a restore bumps its revision.
-    #[doc(hidden)]
     pub fn bump(revision: i64) -> Self {
         let kv = KeyValue { mod_revision: revision, ..KeyValue::default() };
         Self { sub: 0, event: Event { kv, ..Event::default() } }
     }
 
     /// Returns whether this is a [`Self::bump`]. Applications must use neither function.
-    #[doc(hidden)]
     pub fn is_bump(&self) -> bool {
         self.event.kv.key.is_empty() && *self == Self::bump(self.event.revision())
     }

@@ -7,6 +7,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use quorate_types::since;
 
 use crate::{CommandRequest, KvError, Limits, ResponseHeader, V2Error, V2ErrorKind};
 
@@ -133,7 +134,7 @@ impl CommandRequest for V2Request {
     }
 
     fn since(&self) -> u32 {
-        V2_VERSION
+        since::V2_STORE
     }
 }
 
@@ -294,7 +295,7 @@ pub fn v2_path(path: &str) -> String {
 ///
 /// # Errors
 ///
-/// [`KvError::Tree`] if the path is not normalized or has too many parts.
+/// [`KvError::V2`] if the path is not normalized or has too many parts.
 pub fn check_v2_path(path: &str) -> Result<(), KvError> {
     let kind = if v2_path(path) != path {
         V2ErrorKind::InvalidPath
@@ -305,9 +306,6 @@ pub fn check_v2_path(path: &str) -> Result<(), KvError> {
     };
     Err(V2Error { kind, cause: String::new(), index: 0 }.into())
 }
-
-/// The cluster version that introduced the v2 store.
-pub const V2_VERSION: u32 = 2;
 
 /// The bytes counted for a node in addition to its path and value, as for a key.
 const NODE_COST: u64 = 256;
@@ -372,7 +370,7 @@ mod tests {
     #[test]
     fn paths_that_are_not_normalized_are_refused() {
         for path in ["", "a", "/a/", "//a", "/a/../b", "/./a"] {
-            assert!(matches!(check_v2_path(path), Err(KvError::Tree(_))), "{path}");
+            assert!(matches!(check_v2_path(path), Err(KvError::V2(_))), "{path}");
         }
         let deep = "/a".repeat(Limits::V2_DEPTH_MAX);
         assert_eq!(check_v2_path(&deep), Ok(()));

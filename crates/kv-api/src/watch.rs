@@ -74,7 +74,7 @@ impl WatchQuery {
         Self { span, from, puts: true, deletes: true, prev_kv: false, fragment_bytes: None }
     }
 
-    #[doc(hidden)]
+    /// Returns whether the watch reports a put or a deletion of this key.
     pub fn wants(&self, key: &[u8], is_delete: bool) -> bool {
         let wanted = if is_delete { self.deletes } else { self.puts };
         wanted && self.span.contains(key)

@@ -19,7 +19,7 @@ impl Counterexample {
         let of_key = self.key.as_ref().map_or(String::new(), |key| format!(" of key {key:?}"));
         let ordered = self.prefix.iter().filter(|position| history[**position].output().is_some());
         let ordered = ordered.count();
-        let completed = self.answered;
+        let completed = self.completed;
         lines.push(format!(
             "{ordered} of {completed} completed operations{of_key} have a valid order."
         ));

@@ -84,7 +84,7 @@ pub struct Counterexample {
     /// Other operations on the same key that were in flight together with the culprit.
     pub concurrent: Vec<usize>,
     /// Number of completed operations on this key.
-    pub answered: usize,
+    pub completed: usize,
 }
 
 /// The limit that a search reached.
@@ -267,7 +267,7 @@ impl<'a, M: Model> SearchSet<'a, M> {
         Counterexample {
             key: key.map(str::to_owned),
             culprit: stuck.culprit,
-            answered: completed.count(),
+            completed: completed.count(),
             concurrent: others.filter(is_concurrent).collect(),
             prefix: stuck.prefix,
             states: stuck.states,

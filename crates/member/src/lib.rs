@@ -35,7 +35,6 @@ use failure::ExitError;
 use given::{FlagValues, Invocation};
 
 /// Runs the program with a command line, whose first argument is ignored.
-#[doc(hidden)]
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
@@ -51,14 +50,12 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Returns the names of all flags, without their dashes.
-#[doc(hidden)]
 pub fn flag_names() -> impl Iterator<Item = &'static str> {
     let flags = flags::SECTIONS.iter().flat_map(|section| section.flags);
     flags.map(|flag| flag.name).chain(["config-file"])
 }
 
 /// Returns what `--version` prints after the name of a program. Not for applications.
-#[doc(hidden)]
 pub fn version() -> String {
     let release = env!("CARGO_PKG_VERSION");
     format!("{release}\ncluster version: {COMMANDS_VERSION}\nstate format: {STATE_FORMAT}")

@@ -30,14 +30,12 @@ use proc_macro::{Group, TokenStream, TokenTree};
 
 /// Declares an excerpt in `src/mutations.rs`. It expands to nothing.
 #[proc_macro]
-#[doc(hidden)]
 pub fn seed(_excerpt: TokenStream) -> TokenStream {
     TokenStream::new()
 }
 
 /// Compiles the named bugs into a function.
 #[proc_macro_attribute]
-#[doc(hidden)]
 pub fn seeded(bugs: TokenStream, function: TokenStream) -> TokenStream {
     let bugs: Vec<String> = bugs.to_string().split(',').map(|bug| bug.trim().to_owned()).collect();
     with_bugs(function.clone(), &bugs).unwrap_or_else(|cause| {

@@ -99,77 +99,46 @@ mod watch;
 
 use quorate_storage::{RepeatedValues, Table};
 
-#[doc(hidden)]
 pub use apply::audit::Journal;
 pub use apply::audit::{AuditOutcome, AuditRecord};
-#[doc(hidden)]
 pub use auth::{AuthState, Realm, User};
-#[doc(hidden)]
 pub use budget::ReadLimits;
-#[doc(hidden)]
 pub use error::RequestError;
 pub use error::StoreError;
-#[doc(hidden)]
 pub use expiry::ExpiryClock;
-#[doc(hidden)]
 pub use keys::hash::Hashing;
-#[doc(hidden)]
 pub use keys::range::RangeReading;
-#[doc(hidden)]
 pub use keys::read_only_txn::TxnReading;
-#[doc(hidden)]
 pub use lease::{Lessor, LessorTiming};
-#[doc(hidden)]
 pub use members::comparison::HashMark;
-#[doc(hidden)]
 pub use members::membership::{Members, RemovedMember};
-#[doc(hidden)]
 pub use quorate_kv_api::Operation;
-#[doc(hidden)]
 pub use quorate_kv_api::delivery::DeliveryState;
-#[doc(hidden)]
 pub use quorate_kv_api::{
     DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery, WatchBatch, WatchPosition,
     WatchQuery,
 };
 pub use quorate_kv_api::{StoreHash, V2Update};
-#[doc(hidden)]
 pub use read::Reader;
-#[doc(hidden)]
 pub use read::census::UsageScan;
-#[doc(hidden)]
 pub use read::leases::LeaseReading;
 pub use read::metrics::StoreMetrics;
-#[doc(hidden)]
 pub use read::query::QueryView;
-#[doc(hidden)]
 pub use read::renewals::RenewalLookahead;
-#[doc(hidden)]
 pub use read::v2_events::V2Subscription;
-#[doc(hidden)]
 pub use read::v2_nodes::V2Reading;
-#[doc(hidden)]
 pub use snapshot::new_cluster::NewCluster;
-#[doc(hidden)]
 pub use snapshot::{SnapshotReader, StagedSnapshot};
-#[doc(hidden)]
 pub use store::CommandOutcome;
-#[doc(hidden)]
 pub use store::Store;
-#[doc(hidden)]
 pub use store::garbage::GarbageCollector;
-#[doc(hidden)]
 pub use tables::meta::check_format_in_row;
-#[doc(hidden)]
 pub use transfer::{Exporter, Loader};
-#[doc(hidden)]
 pub use usage::LimitedPrefixes;
 pub use v2::{V2Counts, V2History};
-#[doc(hidden)]
 pub use watch::{Milestone, Subscription, Watching};
 
 /// The newest format of the tables that this version reads and writes. Not for applications.
-#[doc(hidden)]
 pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 
 /// The tables that an engine must provide for a `Store`, in the order of a snapshot:
@@ -186,24 +155,19 @@ pub const STATE_FORMAT: u32 = tables::meta::FORMAT;
 /// | `node_events` | index | the event history of the v2 store |
 /// | `node_ttls` | index | the nodes with a time to live |
 /// | `meta` | name | format, revisions, applied position, members, alarms, users, limits, times … |
-#[doc(hidden)]
 pub const TABLES: &[Table] =
     &[LIVE, HISTORY, VERSIONS, SESSIONS, LEASES, LEASE_KEYS, NODES, NODE_EVENTS, NODE_TTLS, META];
 
 /// The tables that get many new rows in no order.
-#[doc(hidden)]
 pub const SCATTERED_TABLES: &[Table] = &[LIVE, META, VERSIONS];
 
 /// The tables whose new rows come at their end. Not for applications.
-#[doc(hidden)]
 pub const APPENDED_TABLES: &[Table] = &[HISTORY];
 
 /// The tables in which many lookups find nothing. Not for applications.
-#[doc(hidden)]
 pub const FILTERED_TABLES: &[Table] = &[LIVE, META];
 
 /// The values that are in two tables. Not for applications.
-#[doc(hidden)]
 pub const REPEATED_VALUES: RepeatedValues =
     RepeatedValues { originals: LIVE, copies: HISTORY, find: keys::record::find_repetition };
 

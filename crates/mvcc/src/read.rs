@@ -22,10 +22,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_kv_api::{
-    AlarmMember, GUARDED_VERSION, KeyValue, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
-    Usage,
+    AlarmMember, KeyValue, RangeRequest, RangeResponse, TxnRequest, TxnResponse, Usage,
 };
-use quorate_types::{LogPosition, MemberId};
+use quorate_types::{LogPosition, MemberId, since};
 
 use crate::budget::ReadLimits;
 use crate::keys::hash::Hashing;
@@ -72,13 +71,11 @@ impl Reader {
 
     /// Returns the log index of the last write of the remote client that has been idle for longest,
     /// among those with receipts.
-    #[doc(hidden)]
     pub fn oldest_receipt(&self) -> Option<u64> {
         Some(self.shared.oldest_receipt.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
     /// Returns the clock by which keys expire.
-    #[doc(hidden)]
     pub fn expiry_clock(&self) -> crate::ExpiryClock {
         *self.shared.expiry_clock.lock()
     }
@@ -88,7 +85,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn key_ttl(&self, kv: &KeyValue) -> Result<Option<Duration>, StoreError> {
         if self.expiry_clock().count == 0 {
             return Ok(None);
@@ -121,7 +117,6 @@ impl Reader {
     }
 
     /// Returns whether another cluster may have continued these data. Not for applications.
-    #[doc(hidden)]
     pub fn is_frozen(&self) -> bool {
         self.shared.is_frozen.load(Ordering::Acquire)
     }
@@ -148,7 +143,6 @@ impl Reader {
     }
 
     /// Returns the engine, to ask it about its space. Not for applications.
-    #[doc(hidden)]
     pub fn engine(&self) -> &dyn quorate_storage::Engine {
         &**self.shared.engine()
     }
@@ -272,20 +266,18 @@ impl Reader {
 
     /// Returns the members without a report, if the hashes of the others differ and neither a
     /// majority nor an alarm has settled that.
-    #[doc(hidden)]
     pub fn open_dispute(&self) -> Option<Vec<u64>> {
         let members = self.members();
         let comparison = self.shared.comparison.lock();
-        comparison.open_dispute(&members).filter(|_| members.version() >= GUARDED_VERSION)
+        comparison.open_dispute(&members).filter(|_| members.version() >= since::HASH_MAJORITY)
     }
 
     /// Returns the mark and the members without a report, if the hashes of the others differ
     /// without a majority.
-    #[doc(hidden)]
     pub fn deciders(&self) -> Option<(HashMark, Vec<u64>)> {
         let members = self.members();
         let comparison = self.shared.comparison.lock();
-        comparison.deciders(&members).filter(|_| members.version() >= GUARDED_VERSION)
+        comparison.deciders(&members).filter(|_| members.version() >= since::HASH_MAJORITY)
     }
 
     /// Returns a snapshot of the current state, to be sent to another member or kept as a backup.

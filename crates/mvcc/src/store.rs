@@ -13,8 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kv_api::{CommandResponse, KvError};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
-use quorate_types::lineage::{ERAS_VERSION, Lineage};
-use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId};
+use quorate_types::lineage::Lineage;
+use quorate_types::{ByteSize, CommandId, CommittedEntry, LogPosition, MemberId, since};
 
 use self::exclusion::ReaderExclusion;
 use crate::apply::audit::Journal;
@@ -199,11 +199,10 @@ impl Store {
     }
 
     /// Returns the eras up to the applied entry, once all members keep them. Not for applications.
-    #[doc(hidden)]
     pub fn lineage(&self) -> Option<Lineage> {
         let mut lineage = self.cluster.members().lineage.clone();
         lineage.extend(self.head.applied);
-        (self.cluster.members().version() >= ERAS_VERSION).then_some(lineage)
+        (self.cluster.members().version() >= since::ERAS).then_some(lineage)
     }
 
     /// Returns what applied commands have reported. The owner of the store takes it from there.
@@ -255,7 +254,6 @@ impl Store {
     /// # Panics
     ///
     /// If the positions are not ascending.
-    #[doc(hidden)]
     pub fn apply_entries(
         &mut self,
         entries: &[CommittedEntry],

@@ -38,7 +38,7 @@ pub enum Milestone {
     /// The store has reached this revision.
     Revision(i64),
     /// The garbage of compactions up to this revision is removed from the tables.
-    Swept(i64),
+    Collected(i64),
     /// Alarms or members have changed this many times since the store was opened; see
     /// [`Reader::cluster_changes`](crate::Reader::cluster_changes).
     Cluster(i64),

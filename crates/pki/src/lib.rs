@@ -17,7 +17,6 @@
 mod certificate;
 mod chain;
 mod names;
-#[doc(hidden)]
 pub mod server;
 mod token_key;
 mod trust;
@@ -26,13 +25,9 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-#[doc(hidden)]
 pub use certificate::{Certificate, certified_key, read_bundle};
-#[doc(hidden)]
 pub use quorate_streams::crypto_provider;
-#[doc(hidden)]
 pub use token_key::TokenKey;
-#[doc(hidden)]
 pub use trust::Trust;
 
 /// Returns the algorithms that Quorate uses for TLS. By default they are those of `ring`: none of
@@ -41,7 +36,6 @@ pub use trust::Trust;
 /// # Panics
 ///
 /// If no feature selects a provider, and the process has installed none.
-#[doc(hidden)]
 pub fn provider() -> Arc<CryptoProvider> {
     crypto_provider().expect("a feature or the process has selected a provider")
 }

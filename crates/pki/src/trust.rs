@@ -86,7 +86,6 @@ impl Trust {
     /// # Errors
     ///
     /// As [`Self::new`] and [`Self::without_revoked`].
-    #[doc(hidden)]
     pub fn load(
         texts: &PemTexts,
         authorities: &Pem,

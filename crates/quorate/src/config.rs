@@ -28,13 +28,13 @@ use std::time::Duration;
 
 #[cfg(feature = "discovery-no-provider")]
 use quorate_discovery::Discovery;
-use quorate_kv_api::{COMMANDS_VERSION, GUARDED_VERSION, Limits};
+use quorate_kv_api::{COMMANDS_VERSION, Limits};
 use quorate_mvcc::V2History;
 use quorate_streams::Dialer;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
 use quorate_transport::{MESSAGE_SIZE_MAX, Transport};
-use quorate_types::{ByteSize, ClusterId, MemberId};
+use quorate_types::{ByteSize, ClusterId, MemberId, since};
 
 use crate::config::cluster::Cluster;
 pub use crate::config::data::Data;
@@ -475,7 +475,7 @@ impl Config {
         within(
             "hold_cluster_version",
             self.cluster_version_max,
-            GUARDED_VERSION,
+            since::GUARDED_RESTORES,
             COMMANDS_VERSION,
         )?;
         within("slow_request", self.slow_request, millisecond, second * 3600)?;

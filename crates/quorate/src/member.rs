@@ -213,7 +213,7 @@ impl Member {
         let gc = self.reader().ok().and_then(|reader| {
             let collected = reader.collected();
             let target = reader.compact_revision();
-            (collected < target).then_some(Progress::Sweeping { swept: collected, target })
+            (collected < target).then_some(Progress::Collecting { collected, target })
         });
         let snapshots = self.driver.snapshots().into_iter().map(Progress::Snapshot);
         let hashing = *self.hashing.lock();

@@ -18,21 +18,15 @@ mod rate_limit;
 mod recovery;
 mod wire;
 
-#[doc(hidden)]
 pub use bootstrap::{BootstrapCommand, BootstrapMember};
-#[doc(hidden)]
 pub use log_group::LogGroup;
 pub use machine::MachineError;
-#[doc(hidden)]
 pub use machine::{
     DamageHandler, EarlyCodec, EarlyParts, Flusher, Lookahead, RepairOrder, SnapshotSource, Staged,
     Stager, StateMachine, go_on_after,
 };
 pub use membership::Membership;
-#[doc(hidden)]
 pub use membership::target::{Origin, RemovedPeer, TargetMember, TargetMembership};
-#[doc(hidden)]
 pub use rate_limit::RateLimit;
 pub use recovery::RecoveryError;
-#[doc(hidden)]
 pub use recovery::{begin, committed_entry, recover, recover_machine};

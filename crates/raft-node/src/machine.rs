@@ -30,7 +30,7 @@ pub trait StateMachine: Send + 'static {
     /// Returns the cluster's members as of the last applied entry. `None` while the state machine
     /// records no members; consensus then keeps its current membership. Returns a new `Arc` if and
     /// only if the members have changed.
-    fn roster(&self) -> Option<Arc<TargetMembership>> {
+    fn target_membership(&self) -> Option<Arc<TargetMembership>> {
         None
     }
 
@@ -94,32 +94,27 @@ pub trait StateMachine: Send + 'static {
 
     /// Returns the handle that decides whether a snapshot replaces a state that has failed. By
     /// default there is none, and every failure stops the member.
-    #[doc(hidden)]
     fn damage_handler(&self) -> Option<Arc<dyn DamageHandler>> {
         None
     }
 
     /// Returns the eras up to the applied entry, once all members keep them. By default they do
     /// not.
-    #[doc(hidden)]
     fn lineage(&self) -> Option<Lineage> {
         None
     }
 
     /// Returns the parts that serve commands before their member has applied them. By default
     /// there are none.
-    #[doc(hidden)]
     fn early_responses(&self) -> Option<EarlyParts<Self::Response>> {
         None
     }
 }
 
 /// The parts that serve commands early. Applications must not use it.
-#[doc(hidden)]
 pub type EarlyParts<R> = (Box<dyn Lookahead>, EarlyCodec<R>);
 
 /// Finds responses that do not depend on the entries before them. Applications must not use it.
-#[doc(hidden)]
 pub trait Lookahead: Send {
     /// Returns the encoded responses that are certain among those to `entries`. These are
     /// committed, and the state machine is late with them. Each entry is passed once.
@@ -128,7 +123,6 @@ pub trait Lookahead: Send {
 
 /// The commands that may be served early, and the form in which their responses travel.
 /// Applications must not use it.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct EarlyCodec<R> {
     /// Returns whether the command with this payload may be served early. It must be urgent.
@@ -140,7 +134,6 @@ pub struct EarlyCodec<R> {
 }
 
 /// Decides about the repair of a state. Applications must not use it.
-#[doc(hidden)]
 pub trait DamageHandler: Send + Sync {
     /// Returns whether a snapshot from a peer repairs this failure. If so, the state waits for one
     /// from now on.
@@ -159,7 +152,6 @@ pub trait DamageHandler: Send + Sync {
 /// What a state machine must do with its damaged state before it applies further entries.
 /// Applications must not use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum RepairOrder {
     /// Use it again if it is usable, beginning with the entries that were held back. Failed reads
     /// begin no repair from then on.
@@ -186,7 +178,6 @@ pub trait Flusher: Send + Sync {
 
     /// Returns whether the disk has room for a flush. If not, flushes wait for one that is
     /// requested later, and the log keeps the changes. Not for applications.
-    #[doc(hidden)]
     fn has_room(&self) -> bool {
         true
     }

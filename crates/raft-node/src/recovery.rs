@@ -124,7 +124,6 @@ pub fn recover(
 /// # Errors
 ///
 /// As [`recover`].
-#[doc(hidden)]
 pub fn recover_machine(
     log: &mut dyn LogStore,
     machine: &impl StateMachine,

@@ -56,7 +56,6 @@ struct CallerThread {
 
 /// What a tracked future stands for. Applications must not use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum FutureKind {
     /// A request that the member works on. It is busy from its first poll until its response.
     Request,

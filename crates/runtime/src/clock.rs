@@ -24,7 +24,6 @@ impl Clock {
 
     /// Returns the deadline at `instant`. If that is later than the system can represent, the
     /// deadline never passes.
-    #[doc(hidden)]
     pub fn deadline(self, instant: Instant) -> Deadline {
         Deadline(self.0.checked_add(instant.saturating_since(Instant::ZERO)))
     }
@@ -44,7 +43,6 @@ impl Deadline {
     }
 
     /// Returns whether this deadline is earlier than `other`.
-    #[doc(hidden)]
     pub fn is_before(self, other: Self) -> bool {
         self.0.is_some_and(|this| other.0.is_none_or(|other| this < other))
     }

@@ -29,13 +29,11 @@ impl Duty {
     }
 
     /// Gives the calling thread this duty until the returned value is dropped.
-    #[doc(hidden)]
     pub fn take_up(self) -> OnDuty {
         OnDuty { former: DUTY.with(|own| own.replace(self)) }
     }
 
     /// Returns the body of a thread that has this duty until it ends.
-    #[doc(hidden)]
     pub fn assign_to(self, body: impl FnOnce() + Send) -> impl FnOnce() + Send {
         move || {
             DUTY.with(|own| own.set(self));

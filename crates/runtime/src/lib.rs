@@ -17,30 +17,17 @@
 //! | `time_slice` | lets a task yield whose reads are always ready |
 //! | `activity` | knows whether futures have work to do, for the clock of a test |
 
-#[doc(hidden)]
 pub mod activity;
-#[doc(hidden)]
 pub mod clock;
-#[doc(hidden)]
 pub mod duty;
-#[doc(hidden)]
 pub mod executor;
-#[doc(hidden)]
 pub mod foreign_tasks;
-#[doc(hidden)]
 pub mod oneshot;
-#[doc(hidden)]
 pub mod relay;
-#[doc(hidden)]
 pub mod signal;
 mod sync;
-#[doc(hidden)]
 pub mod threads;
-#[doc(hidden)]
 pub mod time_slice;
-#[doc(hidden)]
 pub mod timers;
-#[doc(hidden)]
 pub mod wake_queue;
-#[doc(hidden)]
 pub mod wakers;

@@ -33,7 +33,6 @@ impl Timers {
     }
 
     /// Creates timers that pass their wakers to `wake`. Applications must not use it.
-    #[doc(hidden)]
     pub fn waking_with(clock: Clock, wake: impl Fn(Waker) + Send + Sync + 'static) -> Self {
         let executor = Executor::new(wake);
         let thread = Arc::<Signal>::default();
@@ -48,7 +47,6 @@ impl Timers {
 
     /// Creates another set of timers with the same clock, which stops with this one. Applications
     /// must not use it.
-    #[doc(hidden)]
     pub fn dependent(&self) -> Arc<Self> {
         let timers = Arc::new(self.beside());
         let guard = StopGuard(timers.clone());
@@ -57,7 +55,6 @@ impl Timers {
     }
 
     /// Returns the executor. Applications must not use it.
-    #[doc(hidden)]
     pub fn executor(&self) -> &Arc<Executor> {
         &self.executor
     }

@@ -95,7 +95,6 @@ impl WriteBatch {
     }
 
     /// Sets `key` to the bytes that `append` adds to its argument. Not for applications.
-    #[doc(hidden)]
     pub fn put_with(&mut self, table: Table, key: &[u8], append: impl FnOnce(&mut Vec<u8>)) {
         self.reserve(1, key.len());
         self.bytes.extend_from_slice(key);
@@ -106,7 +105,6 @@ impl WriteBatch {
     }
 
     /// Removes all changes, and keeps the memory of a small batch. Not for applications.
-    #[doc(hidden)]
     pub fn clear(&mut self) {
         let memory = self.changes.capacity() * size_of::<(Table, BatchEntry)>();
         if memory + self.bytes.capacity() > KEPT_SIZE_MAX {

@@ -14,7 +14,6 @@ use crate::{Remedy, Repair, StorageError};
 /// # Errors
 ///
 /// As [`read_file`] and [`replace_file`].
-#[doc(hidden)]
 pub fn correct_small_file(path: &Path, expected: &[u8]) -> Result<Option<Repair>, StorageError> {
     let Some(content) = read_file(path)? else { return Ok(None) };
     if content.len() != expected.len() || flips(&content, expected) != 1 {

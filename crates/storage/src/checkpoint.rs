@@ -20,6 +20,5 @@ pub(crate) mod pointer;
 mod restore;
 
 pub use engine::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
-#[doc(hidden)]
 pub use file::stream::CheckpointFile;
 pub use pointer::has_checkpoints;

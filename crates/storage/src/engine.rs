@@ -228,36 +228,30 @@ pub trait Engine: Send + Sync {
     fn is_reclaiming(&self) -> bool;
 
     /// Returns the free disk space that the engine needs. Not for applications.
-    #[doc(hidden)]
     fn space_needs(&self) -> SpaceNeeds {
         SpaceNeeds::default()
     }
 
     /// Returns when the disk space of removed and flushed data is free, which an engine may
     /// otherwise put off. Not for applications.
-    #[doc(hidden)]
     fn reclaim(&self) {}
 
     /// Changes the sizes of the cache and of the write buffer, if it has any. Not for applications.
-    #[doc(hidden)]
     fn resize(&self, _cache: ByteSize, _write_buffer: ByteSize) {}
 
     /// Returns the number of a table's keys and their bytes, if the engine keeps all rows in
     /// memory that can run out. Not for applications.
-    #[doc(hidden)]
     fn keys_in_memory(&self, _table: Table) -> Option<ContentBound> {
         None
     }
 
     /// Returns the largest size that such an engine has had since the last call, apart from its
     /// present one. Not for applications.
-    #[doc(hidden)]
     fn take_size_peak(&self) -> u64 {
         0
     }
 
     /// Tells such an engine how much memory its rows may take. Not for applications.
-    #[doc(hidden)]
     fn limit_memory(&self, _room: ByteSize) {}
 
     /// Verifies about `size_max` bytes on the disk, concurrently with all other calls. `from` is
@@ -267,14 +261,12 @@ pub trait Engine: Send + Sync {
     ///
     /// [`StorageError::Corrupt`] for damage that the engine cannot repair; [`StorageError::Io`].
     /// Neither stops the engine.
-    #[doc(hidden)]
     fn scrub(&self, _from: &[u8], _size_max: u64) -> Result<ScrubStep, StorageError> {
         Ok(ScrubStep::default())
     }
 
     /// Returns the repairs since the last call. The next flush completes them. Not for
     /// applications.
-    #[doc(hidden)]
     fn take_repairs(&self) -> Vec<Repair> {
         Vec::new()
     }
@@ -303,7 +295,6 @@ pub trait Restore: Send {
 
     /// Returns whether the commit needs the memory of the old content, which a view would keep.
     /// Not for applications.
-    #[doc(hidden)]
     fn needs_old_memory(&self) -> bool {
         false
     }

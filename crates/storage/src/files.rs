@@ -16,9 +16,7 @@ use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
 
 use crate::StorageError;
-#[doc(hidden)]
 pub use crate::bit_flip::correct_small_file;
-#[doc(hidden)]
 pub use crate::scrub::reading::evict;
 
 /// Makes the names in a folder durable: files that were created, renamed or removed in it.
@@ -128,7 +126,6 @@ pub fn lock_file(path: &Path) -> Result<File, StorageError> {
 /// # Errors
 ///
 /// As [`lock_file`].
-#[doc(hidden)]
 pub fn lock_file_shared(path: &Path) -> Result<Option<File>, StorageError> {
     match options().read(true).open(path) {
         Ok(file) => lock(file, path, FlockOperation::NonBlockingLockShared).map(Some),

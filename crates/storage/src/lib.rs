@@ -23,19 +23,15 @@ mod batch;
 #[cfg(feature = "durable")]
 mod bit_flip;
 mod btree;
-#[doc(hidden)]
 pub mod buffer;
 #[cfg(feature = "durable")]
-#[doc(hidden)]
 pub mod checkpoint;
-#[doc(hidden)]
 pub mod conformance;
 mod copier;
 #[cfg(feature = "durable")]
 mod descriptors;
 mod engine;
 #[cfg(feature = "durable")]
-#[doc(hidden)]
 pub mod files;
 mod growth;
 #[cfg(feature = "durable")]
@@ -43,47 +39,34 @@ mod job_thread;
 mod key_index;
 mod latch;
 mod log;
-#[doc(hidden)]
 pub mod memory;
 #[cfg(feature = "mutants")]
 mod mutations;
 #[cfg(feature = "durable")]
-#[doc(hidden)]
 pub mod raft_engine_log;
 mod ranges;
 mod repair;
 #[cfg(feature = "durable")]
 mod reserve;
 #[cfg(feature = "rocksdb")]
-#[doc(hidden)]
 pub mod rocks;
 mod scrub;
 #[cfg(feature = "durable")]
 mod sealed;
 mod skipped;
-#[doc(hidden)]
 pub mod space;
 #[cfg(feature = "durable")]
 mod threads;
 
-#[doc(hidden)]
 pub use batch::{WriteBatch, WriteOp};
-#[doc(hidden)]
 pub use btree::{RepeatedValues, Repetition};
-#[doc(hidden)]
 pub use engine::{ContentBound, Counted, Direction, Engine, KeyRange, Restore, Scan, Table, View};
-#[doc(hidden)]
 pub use growth::reserve_in_own_heap;
-#[doc(hidden)]
 pub use key_index::KeyIndex;
-#[doc(hidden)]
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogReader, LogState, LogStore};
 pub use quorate_types::errors::StorageError;
 pub use repair::{Remedy, Repair};
-#[doc(hidden)]
 #[cfg(feature = "durable")]
 pub use reserve::Reserve;
-#[doc(hidden)]
 pub use scrub::ScrubStep;
-#[doc(hidden)]
 pub use skipped::skipped_rows;

@@ -150,14 +150,12 @@ pub trait LogReader: Send + Sync {
     /// # Errors
     ///
     /// [`StorageError::Io`], which does not stop the log.
-    #[doc(hidden)]
     fn scrub(&self, _from: &[u8]) -> Result<ScrubStep, StorageError> {
         Ok(ScrubStep::default())
     }
 
     /// Returns the damage that was found since the last call. The caller must carry out
     /// [`Remedy::EntriesDropped`](crate::Remedy::EntriesDropped). Not for applications.
-    #[doc(hidden)]
     fn take_repairs(&self) -> Vec<Repair> {
         Vec::new()
     }

@@ -1,12 +1,10 @@
 //! Reserved disk space that is released when the disk is full.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 use parking_lot::Mutex;
 use quorate_types::ByteSize;
@@ -69,7 +67,6 @@ impl Reserve {
     /// # Errors
     ///
     /// As [`Self::take`].
-    #[doc(hidden)]
     pub fn into_disk(self) -> Result<Arc<dyn Disk>, StorageError> {
         let (free, capacity) = free_space(self.folder())?;
         let size = self.size.min(ByteSize::new(capacity / RESERVES_PER_DISK));

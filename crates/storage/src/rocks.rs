@@ -32,7 +32,5 @@ mod view;
 
 pub use engine::RocksEngine;
 pub use options::RocksOptions;
-#[doc(hidden)]
 pub use options::TableKinds;
-#[doc(hidden)]
 pub use view::reads;

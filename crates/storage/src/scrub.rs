@@ -4,7 +4,6 @@
 pub(crate) mod reading;
 
 /// The result of one step of scrubbing. Applications must not use it.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScrubStep {
     /// The number of bytes that were verified.

@@ -11,33 +11,26 @@ mod dialer;
 mod provider;
 #[cfg(unix)]
 mod relay;
-#[doc(hidden)]
 pub mod resolver;
 mod socket;
 #[cfg(feature = "rustls")]
-#[doc(hidden)]
 pub mod tls;
 mod upgrade;
 
-#[doc(hidden)]
 pub use address::{HttpAddress, host_and_port, host_of};
 pub use dialer::Dialer;
 #[cfg(feature = "rustls")]
-#[doc(hidden)]
 pub use provider::crypto_provider;
 pub use socket::Socket;
 #[cfg(feature = "rustls")]
 #[doc(inline)]
 pub use tls::pem::Pem;
-#[doc(hidden)]
 pub use upgrade::{UPGRADE_PATH, UPGRADE_PROTOCOL};
 
 /// The first bytes that a remote client sends, in plain text and before TLS. Applications must not
 /// use it.
-#[doc(hidden)]
 pub const CLIENT_PREFACE: [u8; 7] = *b"QRTCLNT";
 
 /// The only response to [`CLIENT_PREFACE`] of a member that serves no remote clients. Applications
 /// must not use it.
-#[doc(hidden)]
 pub const CLIENTS_NOT_SERVED: u8 = 0xFF;

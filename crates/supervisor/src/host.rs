@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_archive::{BackupName, Catalog, Claim, RestorePlan, SegmentHead};
 use quorate_kv_api::Command;
-use quorate_kv_api::generation::{Generation, SHIPPING_VERSION};
+use quorate_kv_api::generation::Generation;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
-use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};
+use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term, since};
 
 use crate::archive::inheritance::Inheritance;
 use crate::archive::lease::Renewal;
@@ -148,14 +148,32 @@ pub struct StoredMember {
 
 /// How an empty replica becomes a member.
 #[derive(Clone, PartialEq, Debug)]
-#[doc(hidden)]
 pub enum NewMember {
     /// It bootstraps a cluster with the replicas of a pact, in which it has this name.
-    OfPact { name: String, pact: Vec<KnownMember> },
+    OfPact {
+        /// The name of the member.
+        name: String,
+        /// All bootstrap members.
+        pact: Vec<KnownMember>,
+    },
     /// The leader has added it.
-    Admitted { name: String, address: String, admission: JoinResponse },
+    Admitted {
+        /// The name of the member.
+        name: String,
+        /// Where its peers reach it.
+        address: String,
+        /// The response to its join request.
+        admission: JoinResponse,
+    },
     /// It is the only member of a new cluster, whose id follows from the random token.
-    Alone { name: String, address: String, token: u64 },
+    Alone {
+        /// The name of the member.
+        name: String,
+        /// Where its peers reach it.
+        address: String,
+        /// Tells the cluster from earlier ones with the same name.
+        token: u64,
+    },
 }
 
 /// The state of a running member.
@@ -232,8 +250,8 @@ pub struct HealthView {
 
 /// Whether the requests of a remote client reach a member with a leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum RemotePath {
+    /// The client has a connection to a member.
     Works,
     /// The client has found no such member yet.
     Unreachable(String),
@@ -243,7 +261,6 @@ pub enum RemotePath {
 
 /// Why a member does not run, with the cause for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum DataFault {
     /// The cluster has removed it.
     Removed,
@@ -257,18 +274,23 @@ pub enum DataFault {
 
 /// Work on the archive. A listing follows each.
 #[derive(Clone, PartialEq, Debug)]
-#[doc(hidden)]
 pub enum ArchiveTask {
+    /// Lists the objects of the archive.
     List,
     /// Writes, reads and deletes an object.
     Probe,
+    /// Creates this claim of a generation, unless its name is taken.
     Claim(Claim),
     /// Creates this seal, unless its name is taken.
     Seal(SegmentHead),
+    /// Writes a backup of the member.
     Backup {
+        /// The generation that the backup belongs to.
         generation: u64,
+        /// Why it is written.
         kind: BackupKind,
     },
+    /// Reads the objects of this plan, and reports damage.
     Verify(RestorePlan),
     /// Fills the empty folder with a cluster of this replica, which is empty without a plan.
     Restore(Option<RestorePlan>, Continuation),
@@ -276,7 +298,6 @@ pub enum ArchiveTask {
 
 /// Why a backup is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum BackupKind {
     /// Nothing waits for it.
     Periodic,
@@ -312,8 +333,8 @@ pub struct ArchiveFault {
 
 /// The part of a plan that cannot be restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Damage {
+    /// The backup does not pass its checks.
     Backup,
     /// The segments after the backup do not lead to the end.
     Log,
@@ -330,7 +351,7 @@ impl MemberView {
 
     /// Returns whether all members know segments.
     pub(crate) fn ships_log(&self) -> bool {
-        self.version >= SHIPPING_VERSION
+        self.version >= since::SEGMENTS
     }
 
     /// Returns whether it has applied an entry of the present term, and so all that are committed.

@@ -40,7 +40,6 @@ pub use listing::Listing;
 pub use readiness::{Readiness, ReplicaRole, WaitCause};
 
 /// For the crate `quorate`; applications must not use it.
-#[doc(hidden)]
 pub mod internal {
     pub use crate::archive::inheritance::Inheritance;
     pub use crate::archive::lease::Renewal;

@@ -40,7 +40,6 @@ pub(crate) type AskResult = Result<(Report, Option<Verdict>), AskFailure>;
 
 /// Why no report has come from an address, for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum AskFailure {
     /// No replica responds there.
     Absent(String),

@@ -70,7 +70,6 @@ pub(crate) struct FinalStops {
 
 /// A step towards the wish.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum RoleChange {
     /// Adds a candidate as a learner.
     Admit(u64),

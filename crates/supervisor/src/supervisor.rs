@@ -113,7 +113,6 @@ pub struct ArchiveSettings {
 
 /// Where the requests of a replica go.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum RouteChoice {
     /// They wait.
     Nowhere,

@@ -62,7 +62,7 @@ pub enum FaultKind {
     /// A member was ordered to lead when its leader did not expect that any more.
     LateOrder,
     /// A leader that was cut off received responses that were still on their way.
-    LateAnswers,
+    LateResponses,
     /// A member received late.
     SlowReceiver,
     /// A member lost power at an arbitrary time.
@@ -177,7 +177,7 @@ const NAMES: [(FaultKind, &str); 70] = [
     (FaultKind::Swizzle, "swizzles"),
     (FaultKind::Usurpation, "usurpations"),
     (FaultKind::LateOrder, "late orders to lead"),
-    (FaultKind::LateAnswers, "late answers to leaders cut off"),
+    (FaultKind::LateResponses, "late answers to leaders cut off"),
     (FaultKind::SlowReceiver, "slow receivers"),
     (FaultKind::Crash, "crashes at any time"),
     (FaultKind::CrashOfAll, "crashes of all"),
@@ -269,7 +269,7 @@ pub struct Counts {
     /// Blocks of snapshots that were delayed by a rate limit.
     pub snapshot_blocks_paced: u64,
     /// Callers that were notified that a snapshot replaced the result of their command.
-    pub answers_lost: u64,
+    pub responses_lost: u64,
     /// Times the progress of a peer was found at or below its match index, and repaired.
     pub progress_repaired: u64,
     /// Messages that a core rejected.
@@ -324,7 +324,7 @@ pub struct Counts {
     /// Elections won during a joint configuration.
     pub elections_between: u64,
     /// Members that stopped because they were notified of their removal.
-    pub members_dismissed: u64,
+    pub removal_notices: u64,
     /// Proposals of leaders to replace a dead voter by a learner.
     pub dead_members_replaced: u64,
     /// Members that stopped because their cluster had recorded other data of them.
@@ -339,7 +339,7 @@ pub struct Counts {
     /// Members that published a new address themselves.
     pub moves_published: u64,
     /// Responses to join requests.
-    pub introductions_answered: u64,
+    pub contact_responses: u64,
     /// Locks that actors held. Every key of an actor's lease counts, such as a leadership.
     pub locks_held: u64,
     /// Locks whose lease expired while their holder relied on them.
@@ -390,7 +390,7 @@ const FIELDS: [CounterField; 55] = [
     ("resumed snapshots installed", MergeRule::Sum, |counts| &mut counts.snapshots_resumed),
     ("states discarded for room", MergeRule::Sum, |counts| &mut counts.states_discarded),
     ("paced snapshot blocks", MergeRule::Sum, |counts| &mut counts.snapshot_blocks_paced),
-    ("answers lost in snapshots", MergeRule::Sum, |counts| &mut counts.answers_lost),
+    ("answers lost in snapshots", MergeRule::Sum, |counts| &mut counts.responses_lost),
     ("progress repaired", MergeRule::Sum, |counts| &mut counts.progress_repaired),
     ("messages refused", MergeRule::Sum, |counts| &mut counts.messages_refused),
     ("lease reads", MergeRule::Sum, |counts| &mut counts.reads_by_clock),
@@ -417,7 +417,7 @@ const FIELDS: [CounterField; 55] = [
     ("joint memberships left", MergeRule::Sum, |counts| &mut counts.joint_memberships_left),
     ("leaders without a vote", MergeRule::Sum, |counts| &mut counts.leaders_leaving),
     ("elections between memberships", MergeRule::Sum, |counts| &mut counts.elections_between),
-    ("members notified of their removal", MergeRule::Sum, |counts| &mut counts.members_dismissed),
+    ("members notified of their removal", MergeRule::Sum, |counts| &mut counts.removal_notices),
     ("replacements of dead members", MergeRule::Sum, |counts| &mut counts.dead_members_replaced),
     ("lost disks refused", MergeRule::Sum, |counts| &mut counts.lost_disks_refused),
     ("snapshots past membership changes", MergeRule::Sum, |counts| {
@@ -426,7 +426,7 @@ const FIELDS: [CounterField; 55] = [
     ("addresses learned from peers", MergeRule::Sum, |counts| &mut counts.contacts_used),
     ("moves of all members", MergeRule::Sum, |counts| &mut counts.moves_of_all),
     ("moves published", MergeRule::Sum, |counts| &mut counts.moves_published),
-    ("join requests served", MergeRule::Sum, |counts| &mut counts.introductions_answered),
+    ("join requests served", MergeRule::Sum, |counts| &mut counts.contact_responses),
     ("locks held", MergeRule::Sum, |counts| &mut counts.locks_held),
     ("locks lost", MergeRule::Sum, |counts| &mut counts.locks_lost),
     ("ms to elect, at most", MergeRule::Max, |counts| &mut counts.elect_ms_max),

@@ -58,7 +58,8 @@ pub struct Plan {
     /// Number of members that can join later: each begins when it is added to the cluster. Faults
     /// and operations refer to the present members by position, in this order.
     #[serde(default, skip_serializing_if = "json::is_zero")]
-    pub newcomers: usize,
+    #[serde(rename = "newcomers")]
+    pub joining_members: usize,
     /// Time when faults end and everything is healed.
     #[serde(with = "json::span")]
     pub duration: Duration,
@@ -241,7 +242,7 @@ impl Plan {
 
     /// Returns the largest number of members, including those that join later.
     pub(crate) fn slots(&self) -> usize {
-        self.members + self.newcomers
+        self.members + self.joining_members
     }
 
     /// Returns the same plan with the noise of another seed.

@@ -53,7 +53,7 @@ impl Failure {
     /// Returns a report for people: one line that says what went wrong, then the found and the
     /// expected values, then the checker and the time.
     pub fn report(&self) -> String {
-        let Violation { checker, detail, place: location, .. } = &self.violation;
+        let Violation { checker, detail, location, .. } = &self.violation;
         let location = location.map_or(String::new(), |location| format!(" at {location}"));
         let seconds = (self.at - Instant::ZERO).as_secs_f64();
         let found = match self.violation.promise() {

@@ -60,7 +60,7 @@ pub enum Purpose {
     /// Wake-up times of calls that wait at a member.
     Parked = 24,
     /// Operations on the v2 store.
-    Trees = 28,
+    V2 = 28,
     /// Clusters that lose disks in their first moments.
     EarlyLoss = 29,
     /// Profiles of runs.
@@ -72,9 +72,9 @@ pub enum Purpose {
     /// Times and settings of the members' background maintenance.
     Chores = 25,
     /// Start times of members that are added to a cluster.
-    Newcomers = 26,
+    JoiningMembers = 26,
     /// Delays and losses of join requests.
-    Introductions = 27,
+    ContactRequests = 27,
 }
 
 /// Returns the number at `counter` of the stream for (`seed`, `purpose`, `entity`).

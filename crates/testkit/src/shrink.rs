@@ -170,7 +170,7 @@ impl ShrinkSearch<'_> {
 fn is_same(known: &Failure, found: &Failure) -> bool {
     let known = &known.violation;
     let found = &found.violation;
-    if (known.checker, known.place) != (found.checker, found.place) {
+    if (known.checker, known.location) != (found.checker, found.location) {
         return false;
     }
     if known.checker == "panic" {
@@ -178,7 +178,7 @@ fn is_same(known: &Failure, found: &Failure) -> bool {
         return without_digits(&known.detail) == without_digits(&found.detail);
     }
     // The same holds for checkers of tests, unless the location in the code identifies the check.
-    known.promise().is_some() || known.place.is_some() || is_alike(&known.detail, &found.detail)
+    known.promise().is_some() || known.location.is_some() || is_alike(&known.detail, &found.detail)
 }
 
 /// Returns whether two texts are equal up to their first values, except for numbers.

@@ -15,12 +15,12 @@ pub struct Violation {
     /// The calls of clients that it is about, by their positions in the history; often none.
     pub calls: Vec<usize>,
     /// Location in the code of a test, if a check of a test found it.
-    pub place: Option<&'static Location<'static>>,
+    pub location: Option<&'static Location<'static>>,
 }
 
 impl Violation {
     pub(crate) fn new(checker: &'static str, detail: impl Into<String>) -> Self {
-        Self { checker, detail: detail.into(), calls: Vec::new(), place: None }
+        Self { checker, detail: detail.into(), calls: Vec::new(), location: None }
     }
 
     /// Returns the violation with a reference to this call.
@@ -31,7 +31,7 @@ impl Violation {
 
     /// Returns the violation with this location in the code of a test.
     pub(crate) fn found_at(self, location: Option<&'static Location<'static>>) -> Self {
-        Self { place: location, ..self }
+        Self { location, ..self }
     }
 
     /// Returns a description of the broken promise for users of a cluster; `None` if a check of a

@@ -157,7 +157,7 @@ impl<'a> World<'a> {
             crash_now: None,
             recovery: None,
             players: None,
-            stage: (plan.newcomers > 0).then(|| Arc::new(ActorHub::new(0))),
+            stage: (plan.joining_members > 0).then(|| Arc::new(ActorHub::new(0))),
             callers: BTreeMap::new(),
             restricted: BTreeMap::new(),
             holders: holders::HolderTable::default(),
@@ -318,7 +318,7 @@ impl<'a> World<'a> {
                 Ok(())
             }
             Event::Response { member, to, reply, .. } => {
-                self.notify(member, Input::Answered { to, answer: reply });
+                self.notify(member, Input::ContactResponse { to, response: reply });
                 Ok(())
             }
             Event::Unreachable { member, peer } => {

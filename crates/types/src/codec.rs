@@ -58,7 +58,6 @@ pub trait Field: Sized {
 
 /// The content of a field.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum FieldValue {
     /// The message lacks the field.
     Missing,

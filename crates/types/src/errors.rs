@@ -6,7 +6,6 @@ mod storage;
 mod store;
 
 pub use self::consensus::CoreError;
-#[doc(hidden)]
 pub use self::consensus::ProposeError;
 pub use self::stop::{MachineError, StopCause};
 pub use self::storage::StorageError;

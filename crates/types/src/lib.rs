@@ -12,26 +12,23 @@ compile_error!(
      connect to members that run elsewhere, or build in WSL"
 );
 
-#[doc(hidden)]
 pub mod addresses;
 mod backoff;
-#[doc(hidden)]
 pub mod codec;
 mod command;
 #[cfg(feature = "durations")]
 mod duration;
 pub mod errors;
 mod ids;
-#[doc(hidden)]
 pub mod lineage;
 mod log;
 mod mutant;
 #[cfg(feature = "mutants")]
-#[doc(hidden)]
 pub mod mutants;
 pub mod positional;
 mod random;
 mod sequence_map;
+pub mod since;
 mod size;
 mod snapshot;
 pub mod status;
@@ -40,31 +37,20 @@ mod throttle;
 mod time;
 mod wait_queue;
 
-#[doc(hidden)]
 pub use backoff::Backoff;
-#[doc(hidden)]
 pub use command::CommandId;
-#[doc(hidden)]
 #[cfg(feature = "durations")]
 pub use duration::{ParseDurationError, parse_duration};
 pub use ids::{ClusterId, DataId, MemberId};
-#[doc(hidden)]
 pub use log::{CommittedEntry, LoggedCommand};
 pub use log::{LogIndex, LogPosition, Term};
-#[doc(hidden)]
 #[cfg(feature = "mutants")]
 pub use quorate_mutate::{seed, seeded};
-#[doc(hidden)]
 pub use random::SplitMix64;
-#[doc(hidden)]
 pub use sequence_map::SequenceMap;
 pub use size::{ByteSize, ParseByteSizeError};
-#[doc(hidden)]
 pub use snapshot::SnapshotPart;
-#[doc(hidden)]
 pub use task::Task;
-#[doc(hidden)]
 pub use throttle::Throttle;
 pub use time::Instant;
-#[doc(hidden)]
 pub use wait_queue::{WaitQueue, WaitTicket};

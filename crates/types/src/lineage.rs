@@ -58,7 +58,6 @@ pub struct LineageRecord {
 /// What another history is to a [`Lineage`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
 #[repr(i32)]
-#[doc(hidden)]
 pub enum Relation {
     /// It ends before the eras that are still known.
     Unknown = 0,
@@ -248,7 +247,5 @@ crate::proto_message!(Era);
 
 /// Years of daily updates, or two hours of constant elections, in about 130 KB.
 pub const ERAS_MAX: usize = 4_096;
-/// The cluster version from which the state keeps eras.
-pub const ERAS_VERSION: u32 = 7;
 /// Begins a field of 16 bytes with the number 2,047, which no command has.
 const MARK: &[u8] = &[0xFA, 0x7F, 16];

@@ -14,7 +14,6 @@
 /// # limit += 1;
 /// ```
 #[cfg(not(feature = "mutants"))]
-#[doc(hidden)]
 #[macro_export]
 macro_rules! mutant {
     ($id:ident, $mutation:block) => {};
@@ -37,7 +36,6 @@ macro_rules! mutant {
 /// # limit += 1;
 /// ```
 #[cfg(feature = "mutants")]
-#[doc(hidden)]
 #[macro_export]
 macro_rules! mutant {
     ($id:ident, $mutation:block) => {

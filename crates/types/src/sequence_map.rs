@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 /// A map whose keys are added in ascending order, and are mostly removed in that order. Unlike a
 /// B-tree, it then neither searches nor moves its values. Applications must not use it.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct SequenceMap<V> {
     /// In ascending order. The first one has a value.
     slots: VecDeque<(u64, Option<V>)>,

@@ -16,8 +16,10 @@ use crate::conditions::{CALM_SINCE, IDLE_UNTIL, IS_COMPACTED, is_calm_since};
 use crate::platform::{Exemption, chance, ensure, millis, now, pick, random, secs, up_to};
 use crate::unreliable::WITH_GAPS;
 
+/// The result of a part of a round.
 pub type Tried<T = ()> = Result<T, Error>;
 
+/// The client and the helpers with which a process plays one round of a workload.
 pub struct Caller {
     /// In the namespace of all callers of the workload.
     pub(crate) db: Client,
@@ -27,6 +29,7 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Creates the caller of this round.
     pub fn new(db: &Client, workload: &str, round: &str) -> Self {
         let needs_events = ["deliveries", "indexes", "::elect", "::register", "::resume"]
             .iter()
@@ -169,6 +172,7 @@ pub(crate) async fn linger() {
     sleep(up_to(if chance(10) { some_time() } else { millis(500) })).await;
 }
 
+/// Returns a random number that no other call is likely to return.
 pub fn unique() -> i64 {
     random(0..1 << 50) as i64
 }

@@ -30,7 +30,9 @@ pub enum Load {
     Values,
     /// Jobs that a runner acknowledges together with a counter.
     Jobs,
+    /// New keys with a time to live.
     ExpiringKeys,
+    /// New keys on a lease.
     LeasedKeys,
     /// A few keys again and again, so that only their history grows.
     Overwrites,
@@ -46,7 +48,9 @@ impl Load {
 /// The choices of one turn.
 #[derive(Clone, Copy, Debug)]
 pub struct TurnShape {
+    /// What fills the store.
     pub load: Load,
+    /// The bytes of each value.
     pub value_size: usize,
     /// Whether the schedule of the cleanup is created only when the store is full.
     pub is_schedule_late: bool,
@@ -54,10 +58,13 @@ pub struct TurnShape {
     pub nuisances: &'static [Nuisance],
 }
 
+/// How far a turn has come.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum TurnPhase {
+    /// No turn is running.
     #[default]
     Idle,
+    /// The load runs until a write is refused.
     Filling,
     /// The load goes on, and the nuisances begin.
     Full,
@@ -68,6 +75,7 @@ pub enum TurnPhase {
 /// What all processes know of the present turn.
 #[derive(Default)]
 pub struct Turn {
+    /// How far the turn has come.
     pub phase: TurnPhase,
     shape: Option<TurnShape>,
     /// How many processes write the load.
@@ -76,6 +84,7 @@ pub struct Turn {
     pub undisturbed_since: Option<Duration>,
     /// When a write of the load was last acknowledged, and when one was last refused.
     pub last_write: Duration,
+    /// When a write of the load was last refused.
     pub last_refusal: Duration,
     /// The bytes of all acknowledged values.
     pub written_size: u64,
@@ -98,6 +107,7 @@ thread_local! {
     static TURN: RefCell<Turn> = RefCell::default();
 }
 
+/// Calls `work` with the turn that all processes of the simulation share.
 pub fn turn<T>(work: impl FnOnce(&mut Turn) -> T) -> T {
     TURN.with_borrow_mut(work)
 }

@@ -7,16 +7,10 @@
 //! for them. They are a crate of their own because they are much code that runs seldom: a build
 //! can leave it unoptimized, and need not have it at all.
 
-#[doc(hidden)]
 pub mod caller;
-#[doc(hidden)]
 pub mod conditions;
-#[doc(hidden)]
 pub mod filling;
 mod intercept;
-#[doc(hidden)]
 pub mod platform;
-#[doc(hidden)]
 pub mod rounds;
-#[doc(hidden)]
 pub mod unreliable;

@@ -52,7 +52,6 @@ pub trait Platform: Sync {
 
 /// A case to which a promise does not extend.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub enum Exemption {
     /// A fault has failed a call, or broken a promise that needs a healthy cluster.
     Disturbed,

@@ -32,10 +32,14 @@ use crate::caller::{AT_ONCE, Caller, SLACK, Tried};
 use crate::platform::LocalFuture;
 use crate::unreliable::UnreliableBackend;
 
+/// Makes some calls, and checks one promise.
 pub type Round = fn(&Caller) -> LocalFuture<'_, Tried>;
 
+/// The rounds that check one feature.
 pub struct Workload {
+    /// The name by which `simulate platform` selects it.
     pub name: &'static str,
+    /// The rounds, each with its name.
     pub rounds: &'static [(&'static str, Round)],
     /// Runs alone after all rounds.
     pub audit: Round,

@@ -17,6 +17,7 @@ thread_local! {
     pub static FAULTY_PERCENT: Cell<u64> = const { Cell::new(0) };
 }
 
+/// Cuts a client off from its member for a time.
 #[derive(Clone)]
 pub struct UnreliableBackend {
     clock: Client,

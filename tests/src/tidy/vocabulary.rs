@@ -1,7 +1,6 @@
 //! The rule about words that the glossary has replaced, in identifiers and file names.
 //!
-//! Names are checked where they are declared. So a name of another crate can be used, and a name
-//! that `compat` declares can be re-exported at its released path.
+//! Names are checked where they are declared. So a name of another crate can be used.
 
 use proc_macro2::Ident;
 use syn::visit::{self, Visit};
@@ -40,34 +39,22 @@ const WORDS: [(&str, &str); 19] = [
 /// Data structures that are trees. `BTree` is one word, and needs no entry.
 const DATA_STRUCTURES: [&str; 2] = ["file_tree", "token_tree"];
 
-/// Released fields, variants and methods of traits, which Rust cannot give a second name.
-const RELEASED: &str = "\
-    Answered::answer Applied::roster Broken::place Consensus::survey CoreConfig::roster \
-    Counterexample::answered Counts::answers_lost Counts::introductions_answered \
-    Counts::members_dismissed DiscoveryError::InvalidAnswer DriverMetrics::answered \
-    Error::AnswerLost Fault::LateAnswers FaultKind::LateAnswers Found::place \
-    Housekeeping::sweep_records_max Inbox::answered Inbox::introduced Input::Answered \
-    Installed::roster KvError::NoTreeInNamespace KvError::Tree \
-    MaintenanceConfig::sweep_records_max Meaning::Answer Member::birth Member::life \
-    MemberFacts::founders Milestone::Swept Network::introduce Origin::birth Origin::life \
-    Outputs::answers Outputs::introductions Plan::newcomers PlannedWatch::patience Probe::survey \
-    Progress::Sweeping ProposeError::AnswerLost Purpose::Introductions Purpose::Newcomers \
-    Purpose::Trees Refused::answer RemovedMember::birth RemovedMember::is_told \
-    RemovedMember::life Request::Swept Request::TreeChange Request::TreeGet Request::TreeNext \
-    Seen::answered Seen::introduced Seen::introduction Seen::introductions_stalled \
-    StateMachine::roster StoreMetrics::swept StoreMetrics::tree Sweeping::swept \
-    TcpStats::introductions TcpTuning::bulk_answer_timeout Transport::introduce \
-    TransportError::AnswerLost Unique::life Violation::place";
+/// The members that the manual and its examples show, and that applications therefore name.
+const DOCUMENTED: [&str; 6] = [
+    "Inbox::answered",
+    "Inbox::introduced",
+    "Meaning::Answer",
+    "TcpTuning::bulk_answer_timeout",
+    "Transport::introduce",
+    "TransportError::AnswerLost",
+];
 
-/// Finds the replaced words in the names of files and in declared names, outside of `compat`.
+/// Finds the replaced words in the names of files and in declared names.
 #[must_use]
 pub fn vocabulary(project: &Project) -> Vec<Violation> {
     let (files, mut violations) = project.parsed();
     for file in &files {
         let path = file.source.path.trim_end_matches(".rs");
-        if path.split('/').any(|part| part == "compat") {
-            continue;
-        }
         let mut names = DeclaredNames { file, owner: String::new(), violations: &mut violations };
         path.split('/').for_each(|part| names.check(part, 1));
         names.visit_file(&file.syntax);
@@ -99,7 +86,7 @@ impl DeclaredNames<'_> {
 
     fn check_member(&mut self, name: &Ident) {
         let path = format!("{}::{name}", self.owner);
-        if !RELEASED.split_whitespace().any(|released| released == path) {
+        if !DOCUMENTED.contains(&path.as_str()) {
             self.visit_ident(name);
         }
     }
@@ -162,9 +149,6 @@ impl Visit<'_> for DeclaredNames<'_> {
     /// Any name in a macro may be declared there, except a member of something else, and the key
     /// of a log line, which operators rely on.
     fn visit_macro(&mut self, call: &Macro) {
-        // These macros name the existing members of a type, and declare none.
-        let lists_members =
-            ["proto_enum", "proto_struct", "proto_error"].iter().any(|it| call.path.is_ident(it));
         let tokens = flatten(call.tokens.clone());
         let text = |index: usize| tokens.get(index).map_or("", |token| token.text.as_str());
         for (index, token) in tokens.iter().enumerate() {
@@ -172,9 +156,9 @@ impl Visit<'_> for DeclaredNames<'_> {
             let is_name = token.text.chars().all(|c| c.is_alphanumeric() || c == '_');
             let is_member = before == "." || (before == ":" && text(index.wrapping_sub(2)) == ":");
             let is_key = matches!(before, "" | ",") && text(index + 1) == "=";
-            let is_released = (lists_members || text(index + 1) == ":")
-                && RELEASED.split_whitespace().any(|it| it.ends_with(&format!(":{}", token.text)));
-            if is_name && !is_member && !is_key && !is_released {
+            let is_documented = text(index + 1) == ":"
+                && DOCUMENTED.iter().any(|path| path.ends_with(&format!(":{}", token.text)));
+            if is_name && !is_member && !is_key && !is_documented {
                 self.check(&token.text, token.line);
             }
         }
@@ -259,24 +243,16 @@ mod tests {
     }
 
     #[test]
-    fn a_released_name_passes_only_in_its_type() {
-        assert_eq!(count("crates/a/src/b.rs", "pub struct Origin { pub life: u64 }"), 0);
-        assert_eq!(count("crates/a/src/b.rs", "pub struct Sender { pub life: u64 }"), 1);
-        assert_eq!(count("crates/a/src/b.rs", "impl Origin { fn life(&self) {} }"), 1);
-    }
-
-    #[test]
-    fn only_compat_may_declare_former_names() {
-        let text = "pub type Roster = TargetMembership;";
-        assert_eq!(count("crates/a/src/compat.rs", text), 0);
-        assert_eq!(count("crates/a/src/compat/seam.rs", text), 0);
-        assert_eq!(count("crates/a/src/compatible.rs", text), 1);
+    fn a_documented_name_passes_only_in_its_type() {
+        assert_eq!(count("crates/a/src/b.rs", "pub enum Meaning { Answer }"), 0);
+        assert_eq!(count("crates/a/src/b.rs", "pub enum Reply { Answer }"), 1);
+        assert_eq!(count("crates/a/src/b.rs", "impl Transport { fn introduce(&self) {} }"), 1);
     }
 
     #[test]
     fn uses_longer_words_and_text_pass() {
         for text in [
-            "pub use compat::Roster;",
+            "pub use other::Roster;",
             "fn f(map: BTreeMap<u8, TokenTree>) { packet.answers.tell(); }",
             "struct BTree; struct FileTree; fn replace(lifetime: u8, found: u8) {}",
             "/// The answer.\nfn f() { warn!(place = slot, \"a tree\", origin.life); }",

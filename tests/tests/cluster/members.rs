@@ -73,7 +73,7 @@ fn an_older_copy_of_a_folder_is_refused() {
     let known = until(group.node(0), |all| all.iter().filter(|it| it.data_id != 0).count() == 3);
     let id = group.node(2).member_id().get();
     let incarnation = |members: &[Member]| {
-        members.iter().find(|member| member.id == id).map(|member| member.incarnation())
+        members.iter().find(|member| member.id == id).map(|member| member.incarnation)
     };
     let first_incarnation = incarnation(&known);
     let path = group.path(2);

@@ -197,14 +197,14 @@ fn an_outdated_description_changes_nothing() {
     town.nodes[0].change_members([change]).wait().expect("two of three agree");
     town.addresses[2] = moved_to;
     for _ in 0..2 {
-        let before = known(&town.nodes[0], moved).incarnation();
+        let before = known(&town.nodes[0], moved).incarnation;
         let listen = town.addresses[2].strip_prefix("http://").expect("as given").to_owned();
         let config = town.config(NAMES[2]).cluster(first.clone()).listen(listen);
         let node = wait_for("the port to be free", || open_if_free(config.clone()));
         check_kept(&node);
         // A published incarnation would come with a published address.
         let is_published =
-            |member: &Member| member.id == moved.get() && member.incarnation() > before;
+            |member: &Member| member.id == moved.get() && member.incarnation > before;
         until(&town.nodes[0], |members| members.iter().any(is_published));
         until_reached_at(&town.nodes[0], town.addresses.iter());
         node.close().wait().expect("closed");

@@ -278,7 +278,7 @@ fn outdated_copy_does_not_replace_a_member_that_is_down() {
         write(other);
         wait_for("a health report", || {
             let health = other.health().wait().ok()?;
-            let report = other.status().wait().ok()?.consensus.ok()?.survey?;
+            let report = other.status().wait().ok()?.consensus.ok()?.health_report?;
             let is_new = report.last >= first.status().wait().ok()?.consensus.ok()?.commit;
             health
                 .iter()

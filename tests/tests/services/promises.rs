@@ -120,7 +120,7 @@ fn shards_and_ticks_in_a_full_store_wait_only_for_the_reserve() {
         }
         first.leave().await?;
         let (sender, mut ticks) = tokio::sync::mpsc::unbounded_channel();
-        let task = Schedule::every(&db, "ticks", secs(1)).run(async |_| sender.send(()));
+        let task = Schedule::every(&db, "ticks", secs(1)).runner().run(async |_| sender.send(()));
         let observing = async {
             sleep(secs(40)).await;
             assert!(second.all_owned().is_empty() && ticks.is_empty());
@@ -133,7 +133,7 @@ fn shards_and_ticks_in_a_full_store_wait_only_for_the_reserve() {
             Ok(())
         };
         tokio::select! {
-            error = task => Err(error.into()),
+            ended = task => Err(format!("the runner has ended: {ended:?}").into()),
             result = observing => result,
         }
     });

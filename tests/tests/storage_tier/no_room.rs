@@ -106,7 +106,7 @@ fn put_batch(node: &Node, batch: u64) -> bool {
 fn has_room<T>(result: Result<T, Error>) -> bool {
     match result {
         // The member has received the command in a snapshot.
-        Err(Error::AnswerLost) => true,
+        Err(Error::ResponseLost) => true,
         Err(Error::Refused(KvError::NoSpace)) => false,
         other => other.map(|_| true).expect("the member runs"),
     }

@@ -22,7 +22,7 @@ pub(super) fn compare(folders: Vec<PathBuf>, out: &mut Output) -> Result<(), Fai
     let newest = comparison.newest().map(|index| &comparison.found[index]);
     let best = newest.and_then(|found| found.holding.as_ref().ok());
     let folder = |found: &Found| {
-        let record = Record::default().with("folder", found.place.to_string_lossy());
+        let record = Record::default().with("folder", found.folder.to_string_lossy());
         match &found.holding {
             Err(error) => record.with("error", Failure::of(error).message()),
             Ok(holding) => record
@@ -35,7 +35,7 @@ pub(super) fn compare(folders: Vec<PathBuf>, out: &mut Output) -> Result<(), Fai
         }
     };
     let record = Record::default()
-        .with("newest", newest.map(|found| found.place.to_string_lossy()))
+        .with("newest", newest.map(|found| found.folder.to_string_lossy()))
         .with_field("folders", Field::Table(comparison.found.iter().map(folder).collect()));
     out.say(&comparison.to_string(), &record)?;
     let advice = "Stop the members, and give only folders of one cluster.";

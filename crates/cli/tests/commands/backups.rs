@@ -1,7 +1,6 @@
 //! Backups, repairs, and the commands that need no data.
 
 use std::fs::{self, File};
-use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 
 use quorate::hub::Hub;

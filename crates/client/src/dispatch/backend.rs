@@ -5,9 +5,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
-use quorate_types::codec;
+use quorate_types::{codec, since};
 
 use super::Dispatcher;
 use super::requests::{Body, Request, StatusSlot};
@@ -111,7 +110,7 @@ impl Backend for RemoteBackend {
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        let since = if matches!(query, Query::Gateway(_)) { RECEIPTS_VERSION + 1 } else { 0 };
+        let since = if matches!(query, Query::Gateway(_)) { since::RECEIPTS + 1 } else { 0 };
         let size = match &query {
             Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
             other => codec::encode(other).len(),

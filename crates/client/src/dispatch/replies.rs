@@ -143,7 +143,7 @@ fn of_write(write: &mut TaggedWrite, result: Result<Response, Error>) -> ReplyVe
         Ok(response) => ReplyVerdict::End(Ok(response)),
         Err(Error::Refused(KvError::Receipt(fault))) => match fault {
             ReceiptFault::Withdrawn => end(write.refusal.take().map_or(Error::TimedOut, |it| *it)),
-            ReceiptFault::NotKept => end(Error::AnswerLost),
+            ReceiptFault::NotKept => end(Error::ResponseLost),
             ReceiptFault::Forgotten if write.is_in_doubt => end(Error::OutcomeUnknown),
             // The index was too old. The next heartbeat brings a later one.
             ReceiptFault::Forgotten => {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, WithdrawRequest};
+use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
 use quorate_kv_api::{Caller, Command, KeySpan, KvError, Query, Response};
-use quorate_types::{Instant, SequenceMap};
+use quorate_types::{Instant, SequenceMap, since};
 
 use super::LinkId;
 use super::router::Router;
@@ -238,7 +238,7 @@ impl RequestTable {
 
     /// Returns a version that the cluster has for certain.
     pub(super) fn cluster_version(&self) -> u32 {
-        self.cluster_version.unwrap_or(RECEIPTS_VERSION)
+        self.cluster_version.unwrap_or(since::RECEIPTS)
     }
 
     /// Takes the version that a member states, and refuses waiting requests that need a later one.

@@ -309,7 +309,7 @@ fn refused((address, reason): (String, String)) -> Error {
 
 /// Converts the time in a status from the member's clock to the client's.
 pub(crate) fn in_own_time(mut status: Status, member_now: Instant, now: Instant) -> Status {
-    if let Some(report) = status.consensus.as_mut().ok().and_then(|it| it.survey.as_mut()) {
+    if let Some(report) = status.consensus.as_mut().ok().and_then(|it| it.health_report.as_mut()) {
         let age = member_now.as_nanos().saturating_sub(report.taken.as_nanos());
         Arc::make_mut(report).taken = Instant::from_nanos(now.as_nanos().saturating_sub(age));
     }

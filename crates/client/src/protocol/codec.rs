@@ -90,7 +90,7 @@ proto_error! {
         2 => Overloaded,
         3 => TimedOut,
         4 => OutcomeUnknown,
-        5 => AnswerLost,
+        5 => ResponseLost,
         6 => Stopped(1: cause),
         7 => Store(1: cause),
         8 => NoSuchMember { 1: member },
@@ -133,7 +133,7 @@ proto_enum! {
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },
         2 => Snapshot(1: progress),
-        3 => Sweeping { 1: swept, 2: target },
+        3 => Collecting { 1: collected, 2: target },
         4 => Hashing { 1: hashed, 2: target },
     }
 }
@@ -141,7 +141,7 @@ proto_enum! {
 proto_struct! {
     Consensus {
         1: term, 2: role, 3: leader, 4: commit, 5: applied, 6: log_start, 7: log_last, 8: log_size,
-        9: members, 10: membership, 11: survey, 12: requests_pending, 13: writing_for, 14: counters,
+        9: members, 10: membership, 11: health_report, 12: requests_pending, 13: writing_for, 14: counters,
     }
 }
 

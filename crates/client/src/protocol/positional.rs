@@ -18,7 +18,7 @@ wire_enum! {
         1 => Overloaded,
         2 => TimedOut,
         3 => OutcomeUnknown,
-        4 => AnswerLost,
+        4 => ResponseLost,
         5 => Stopped(cause),
         6 => Store(cause),
         7 => NoSuchMember { member },
@@ -52,7 +52,7 @@ wire_enum! {
     Progress {
         0 => CatchingUp { applied, commit },
         1 => Snapshot(progress),
-        2 => Sweeping { swept, target },
+        2 => Collecting { collected, target },
         3 => Hashing { hashed, target },
     }
 }
@@ -61,7 +61,7 @@ wire_struct! {
     Status { name, cluster_id, member_id, revision, version, damage, consensus, progress }
     Consensus {
         term, role, leader, commit, applied, log_start, log_last, log_size, members, membership,
-        survey, requests_pending, writing_for, counters,
+        health_report, requests_pending, writing_for, counters,
     }
 }
 

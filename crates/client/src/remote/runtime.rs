@@ -57,7 +57,7 @@ impl ThreadRuntime {
             own: Arc::new(Timers::waking_with(clock, move |waker| relay.wake(waker))),
             foreign: ForeignTasks::of_remote_client(),
             wakers,
-            name: Unique { member: draw_number(), life: draw_number(), number: 0 },
+            name: Unique { member: draw_number(), boot_id: draw_number(), number: 0 },
             uniques: AtomicU64::new(0),
         }
     }

@@ -56,10 +56,10 @@ fn invalid_responses_are_refused() {
     for body in ["hello", "{}", "[1,2]", "{\"node\":7}", "{\"kvs\":[{\"key\":\"%\"}]}", "\0\u{1}"] {
         let url = server(|_, client| say(client, "200 OK", "", body));
         let [first, second] = complaints(&url);
-        assert!(matches!(first, DiscoveryError::InvalidAnswer { .. }), "{body}: {first}");
+        assert!(matches!(first, DiscoveryError::InvalidResponse { .. }), "{body}: {first}");
         let is_refused = matches!(
             second,
-            DiscoveryError::InvalidAnswer { .. } | DiscoveryError::SizeNotFound { .. }
+            DiscoveryError::InvalidResponse { .. } | DiscoveryError::SizeNotFound { .. }
         );
         assert!(is_refused, "{body}: {second}");
     }

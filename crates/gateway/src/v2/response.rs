@@ -134,7 +134,7 @@ impl ErrorJson {
 
     pub(super) fn of(error: Error) -> Self {
         match error {
-            Error::Refused(KvError::Tree(V2Error { kind, cause, index })) => {
+            Error::Refused(KvError::V2(V2Error { kind, cause, index })) => {
                 // etcd omits the name of the root, except in the error that only concerns the root.
                 let is_named = cause != "/" || kind == V2ErrorKind::RootReadOnly;
                 let cause = if is_named { cause } else { String::new() };

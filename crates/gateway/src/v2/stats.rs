@@ -143,11 +143,11 @@ pub(super) async fn store(State(v2): State<V2Handler>, method: Method) -> Respon
         ("compareAndSwap", V2Action::CompareAndSwap),
         ("compareAndDelete", V2Action::CompareAndDelete),
     ] {
-        counts.insert(format!("{name}Success"), store.tree.succeeded[action as usize]);
-        counts.insert(format!("{name}Fail"), store.tree.refused[action as usize]);
+        counts.insert(format!("{name}Success"), store.v2.succeeded[action as usize]);
+        counts.insert(format!("{name}Fail"), store.v2.refused[action as usize]);
     }
-    counts.insert("expireCount".into(), store.tree.succeeded[V2Action::Expire as usize]);
-    counts.insert("watchers".into(), store.tree.waiting);
+    counts.insert("expireCount".into(), store.v2.succeeded[V2Action::Expire as usize]);
+    counts.insert("watchers".into(), store.v2.waiting);
     json(StatusCode::OK, &counts)
 }
 

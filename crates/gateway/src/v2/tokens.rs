@@ -52,7 +52,7 @@ impl V2Handler {
             };
             match self.write(&client, create).await {
                 Ok(_) => return Some(token),
-                Err(Error::Refused(KvError::Tree(refused)))
+                Err(Error::Refused(KvError::V2(refused)))
                     if refused.kind == V2ErrorKind::Exists => {}
                 Err(_) => return None,
             }

@@ -53,32 +53,27 @@ pub struct Credentials {
     pub has_trailing_slash: bool,
     /// Whether the credentials are checked even while authentication is disabled. Only remote
     /// clients have such credentials, so no member before cluster version 6 sees them.
-    #[doc(hidden)]
     #[prost(bool, tag = "5")]
     pub is_always_checked: bool,
 }
 
 impl Credentials {
     /// Creates the credentials of a client that has sent none.
-    #[doc(hidden)]
     pub fn anonymous(api: Api) -> Self {
         Self { api: api.into(), ..Self::default() }
     }
 
     /// Creates the credentials of a client whose certificate names `user`.
-    #[doc(hidden)]
     pub fn certificate(api: Api, user: impl Into<String>) -> Self {
         Self { user: user.into(), ..Self::anonymous(api) }
     }
 
     /// Creates the credentials of a client that knew the password of `user` at an auth revision.
-    #[doc(hidden)]
     pub fn password(api: Api, user: impl Into<String>, revision: u64) -> Self {
         Self { verified_at: Some(revision), ..Self::certificate(api, user) }
     }
 
     /// Creates the credentials of a client with a wrong token or password.
-    #[doc(hidden)]
     pub fn invalid(api: Api) -> Self {
         Self::password(api, "", 0)
     }

@@ -10,10 +10,8 @@ use crate::{
 #[non_exhaustive]
 pub enum Operation<'a> {
     /// Applies a command.
-    #[doc(hidden)]
     Apply(&'a Command),
     /// Reads history or usage.
-    #[doc(hidden)]
     View(&'a ViewQuery),
     /// Reads keys.
     Range(&'a RangeRequest),
@@ -44,7 +42,6 @@ pub enum Operation<'a> {
 
 impl<'a> Operation<'a> {
     /// Returns what the caller of a query must be permitted to do.
-    #[doc(hidden)]
     pub fn of(query: &'a Query) -> Self {
         match query {
             Query::Range(read) => Self::Range(&read.range),

@@ -200,5 +200,5 @@ fn queries_that_no_handle_sends_are_refused() {
     check(Query::WatchNow(WatchQuery::new(span(), -1)), negative);
     check(history(HistoryCursor { event: -1, ..CURSOR }), KvError::MalformedCommand);
     let wait = Query::V2Wait(V2Wait { path: "a".into(), recursive: false, index: 1 });
-    assert!(matches!(wait.validate(&Limits::default()), Err(KvError::Tree(_))));
+    assert!(matches!(wait.validate(&Limits::default()), Err(KvError::V2(_))));
 }

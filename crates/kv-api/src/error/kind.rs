@@ -62,7 +62,7 @@ impl KvError {
             | Self::NoVoterLeft
             | Self::TooManyMembers { .. }
             | Self::NotReadOnly
-            | Self::NoTreeInNamespace
+            | Self::NoV2InNamespace
             | Self::UnknownTime { .. }
             | Self::HoldTooLong { .. }
             | Self::InvalidTtl { .. }
@@ -88,7 +88,7 @@ impl KvError {
             | Self::TooManyPrefixes { .. }
             | Self::TooManyHolds { .. } => ErrorKind::FreeSpace,
             Self::Auth(cause) => of_auth(cause),
-            Self::Tree(cause) => of_v2(cause.kind),
+            Self::V2(cause) => of_v2(cause.kind),
             Self::Corrupt
             | Self::MemberDataLost { .. }
             | Self::MembersNotKept

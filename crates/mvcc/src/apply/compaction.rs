@@ -2,6 +2,7 @@
 //! ([`GarbageCollector`](crate::GarbageCollector)) removes the records later.
 
 use quorate_kv_api::{CompactionRequest, CompactionResponse, KvError};
+use quorate_types::since;
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
@@ -30,7 +31,7 @@ impl Execution<'_, '_> {
     /// holds yield.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M254))]
     fn check_holds(&self, requested: i64) -> Result<(), RequestError> {
-        if self.is_guarded() && self.cluster.alarms.is_full() {
+        if self.follows(since::DELIVERY_HOLDS) && self.cluster.alarms.is_full() {
             return Ok(());
         }
         let held = strictest(&self.cluster.holds.all, &*self.changeset, self.head)?;

@@ -13,6 +13,7 @@ use quorate_kv_api::{
     PutRequest, TxnResponse, bookkeeping, prefix_end,
 };
 use quorate_storage::KeyRange;
+use quorate_types::since;
 
 use crate::apply::execute::{Execute as _, Execution};
 use crate::history::holds::stored_position;
@@ -52,7 +53,9 @@ impl Execution<'_, '_> {
     pub(super) fn hold(&mut self, caller: &Caller, hold: &HoldRequest) -> Result<(), RequestError> {
         let is_missing = self.changeset.live_header(&hold.key)?.is_none();
         self.cluster.holds.check_room(&*self.changeset, &hold.key)?;
-        if self.is_guarded() && (is_missing || !self.cluster.holds.all.contains_key(&hold.key)) {
+        if self.follows(since::DELIVERY_HOLDS)
+            && (is_missing || !self.cluster.holds.all.contains_key(&hold.key))
+        {
             self.check_share(caller)?;
         }
         if is_missing {
@@ -77,7 +80,11 @@ impl Execution<'_, '_> {
 
     fn put_position(&mut self, key: &Bytes, revision: i64) -> Result<(), RequestError> {
         let text = revision.to_string();
-        let value = if self.is_guarded() { bookkeeping::marked(text) } else { text.into() };
+        let value = if self.follows(since::DELIVERY_HOLDS) {
+            bookkeeping::marked(text)
+        } else {
+            text.into()
+        };
         self.put(&PutRequest::new(key.clone(), value)).map(drop)
     }
 

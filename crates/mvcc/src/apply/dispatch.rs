@@ -1,14 +1,10 @@
 //! The way of a command from its payload to its result.
 
 use bytes::Bytes;
-use quorate_kv_api::expiry::APPENDED_TIMERS_VERSION;
 use quorate_kv_api::extended::ExtendedRequest;
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
-use quorate_kv_api::{
-    AUTH_VERSION, Caller, Command, CommandResponse, GUARDED_VERSION, KvError, Limits,
-    NATIVE_VERSION, Proposal, V2_VERSION, with_commands,
-};
+use quorate_kv_api::{Caller, Command, CommandResponse, KvError, Limits, Proposal, with_commands};
 use quorate_storage::KeyRange;
+use quorate_types::since;
 
 use super::execute::{Execute as _, Execution};
 use crate::{Journal, Operation, RequestError, StoreError};
@@ -25,7 +21,7 @@ impl Execution<'_, '_> {
             Err(refused) => return Ok(Err(refused)),
         };
         // Earlier versions ignore the tag, and all members must decide alike.
-        let tag = tag.filter(|_| self.cluster.members().version() >= RECEIPTS_VERSION);
+        let tag = tag.filter(|_| self.follows(since::RECEIPTS));
         if let Some(tag) = &tag {
             if let Some(settled) = self.cluster.receipts.settled(tag) {
                 return Ok(settled);
@@ -59,7 +55,7 @@ impl Execution<'_, '_> {
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
         let before = *self.head;
-        if self.cluster.members().version() >= APPENDED_TIMERS_VERSION {
+        if self.follows(since::APPENDED_TIMERS) {
             self.cluster.expiry.append_timers_from(before.revision + 1);
         }
         let executed = self.dispatch(command, since).and_then(|response| {
@@ -80,10 +76,7 @@ impl Execution<'_, '_> {
             Err(other) => unreachable!("no other kind of request error exists: {other}"),
         };
         self.end_command(result.is_ok());
-        if result.is_ok()
-            && self.changes() > 0
-            && self.cluster.members().version() >= NATIVE_VERSION
-        {
+        if result.is_ok() && self.changes() > 0 && self.follows(since::REVISION_USERS) {
             let user = self.caller.user().unwrap_or_default();
             self.cluster.timeline.note_user(before.revision + 1, user);
         }
@@ -116,9 +109,9 @@ impl Execution<'_, '_> {
         self.cluster.holds.end_command(is_applied, self.head.revision + 1);
     }
 
-    /// Returns whether all members apply the rules of [`GUARDED_VERSION`].
-    pub(super) fn is_guarded(&self) -> bool {
-        self.cluster.members().version() >= GUARDED_VERSION
+    /// Returns whether the cluster follows a rule of [`since`] at this entry.
+    pub(super) fn follows(&self, rule: u32) -> bool {
+        self.cluster.members().version() >= rule
     }
 
     fn dispatch(
@@ -129,7 +122,7 @@ impl Execution<'_, '_> {
         // A command that requires a newer cluster version is refused, even by members that support
         // it, so that members of different versions decide in the same way.
         if since > self.cluster.members().version() {
-            let is_about_members = since < V2_VERSION;
+            let is_about_members = since < since::V2_STORE;
             let cause =
                 if is_about_members { KvError::MembersNotKept } else { KvError::NotKnownToAll };
             return Err(cause.into());
@@ -143,7 +136,7 @@ impl Execution<'_, '_> {
             _ => self.authorize(&self.caller, Operation::Apply(command))?,
         }
         // The checks of transactions and of earlier commands depend on the limits of a member.
-        if command.since() >= NATIVE_VERSION && !matches!(command, Command::Extended(_)) {
+        if command.since() >= since::HISTORY_COMMANDS && !matches!(command, Command::Extended(_)) {
             command.request().check(&Limits::default())?;
         }
         execute(command, self)
@@ -176,7 +169,7 @@ impl Execution<'_, '_> {
     ) -> Result<(), RequestError> {
         // Earlier versions ignore the caller, and all members must decide alike. Until all are
         // updated there are no users, and the member that proposes a command checks it.
-        if self.cluster.members().version() < AUTH_VERSION {
+        if !self.follows(since::USERS) {
             return Ok(());
         }
         let first = |rows: &KeyRange| {

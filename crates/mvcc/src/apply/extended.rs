@@ -4,11 +4,12 @@
 use quorate_kv_api::extended::{
     ExtendedRequest, ExtendedResponse, PutOptions, Turn, TurnWait, count_puts, key_at_revision,
 };
-use quorate_kv_api::indexes::{INDEX_GUARDS_VERSION, IndexLayout, KeptIndex, TRACKED_MAX};
+use quorate_kv_api::indexes::{IndexLayout, KeptIndex, TRACKED_MAX};
 use quorate_kv_api::{
     Command, CommandResponse, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, KvError,
     OpRequest, OpResponse, PutRequest, RangeResponse, TxnRequest, TxnResponse,
 };
+use quorate_types::since;
 
 use crate::apply::execute::{Execute, Execution};
 use crate::apply::queues::aim_at_first_item;
@@ -16,7 +17,7 @@ use crate::expiry::KeyTimer;
 use crate::keys::record::KeyTtl;
 use crate::keys::response::visit_current;
 use crate::keys::source::Source as _;
-use crate::keys::turns::{FullQueueRule, MERGED_SPANS_VERSION, written_keys};
+use crate::keys::turns::{FullQueueRule, written_keys};
 use crate::keys::txn::{Path, check};
 use crate::{Operation, RequestError};
 
@@ -56,7 +57,7 @@ impl Execution<'_, '_> {
             index.layout.is_some() && tracked.binary_search(&index.record).is_err()
         };
         let added = request.indexes().iter().filter(is_new).count();
-        if added == 0 || self.cluster.members().version() < INDEX_GUARDS_VERSION {
+        if added == 0 || !self.follows(since::INDEX_GUARDS) {
             return Ok(());
         }
         let Some(restriction) = self.cluster.auth.state.restriction(&self.caller) else {
@@ -75,7 +76,7 @@ impl Execution<'_, '_> {
         wait: Option<&TurnWait>,
         failed: Option<(&TxnRequest, usize)>,
     ) {
-        let merges = self.cluster.members().version() >= MERGED_SPANS_VERSION;
+        let merges = self.follows(since::MERGED_TURNS);
         let restriction = self.cluster.auth.state.restriction(&self.caller);
         let is_own = |key: &[u8]| restriction.is_some_and(|rights| rights.may_read(key));
         let rule =

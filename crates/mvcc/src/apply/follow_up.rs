@@ -1,8 +1,8 @@
 //! Makes the changes that follow from those of a command.
 
 use bytes::Bytes;
-use quorate_kv_api::indexes::INDEX_GUARDS_VERSION;
 use quorate_kv_api::{Command, PutRequest};
+use quorate_types::since;
 
 use crate::apply::execute::Execution;
 use crate::keys::FollowUp;
@@ -24,7 +24,7 @@ impl Execution<'_, '_> {
     pub(super) fn settle(&mut self, command: Option<&Command>) -> Result<(), RequestError> {
         self.settle_jobs()?;
         let tracker = &self.cluster.indexes.tracker;
-        let has_guards = self.cluster.members().version() >= INDEX_GUARDS_VERSION;
+        let has_guards = self.follows(since::INDEX_GUARDS);
         let are_limited = has_guards && tracker.are_marks_limited(command);
         let marks = tracker.marks_and_flags(&*self.changeset, command, has_guards)?;
         self.follow_up(marks)?;

@@ -3,6 +3,7 @@
 use quorate_kv_api::{
     AlarmRequest, AlarmResponse, HashMarkRequest, HashReportRequest, ResponseHeader,
 };
+use quorate_types::since;
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
@@ -25,7 +26,7 @@ impl Execute for HashMarkRequest {
         let index = execution.head.applied.index.get();
         let revision = execution.head.revision;
         let members = execution.cluster.members().clone();
-        if execution.is_guarded() && execution.cluster.comparison.end(&members) {
+        if execution.follows(since::HASH_MAJORITY) && execution.cluster.comparison.end(&members) {
             execution.cluster.alarms.raise_corrupt(UNKNOWN_MEMBER);
         }
         execution.cluster.comparison.begin(HashMark { index, revision });
@@ -41,10 +42,10 @@ impl Execute for HashMarkRequest {
 /// majority, and in clusters of earlier versions, a difference raises the `Corrupt` alarm.
 impl Execute for HashReportRequest {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
-        let is_guarded = execution.is_guarded();
+        let is_by_majority = execution.follows(since::HASH_MAJORITY);
         let cluster = &mut *execution.cluster;
         let members = cluster.members().clone();
-        if is_guarded {
+        if is_by_majority {
             match cluster.comparison.vote(self, &members) {
                 Some(HashVerdict::Undecided) => cluster.alarms.raise_corrupt(UNKNOWN_MEMBER),
                 Some(HashVerdict::Decided) => cluster.alarms.clear_corrupt(UNKNOWN_MEMBER),

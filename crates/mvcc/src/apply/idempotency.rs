@@ -5,12 +5,12 @@
 
 use bytes::Bytes;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, RESULT_SIZE_MAX, ReceiptKey};
-use quorate_kv_api::kept::{self, OWNED_PREFIX, OWNED_RESULTS_VERSION};
+use quorate_kv_api::kept::{self, OWNED_PREFIX};
 use quorate_kv_api::{
-    Caller, Command, Constraint, Credentials, GUARDED_VERSION, KeyValue, KvError, OpResponse,
-    PutRequest, RangeResponse, bookkeeping,
+    Caller, Command, Constraint, Credentials, KeyValue, KvError, OpResponse, PutRequest,
+    RangeResponse, bookkeeping,
 };
-use quorate_types::codec;
+use quorate_types::{codec, since};
 
 use crate::apply::execute::Execution;
 use crate::keys::record::KeyTtl;
@@ -60,7 +60,7 @@ impl Execution<'_, '_> {
     ) -> Result<ExtendedResponse, RequestError> {
         let is_permitted = self.authorize_key(&self.caller, &receipt.key).is_ok();
         let home = ResultHome { owned: self.owned_key(receipt), is_permitted };
-        let with_canonical = self.cluster.members().version() >= OWNED_RESULTS_VERSION;
+        let with_canonical = self.follows(since::OWNED_RESULTS);
         if let Some(first) = self.first_result(receipt, &home)? {
             let reused = KvError::IdempotencyKeyReused { key: receipt.key.to_vec() };
             return Ok(ExtendedResponse {
@@ -103,7 +103,9 @@ impl Execution<'_, '_> {
 
     /// Returns the cluster version whose rules apply to a request.
     fn version_for(&self, receipt: &ReceiptKey) -> u32 {
-        receipt.handle_constraints.map_or(GUARDED_VERSION, |_| self.cluster.members().version())
+        receipt
+            .handle_constraints
+            .map_or(since::OWNED_RESULTS - 1, |_| self.cluster.members().version())
     }
 
     fn authorize_key(&self, caller: &Caller, key: &Bytes) -> Result<(), RequestError> {
@@ -122,7 +124,7 @@ impl Execution<'_, '_> {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M451))]
     fn owned_key(&self, receipt: &ReceiptKey) -> Option<Bytes> {
         let (_, handle) = self.split_caller(receipt);
-        let is_owned = self.version_for(receipt) >= OWNED_RESULTS_VERSION
+        let is_owned = self.version_for(receipt) >= since::OWNED_RESULTS
             && (handle.user().is_some() || self.authorize_key(&handle, &receipt.key).is_err());
         is_owned.then(|| key_of_owner(&handle, &receipt.key))
     }
@@ -133,7 +135,7 @@ impl Execution<'_, '_> {
         home: &ResultHome,
     ) -> Result<Option<KeyValue>, StoreError> {
         let in_key = self.current_version(&receipt.key)?;
-        if self.cluster.members().version() < OWNED_RESULTS_VERSION {
+        if !self.follows(since::OWNED_RESULTS) {
             return Ok(in_key);
         }
         if receipt.handle_constraints.is_none() {

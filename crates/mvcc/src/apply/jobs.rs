@@ -5,12 +5,13 @@ use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::LABEL;
 use quorate_kv_api::jobs::{
     self, DEAD, EXAMINED_MAX, JobRequest, JobStep, LATER, PASSED_OVER_MS, PAYLOAD, READY, SERIES,
-    STEPS_VERSION, StateMark, TAKEN, decode_state, encode_state,
+    StateMark, TAKEN, decode_state, encode_state,
 };
 use quorate_kv_api::{
     KeySpan, KeyValue, KvError, OpResponse, PutRequest, RangeResponse, TxnResponse, key_after,
 };
 use quorate_storage::KeyRange;
+use quorate_types::since;
 
 use crate::apply::execute::{Execute, Execution};
 use crate::keys::record::{KeyTtl, decode_live};
@@ -52,9 +53,9 @@ impl JobState {
 }
 
 impl Execution<'_, '_> {
-    /// Returns whether all members apply the rules of [`STEPS_VERSION`].
+    /// Returns whether all members apply the rules of [`since::JOB_STEPS`].
     pub(super) fn has_job_steps(&self) -> bool {
-        self.cluster.members().version() >= STEPS_VERSION
+        self.follows(since::JOB_STEPS)
     }
 
     /// Begins the series of this cluster, if the running command adds its first job.

@@ -6,6 +6,7 @@ use quorate_kv_api::{
     PutRequest, PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
     key_after,
 };
+use quorate_types::since;
 
 use crate::apply::execute::{Execute, Execution};
 use crate::budget::Budget;
@@ -240,7 +241,7 @@ impl Execution<'_, '_> {
 
     /// Counts a change for limits and deliveries, given the size of the value before and after it.
     fn count(&mut self, key: &[u8], before: Option<u32>, after: Option<u32>) {
-        let ended_at = self.is_guarded().then(|| self.revision());
+        let ended_at = self.follows(since::OLD_VERSION_USAGE).then(|| self.revision());
         self.cluster.accounts.count(key, before, after, ended_at);
         self.cluster.holds.count(key);
         let size = |value: u32| key.len() as i64 + i64::from(value) + KEY_SIZE as i64;

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use quorate_kv_api::jobs::labels::{JobLabel, LABEL};
 use quorate_kv_api::jobs::parts::{job_of_key, owner_of};
-use quorate_kv_api::jobs::{
-    self, CLAIMS_VERSION, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state,
-};
+use quorate_kv_api::jobs::{self, DEAD, LATER, PAYLOAD, READY, TAKEN, encode_state};
 use quorate_kv_api::{Difference, PutRequest, RangeRequest};
+use quorate_types::since;
 
 use crate::apply::execute::Execution;
 use crate::apply::job_groups::{JobRules, read_label};
@@ -16,9 +15,9 @@ use crate::tables::meta::Head;
 use crate::{RequestError, StoreError};
 
 impl Execution<'_, '_> {
-    /// Returns whether all members apply the rules of [`CLAIMS_VERSION`].
+    /// Returns whether all members apply the rules of [`since::JOB_CLAIMS`].
     pub(super) fn has_labels(&self) -> bool {
-        self.cluster.members().version() >= CLAIMS_VERSION
+        self.follows(since::JOB_CLAIMS)
     }
 
     pub(super) fn label(&self, folder: &[u8], id: &[u8]) -> Result<Option<JobLabel>, RequestError> {

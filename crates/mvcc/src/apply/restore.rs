@@ -8,6 +8,7 @@ use quorate_kv_api::{
     Caller, Command, CommandRequest as _, DiffPage, DiffQuery, Difference, GuardedRestoreRequest,
     KeySpan, KeyValue, KvError, PutRequest, Restored, jobs,
 };
+use quorate_types::since;
 
 use crate::apply::execute::Execution;
 use crate::history::check_readable;
@@ -23,7 +24,7 @@ impl Execution<'_, '_> {
         caller: &Caller,
         request: &GuardedRestoreRequest,
     ) -> Result<Restored, RequestError> {
-        match self.is_guarded() {
+        match self.follows(since::GUARDED_RESTORES) {
             true => self.cluster.alarms.check_intact()?,
             false => self.cluster.alarms.check_write()?,
         }
@@ -185,7 +186,7 @@ impl Execution<'_, '_> {
     /// Returns whether a restore changes a key that differs.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M250))]
     fn restores(&self, request: &GuardedRestoreRequest, difference: &Difference) -> bool {
-        match self.is_guarded() {
+        match self.follows(since::GUARDED_RESTORES) {
             true => is_restored(difference, request.includes_leased),
             false => !difference.has_lease_ended,
         }

@@ -4,8 +4,9 @@
 //! marked it. Nothing here measures anything, so all members decide alike.
 
 use quorate_kv_api::jobs::steps::marks_first_step;
-use quorate_kv_api::room::{FullStore, KeyPurpose, ROOM_VERSION};
+use quorate_kv_api::room::{FullStore, KeyPurpose};
 use quorate_kv_api::{Command, KvError};
+use quorate_types::since;
 
 use crate::apply::execute::Execution;
 use crate::keys::record::{KeyChange, Revision};
@@ -18,7 +19,7 @@ use crate::{RequestError, StoreError};
 impl Execution<'_, '_> {
     /// Returns whether all members apply the rules of this file.
     pub(super) fn has_reserve(&self) -> bool {
-        self.cluster.members().version() >= ROOM_VERSION
+        self.follows(since::RESERVE)
     }
 
     /// Returns the size of the reserve if the store is full.

@@ -84,7 +84,6 @@ impl AuthRows {
 }
 
 /// Copies for the gateway of a replica without data. Not for applications.
-#[doc(hidden)]
 impl AuthState {
     /// Returns bytes that differ after each change.
     pub fn stamp(&self) -> Vec<u8> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_kv_api::delivery::{POSITION, is_failed_key};
-use quorate_kv_api::extended::EXPIRY_COMPARED_VERSION;
 use quorate_kv_api::{DiffPage, DiffQuery, Difference, KeySpan, KeyValue, bookkeeping, key_after};
 use quorate_storage::Direction;
+use quorate_types::since;
 
 use super::PAGE_SIZE;
 use crate::StoreError;
@@ -34,7 +34,7 @@ impl DiffRules<'_> {
         versions: [&Option<KeyValue>; 2],
     ) -> Result<bool, StoreError> {
         let [Some(one), Some(other)] = versions else { return Ok(false) };
-        if self.cluster_version < EXPIRY_COMPARED_VERSION {
+        if self.cluster_version < since::COMPARED_EXPIRIES {
             return Ok(false);
         }
         let expires = |kv| match superseded(source, kv)? {

@@ -71,7 +71,6 @@ impl RangeReading {
     }
 
     /// Returns the memory of the response so far, in bytes. Not for applications.
-    #[doc(hidden)]
     pub fn response_size(&self) -> u64 {
         self.walk.as_ref().map_or(0, Walk::response_size)
     }

@@ -53,7 +53,6 @@ impl TxnReading {
     }
 
     /// Returns the memory of the response so far, in bytes. Not for applications.
-    #[doc(hidden)]
     pub fn response_size(&self) -> u64 {
         self.walk.as_ref().map_or(self.room.used(), Walk::response_size)
     }

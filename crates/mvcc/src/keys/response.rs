@@ -9,6 +9,7 @@ use quorate_kv_api::{
     SortTarget, key_after,
 };
 use quorate_storage::{Direction, KeyRange, reserve_in_own_heap};
+use quorate_types::since;
 
 use crate::keys::record::{Attributes, HistoryRecord, KeyChange, Revision, decode_live, key_value};
 use crate::keys::single_copy::value_is_missing;
@@ -18,9 +19,6 @@ use crate::{HISTORY, StoreError};
 /// No larger response is stored for a repetition of its request.
 pub(crate) const STORED_SIZE_MAX: usize = 2 << 20;
 const _: () = assert!(quorate_kv_api::extended::RESULT_SIZE_MAX <= STORED_SIZE_MAX);
-
-/// The cluster version from which the keys that a range reads and drops take no space.
-pub(crate) const DROPPED_KEYS_VERSION: u32 = 8;
 
 /// The space left in a response, and whether a caller needs its content.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +41,7 @@ impl ResponseRoom {
 
     /// Returns the space of a command, which must be refused at all members or at none.
     pub(crate) fn at_cluster_version(self, version: u32) -> Self {
-        Self { counts_dropped_keys: version < DROPPED_KEYS_VERSION, ..self }
+        Self { counts_dropped_keys: version < since::DROPPED_KEYS, ..self }
     }
 
     /// Returns the space of a response that every member stores.

@@ -38,9 +38,6 @@ struct TxnTurnWaiter {
     spans: Vec<AwaitedSpan>,
 }
 
-/// The cluster version from which [`FullQueueRule::Merge`] applies.
-pub(crate) const MERGED_SPANS_VERSION: u32 = 8;
-
 /// What happens if a waiter or the whole queue has no room for further keys.
 #[derive(Clone, Copy)]
 pub(crate) enum FullQueueRule<'a> {

@@ -88,13 +88,11 @@ impl Lessor {
     ///
     /// [`LeaseExpireRequest`]: quorate_kv_api::LeaseExpireRequest
     /// [`LeaseCheckpointRequest`]: quorate_kv_api::LeaseCheckpointRequest
-    #[doc(hidden)]
     pub fn due_commands(&self, now: Instant, term: Term, leads: bool) -> Vec<Command> {
         self.timing.lock().tick(now, term, leads)
     }
 
     /// Returns the commands that a member proposes before it closes. Applications must not use it.
-    #[doc(hidden)]
     pub fn commands_at_close(&self, now: Instant, cluster_version: u32) -> Vec<Command> {
         self.timing.lock().at_close(now, cluster_version)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_kv_api::{Command, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
-use quorate_types::{Instant, LogIndex, Term};
+use quorate_types::{Instant, LogIndex, Term, since};
 
 use crate::lease::record::Lease;
 
@@ -204,7 +204,7 @@ impl ExpirySchedule {
             let renewed_at = lease.renewed_at.get();
             let left = expiry.saturating_since(now);
             let remaining_ttl = match cluster_version {
-                ..LeaseCheckpointRequest::MILLISECONDS_VERSION => seconds_up(left).max(1),
+                ..since::CHECKPOINT_MILLISECONDS => seconds_up(left).max(1),
                 _ => -1 - left.as_millis() as i64,
             };
             let recorded = Lease { remaining_ttl: Some(remaining_ttl), ..*lease };

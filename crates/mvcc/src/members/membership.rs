@@ -6,12 +6,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_kv_api::generation::{Generation, GenerationRequest};
 use quorate_kv_api::{
-    COMMANDS_VERSION, CommandRow as _, GUARDED_VERSION, KvError, Limits, Member, MemberChange,
-    MemberChangeKind, MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader,
-    V2_VERSION,
+    COMMANDS_VERSION, CommandRow as _, KvError, Limits, Member, MemberChange, MemberChangeKind,
+    MembersChangeRequest, MembersFoundRequest, MembersResponse, ResponseHeader,
 };
 use quorate_storage::WriteBatch;
 use quorate_types::lineage::{ERAS_MAX, Lineage, LineageRecord};
+use quorate_types::since;
 
 use crate::members::id_series::IdSeriesList;
 use crate::{META, StoreError};
@@ -52,31 +52,17 @@ pub struct RemovedMember {
     /// Whether other members still notify it of its removal. This ends after eight further
     /// removals.
     #[prost(bool, tag = "4")]
-    pub is_told: bool,
+    pub is_notified: bool,
     /// Its data folder; 0 if unknown. As long as consensus still counts its vote, only the member
-    /// with that folder may cast it. Recorded from [`V2_VERSION`] on.
+    /// with that folder may cast it. Recorded from [`since::REMOVED_FOLDERS`] on.
     #[prost(fixed64, tag = "5")]
     pub data_id: u64,
     /// Its last incarnation number.
     #[prost(uint64, tag = "6")]
-    pub life: u64,
+    pub incarnation: u64,
     /// Its last boot id, which distinguishes incarnations with the same number.
     #[prost(fixed64, tag = "7")]
-    pub birth: u64,
-}
-
-impl RemovedMember {
-    /// Returns the incarnation.
-    #[must_use]
-    pub fn incarnation(&self) -> u64 {
-        self.life
-    }
-
-    /// Returns the boot id.
-    #[must_use]
-    pub fn boot_id(&self) -> u64 {
-        self.birth
-    }
+    pub boot_id: u64,
 }
 
 /// The record in the table.
@@ -176,7 +162,6 @@ impl Members {
     }
 
     /// Returns the response to a request for the members. Not for applications.
-    #[doc(hidden)]
     pub fn response(&self, header: ResponseHeader) -> MembersResponse {
         let members = self.list().cloned().collect();
         MembersResponse { header, members, changed: self.changed(), version: self.version() }
@@ -191,7 +176,7 @@ impl Members {
     /// forgotten.
     pub(crate) fn remembered(&self) -> Option<BTreeSet<u64>> {
         let removed = self.removed.iter().map(|removed| removed.id);
-        let is_full = self.version >= GUARDED_VERSION && self.removed.len() >= REMOVED_MAX;
+        let is_full = self.version >= since::REMOVED_LIMIT && self.removed.len() >= REMOVED_MAX;
         is_full.then(|| self.members.keys().copied().chain(removed).collect())
     }
 
@@ -216,7 +201,6 @@ impl Members {
     }
 
     /// Returns the generation of the cluster. Not for applications.
-    #[doc(hidden)]
     pub fn generation(&self) -> Generation {
         self.generation
     }
@@ -251,7 +235,7 @@ impl Members {
         let members: BTreeMap<u64, Member> = members.iter().map(since).collect();
         let bootstrap_ids = members.keys().copied().collect();
         // All members run this build, which supports recorded membership.
-        let version = self.version.max(MEMBERS_KEPT_VERSION);
+        let version = self.version.max(since::MEMBERSHIP);
         let mut id_series = self.id_series;
         id_series.is_open = false;
         Self {
@@ -305,7 +289,7 @@ impl Members {
         let is_added = |it: &&MemberChange| matches!(it.kind, Some(MemberChangeKind::Add(_)));
         let added = request.changes.iter().filter(is_added).count();
         assert_eq!(known(&changed), known(self) + added, "every id stays known");
-        if self.version >= GUARDED_VERSION {
+        if self.version >= since::REMOVED_LIMIT {
             changed.removed.drain(..changed.removed.len().saturating_sub(REMOVED_MAX));
         }
         changed.changed = index;
@@ -351,8 +335,8 @@ impl Members {
             is_learner: true,
             since: index,
             data_id: 0,
-            life: 0,
-            birth: 0,
+            incarnation: 0,
+            boot_id: 0,
             version: 0,
             ..added.clone()
         };
@@ -374,18 +358,18 @@ impl Members {
             id,
             since: index,
             peer_urls: member.peer_urls,
-            is_told: true,
+            is_notified: true,
             ..Default::default()
         };
-        if self.version >= V2_VERSION {
-            (removed.data_id, removed.life) = (member.data_id, member.life);
-            removed.birth = member.birth;
+        if self.version >= since::REMOVED_FOLDERS {
+            (removed.data_id, removed.incarnation) = (member.data_id, member.incarnation);
+            removed.boot_id = member.boot_id;
         }
         self.removed.push(removed);
         let forgotten = self.removed.len().saturating_sub(REMOVED_REACHED);
         for removed in &mut self.removed[..forgotten] {
             removed.peer_urls.clear();
-            removed.is_told = false;
+            removed.is_notified = false;
         }
         Ok(())
     }
@@ -425,17 +409,17 @@ impl Members {
     pub(crate) fn publish(&mut self, published: &Member) -> Result<(), KvError> {
         let known = self.member(published.id)?;
         let is_other_folder = known.data_id != 0 && known.data_id != published.data_id;
-        let is_copy = published.incarnation() == known.incarnation()
-            && known.boot_id() != 0
-            && published.boot_id() != known.boot_id();
-        if is_other_folder || is_copy || published.incarnation() < known.incarnation() {
+        let is_copy = published.incarnation == known.incarnation
+            && known.boot_id != 0
+            && published.boot_id != known.boot_id;
+        if is_other_folder || is_copy || published.incarnation < known.incarnation {
             return Err(KvError::MemberDataLost { member: published.id });
         }
-        known.birth = published.boot_id();
+        known.boot_id = published.boot_id;
         known.name.clone_from(&published.name);
         known.client_urls.clone_from(&published.client_urls);
-        (known.data_id, known.life, known.version) =
-            (published.data_id, published.life, published.version);
+        (known.data_id, known.incarnation, known.version) =
+            (published.data_id, published.incarnation, published.version);
         Ok(())
     }
 
@@ -458,9 +442,6 @@ fn check_version(version: u32) -> Result<(), StoreError> {
     }
     Ok(())
 }
-
-/// The first cluster version with recorded membership.
-const MEMBERS_KEPT_VERSION: u32 = 1;
 
 /// The number of latest removed members that are still notified of their removal.
 const REMOVED_REACHED: usize = 8;
@@ -564,13 +545,16 @@ mod tests {
     #[test]
     fn only_the_latest_incarnation_can_publish() {
         let mut members = bootstrapped(&[1, 2]);
-        let published = Member { name: "a".into(), data_id: 7, life: 3, ..member(1) };
+        let published = Member { name: "a".into(), data_id: 7, incarnation: 3, ..member(1) };
         members.publish(&published).unwrap();
         assert_eq!(members.get(1).unwrap().data_id, 7);
         let lost = Err(KvError::MemberDataLost { member: 1 });
-        assert_eq!(members.publish(&Member { data_id: 8, life: 4, ..published.clone() }), lost);
-        assert_eq!(members.publish(&Member { life: 2, ..published.clone() }), lost);
-        assert_eq!(members.publish(&Member { life: 4, ..published }), Ok(()));
+        assert_eq!(
+            members.publish(&Member { data_id: 8, incarnation: 4, ..published.clone() }),
+            lost
+        );
+        assert_eq!(members.publish(&Member { incarnation: 2, ..published.clone() }), lost);
+        assert_eq!(members.publish(&Member { incarnation: 4, ..published }), Ok(()));
     }
 
     #[test]

@@ -9,7 +9,6 @@ use quorate_types::LogIndex;
 use crate::members::membership::{MEMBERS_KEY, Members};
 use crate::{META, Reader, RequestError, StoreError};
 
-#[doc(hidden)]
 impl Reader {
     /// Returns an entry after which the applied log has only upkeep, such as renewals and changes
     /// of members. Nothing is known of the entries before the opening, so they count as writes.

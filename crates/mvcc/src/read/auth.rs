@@ -33,7 +33,6 @@ impl Reader {
     }
 
     /// Returns whether a caller may use only some keys. Applications must not use this.
-    #[doc(hidden)]
     pub fn is_restricted(&self, caller: &Caller) -> bool {
         self.shared.auth.read().restriction(caller).is_some()
     }

@@ -93,7 +93,6 @@ impl Reader {
     }
 
     /// Returns the cause of a repair that has begun since the last call.
-    #[doc(hidden)]
     pub fn take_new_damage(&self) -> Option<StoreError> {
         self.shared.damage.unreported.lock().take()
     }
@@ -103,20 +102,17 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Repairing`].
-    #[doc(hidden)]
     pub fn check_intact(&self) -> Result<(), StoreError> {
         self.shared.damage.check()
     }
 
     /// Returns whether no more than reads of the state have failed.
-    #[doc(hidden)]
     pub fn is_usable(&self) -> bool {
         self.shared.damage.is_usable()
     }
 
     /// Ends the wait for a snapshot if the state is usable. Only reads that meet the damage fail
     /// from then on.
-    #[doc(hidden)]
     pub fn resume(&self) {
         let damage = &self.shared.damage;
         let cause = damage.cause.lock();
@@ -130,7 +126,6 @@ impl Reader {
     }
 
     /// Lets a damaged state wait for a snapshot again.
-    #[doc(hidden)]
     pub fn suspend(&self) {
         let damage = &self.shared.damage;
         let cause = damage.cause.lock();
@@ -140,7 +135,6 @@ impl Reader {
 
     /// Lets the state wait for a snapshot, because the real one was lost for this `cause`. Its
     /// users are unknown until then, so no client is let in.
-    #[doc(hidden)]
     pub fn mark_as_lost(&self, cause: &StoreError) {
         self.shared.damage.mark_as_unusable();
         self.shared.damage.record(cause, true);
@@ -153,7 +147,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`].
-    #[doc(hidden)]
     pub fn discard_if(
         &self,
         is_useless: impl FnOnce() -> bool,
@@ -174,7 +167,6 @@ impl Reader {
     }
 
     /// Returns whether [`Self::discard_if`] has emptied the engine since the last snapshot.
-    #[doc(hidden)]
     pub fn is_discarded(&self) -> bool {
         self.shared.tables.is_discarded()
     }

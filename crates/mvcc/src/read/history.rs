@@ -22,7 +22,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn restored_size(&self) -> Result<u64, StoreError> {
         Ok(TimelineHead::load(self.shared.engine().get(META, TIMELINE_KEY)?)?.restored_size)
     }
@@ -32,7 +31,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn first_time_mark(&self) -> Result<Option<TimeMark>, StoreError> {
         let (source, head) = self.consistent_view()?;
         first_mark(&*source.view, head.compact_revision.max(0))
@@ -57,7 +55,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn held_prefixes(&self) -> Result<Vec<(Bytes, Option<Bytes>)>, StoreError> {
         let holds = read_all(&*self.consistent_view()?.0.view)?;
         Ok(holds.into_iter().map(|(key, hold)| (key, hold.prefix().cloned())).collect())

@@ -66,7 +66,6 @@ impl Reader {
     }
 
     /// Returns the number of leases. Applications must not use this.
-    #[doc(hidden)]
     pub fn lease_count(&self) -> usize {
         self.shared.lessor().count()
     }

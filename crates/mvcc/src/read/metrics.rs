@@ -15,7 +15,7 @@ pub struct StoreMetrics {
     /// The oldest readable revision; -1 if the store was never compacted.
     pub compact_revision: i64,
     /// The revision up to which the garbage of compactions is removed; -1 before the first removal.
-    pub swept: i64,
+    pub collected: i64,
     /// The size of the engine on disk, or in memory if it has no disk.
     pub size: ByteSize,
     /// The engine's memory usage.
@@ -29,7 +29,7 @@ pub struct StoreMetrics {
     /// The number of watches that have received all events and wait for new ones.
     pub watches_waiting: usize,
     /// The number of operations on the v2 store.
-    pub tree: V2Counts,
+    pub v2: V2Counts,
 }
 
 impl Reader {
@@ -39,14 +39,14 @@ impl Reader {
         StoreMetrics {
             revision: self.revision(),
             compact_revision: self.compact_revision(),
-            swept: self.collected(),
+            collected: self.collected(),
             size: ByteSize::new(self.size_bytes()),
             memory: ByteSize::new(shared.engine().memory_bytes()),
             headers_memory: ByteSize::new(shared.headers.used.load(Ordering::Relaxed)),
             events_memory: shared.announcer().recent_size(),
             leases: shared.lessor().count(),
             watches_waiting: shared.announcer().waiting_count(),
-            tree: shared.v2().counts(),
+            v2: shared.v2().counts(),
         }
     }
 
@@ -63,20 +63,17 @@ impl Reader {
     }
 
     /// Returns the number of those changes. Not for applications.
-    #[doc(hidden)]
     pub fn changes_count(&self) -> u64 {
         self.shared().changes_count.load(Ordering::Relaxed)
     }
 
     /// Changes the sizes of the store's caches. Not for applications.
-    #[doc(hidden)]
     pub fn resize_caches(&self, headers: ByteSize, events: ByteSize) {
         self.shared().headers.wanted.store(headers.bytes(), Ordering::Relaxed);
         self.shared().announcer().set_recent_size(events);
     }
 
     /// Changes the sizes of the engine's cache and write buffer. Not for applications.
-    #[doc(hidden)]
     pub fn resize_engine(&self, cache: ByteSize, write_buffer: ByteSize) {
         self.shared().engine().resize(cache, write_buffer);
     }

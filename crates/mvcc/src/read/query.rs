@@ -40,7 +40,6 @@ impl QueryView {
     ///
     /// [`RequestError::Refused`] if a revision is compacted or in the future, or if a time is
     /// unknown; [`RequestError::Failed`].
-    #[doc(hidden)]
     pub fn read(&self, query: &ViewQuery) -> Result<Response, RequestError> {
         let Self { source, head, records_max, cluster_version } = self;
         let view = &*source.view;

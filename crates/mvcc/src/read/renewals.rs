@@ -21,7 +21,6 @@ use crate::read::auth::first_attachment;
 use crate::{LEASES, Operation, Reader, RequestError, SESSIONS};
 
 /// Serves renewals from the applied state and the entries after it. Applications must not use it.
-#[doc(hidden)]
 pub struct RenewalLookahead {
     reader: Reader,
     /// The first and the last of the entries that were passed without a gap.

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use quorate_kv_api::extended::visit_puts;
-use quorate_kv_api::room::ROOM_VERSION;
 use quorate_kv_api::{Command, KeySpan, KeyWrite, OpRequest, PutRequest};
+use quorate_types::since;
 
 use crate::keys::record::decode_live;
 use crate::keys::response::visit_current;
@@ -19,9 +19,8 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn may_make_room(&self, command: &Command) -> Result<bool, StoreError> {
-        if self.members().version() < ROOM_VERSION {
+        if self.members().version() < since::RESERVE {
             return Ok(false);
         }
         if !command.has_plain_writes() {
@@ -56,27 +55,23 @@ impl Reader {
     }
 
     /// Returns whether any member has raised the alarm `NoSpace`. Not for applications.
-    #[doc(hidden)]
     pub fn has_space_alarm(&self) -> bool {
         self.shared.has_space_alarm.load(Ordering::Relaxed)
     }
 
     /// Returns the bytes of history that the reserve holds. Not for applications.
-    #[doc(hidden)]
     pub fn reserve_history_size(&self) -> u64 {
         self.shared.reserve_history_size.load(Ordering::Relaxed)
     }
 
     /// Sets the memory for the state and its deletion. If that is clearly too little, readers wait
     /// for each run of commands, which so needs about half for a deletion. Not for applications.
-    #[doc(hidden)]
     pub fn set_memory_capacity(&self, size: Option<u64>) {
         self.shared.memory_capacity.store(size.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns the memory that the end of all keys and leases takes for a while; `None` unless
     /// the engine keeps its rows in memory. Not for applications.
-    #[doc(hidden)]
     pub fn deletion_size(&self) -> Option<u64> {
         self.shared.deletion_size()
     }

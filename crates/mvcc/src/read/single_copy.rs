@@ -14,7 +14,6 @@ impl Reader {
     /// # Errors
     ///
     /// [`StoreError::Storage`], [`StoreError::Corrupt`].
-    #[doc(hidden)]
     pub fn copies_more_than(&self, command: &Command, size_max: u64) -> Result<bool, StoreError> {
         let mut spans = Vec::new();
         command.visit_writes(&mut |write| match write {

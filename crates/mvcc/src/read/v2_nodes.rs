@@ -24,10 +24,10 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] with [`KvError::Tree`] or [`KvError::ResponseTooLarge`];
+    /// [`RequestError::Refused`] with [`KvError::V2`] or [`KvError::ResponseTooLarge`];
     /// [`RequestError::Failed`].
     ///
-    /// [`KvError::Tree`]: quorate_kv_api::KvError::Tree
+    /// [`KvError::V2`]: quorate_kv_api::KvError::Tree
     /// [`KvError::ResponseTooLarge`]: quorate_kv_api::KvError::ResponseTooLarge
     pub fn v2(&self, read: &V2Read, now: Instant) -> Result<V2Response, RequestError> {
         let mut reading = self.v2_reading(read, now)?;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_kv_api::generation::{Generation, SHIPPING_VERSION};
+use quorate_kv_api::generation::Generation;
 use quorate_kv_api::{Member, prefix_end};
 use quorate_storage::{Direction, Engine, KeyRange, Restore, Table, WriteBatch};
-use quorate_types::{LogIndex, LogPosition, Term};
+use quorate_types::{LogIndex, LogPosition, Term, since};
 
 use crate::auth::rows::AUTH_PREFIX;
 use crate::history::timeline::STRETCH_PREFIX;
@@ -77,7 +77,7 @@ impl NewCluster {
     ) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let head = Head::read(|key| Ok(before.get(key).cloned()))?;
         let members = Members::load(before.get(MEMBERS_KEY).cloned())?;
-        let continues_archive = !generation.is_open() && members.version() >= SHIPPING_VERSION;
+        let continues_archive = !generation.is_open() && members.version() >= since::SEGMENTS;
         let head = if continues_archive {
             head.after_gap(self.revision_bump)?
         } else {

@@ -61,7 +61,6 @@ impl StagedSnapshot {
 
     /// Discards what was stored, and only checks the remaining blocks. The snapshot must not be
     /// installed then. Not for applications.
-    #[doc(hidden)]
     pub fn stop_storing(&mut self) {
         self.restore = Box::new(NullRestore);
     }

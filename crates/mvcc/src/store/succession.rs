@@ -22,7 +22,6 @@ impl Store {
     /// # Errors
     ///
     /// As [`Self::into_new_cluster`].
-    #[doc(hidden)]
     pub fn into_generation(
         self,
         cluster: &NewCluster,
@@ -41,7 +40,6 @@ impl Store {
     /// # Errors
     ///
     /// As [`Self::into_new_cluster`].
-    #[doc(hidden)]
     pub fn into_restored(
         self,
         cluster: &NewCluster,
@@ -53,7 +51,6 @@ impl Store {
     }
 
     /// Refuses all writes once the store has reached a revision. Not for applications.
-    #[doc(hidden)]
     pub fn end_replay_at(&mut self, revision: i64) {
         self.cluster.replay_end = Some(revision);
     }

@@ -2,10 +2,8 @@
 //! collection.
 
 use bytes::Bytes;
-use quorate_kv_api::{AUTH_VERSION, GUARDED_VERSION, NATIVE_VERSION, V2_VERSION};
 use quorate_storage::{Engine, StorageError, Table, WriteBatch};
-use quorate_types::lineage::ERAS_VERSION;
-use quorate_types::{LogIndex, LogPosition, Term};
+use quorate_types::{LogIndex, LogPosition, Term, since};
 
 use crate::tables::codec::{Decoder, Malformed};
 use crate::tables::gaps::RevisionGaps;
@@ -55,9 +53,6 @@ const MEMBERS_FORMAT: u32 = 4;
 /// on the cluster version, so that an earlier version of Quorate can open the store as long as it
 /// supports the cluster's commands.
 const FORMAT_AT_LEAST: u32 = 3;
-
-/// The cluster version from which on all members can read values that are stored once.
-const SINGLE_COPY_VERSION: u32 = 4;
 
 /// The key of the format number.
 pub(crate) const FORMAT_KEY: &[u8] = b"format";
@@ -225,13 +220,13 @@ pub(crate) fn upgrade(engine: &dyn Engine) -> Result<(), StoreError> {
 /// Returns the format of tables with recorded membership, which depends on the cluster version.
 pub(crate) fn members_format(version: u32) -> Bytes {
     let format = match version {
-        ..V2_VERSION => MEMBERS_FORMAT,
-        V2_VERSION => V2_FORMAT,
-        AUTH_VERSION => AUTH_FORMAT,
-        SINGLE_COPY_VERSION => SINGLE_COPY_FORMAT,
-        NATIVE_VERSION => NATIVE_FORMAT,
-        GUARDED_VERSION => GUARDED_FORMAT,
-        ERAS_VERSION => ERAS_FORMAT,
+        ..since::V2_STORE => MEMBERS_FORMAT,
+        since::V2_STORE => V2_FORMAT,
+        since::USERS => AUTH_FORMAT,
+        since::SINGLE_COPY_VALUES => SINGLE_COPY_FORMAT,
+        since::HISTORY_COMMANDS => NATIVE_FORMAT,
+        since::GUARDED_RESTORES => GUARDED_FORMAT,
+        since::ERAS => ERAS_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())

@@ -355,7 +355,7 @@ impl AnnouncerState {
     fn has_reached(&self, milestone: Milestone) -> bool {
         match milestone {
             Milestone::Revision(revision) => revision <= self.revision,
-            Milestone::Swept(revision) => revision <= self.collected,
+            Milestone::Collected(revision) => revision <= self.collected,
             Milestone::Cluster(changes) => changes <= self.cluster_changes,
         }
     }
@@ -367,7 +367,7 @@ impl AnnouncerState {
         }
         for (first, last) in [
             (Milestone::Revision(i64::MIN), Milestone::Revision(self.revision)),
-            (Milestone::Swept(i64::MIN), Milestone::Swept(self.collected)),
+            (Milestone::Collected(i64::MIN), Milestone::Collected(self.collected)),
             (Milestone::Cluster(i64::MIN), Milestone::Cluster(self.cluster_changes)),
         ] {
             let reached = self.milestones.range((first, 0)..=(last, u64::MAX));

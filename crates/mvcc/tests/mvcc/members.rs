@@ -1,10 +1,9 @@
 //! The state about members does not grow with their number over time.
 
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, GUARDED_VERSION, Member, MemberChangeKind, MembersChangeRequest,
-    PutRequest,
+    COMMANDS_VERSION, Command, Member, MemberChangeKind, MembersChangeRequest, PutRequest,
 };
-use quorate_types::{CommandId, LoggedCommand, MemberId};
+use quorate_types::{CommandId, LoggedCommand, MemberId, since};
 
 use crate::harness::{bootstrap, dump, engine, entry, numbered, open};
 
@@ -38,5 +37,5 @@ fn removed_members_and_their_sessions_are_forgotten() {
 
 #[test]
 fn nothing_is_forgotten_while_a_member_of_an_earlier_release_would_keep_it() {
-    assert_eq!(after_many_members(GUARDED_VERSION - 1), (1_100, 1_101));
+    assert_eq!(after_many_members(since::REMOVED_LIMIT - 1), (1_100, 1_101));
 }

@@ -1,11 +1,11 @@
 //! Large responses at the members where no caller waits for them.
 
-use quorate_kv_api::receipts::{RECEIPTS_VERSION, WriteTag};
+use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{
     Caller, Command, CommandResponse, DeleteRangeRequest, KvError, OpResponse, PutRequest,
     RangeRequest, SortOrder, SortTarget, TxnRequest,
 };
-use quorate_types::{LoggedCommand, MemberId};
+use quorate_types::{LoggedCommand, MemberId, since};
 
 use crate::harness::{Row, TestStore, bootstrap, dump, entry, id};
 
@@ -13,7 +13,7 @@ use crate::harness::{Row, TestStore, bootstrap, dump, entry, id};
 fn take_all(member: u64, count: usize, reads: bool) -> (usize, Vec<Row>) {
     let mut test = TestStore::new();
     test.store = test.store.responding_only(MemberId::new(member));
-    test.apply(bootstrap(RECEIPTS_VERSION)).expect("it is the first command");
+    test.apply(bootstrap(since::RECEIPTS)).expect("it is the first command");
     for key in 0..count {
         test.apply(PutRequest::new(format!("a{key}"), vec![0; 100_000])).expect("it is valid");
     }

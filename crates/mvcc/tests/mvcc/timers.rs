@@ -1,11 +1,12 @@
 //! The rows of timers, before and after the cluster version from which they are appended.
 
-use quorate_kv_api::expiry::{APPENDED_TIMERS_VERSION, RenewRequest, TickRequest};
+use quorate_kv_api::expiry::{RenewRequest, TickRequest};
 use quorate_kv_api::extended::{Addition, ExtendedRequest, PutOptions, sequence};
 use quorate_kv_api::{
     COMMANDS_VERSION, DeleteRangeRequest, GuardedRestoreRequest, Member, MembersFoundRequest,
     PutRequest, RangeRequest, RestoreRequest, TxnRequest, VersionRequest, jobs,
 };
+use quorate_types::since;
 
 use crate::harness::{TestStore, dump};
 
@@ -34,8 +35,8 @@ fn rows(store: &TestStore) -> [usize; 3] {
 #[test]
 fn timers_of_an_earlier_version_keep_their_times_and_leave_no_rows() {
     let mut store = TestStore::new();
-    let members = vec![Member { id: 1, version: APPENDED_TIMERS_VERSION, ..Member::default() }];
-    store.apply(MembersFoundRequest { members, version: APPENDED_TIMERS_VERSION - 1 }).unwrap();
+    let members = vec![Member { id: 1, version: since::APPENDED_TIMERS, ..Member::default() }];
+    store.apply(MembersFoundRequest { members, version: since::APPENDED_TIMERS - 1 }).unwrap();
     for key in ["renewed", "left", "replaced", "added to"] {
         put(&mut store, key, expiring(100));
     }
@@ -43,7 +44,7 @@ fn timers_of_an_earlier_version_keep_their_times_and_leave_no_rows() {
     put(&mut store, "unstarted", expiring(100));
     assert_eq!(rows(&store), [5, 0, 5]);
 
-    store.apply(VersionRequest { version: APPENDED_TIMERS_VERSION }).unwrap();
+    store.apply(VersionRequest { version: since::APPENDED_TIMERS }).unwrap();
     put(&mut store, "new", expiring(100));
     put(&mut store, "replaced", PutOptions::default());
     let addition = Some(Addition { delta: 1, min: None, max: None });

@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::{
-    Command, CommandResponse, KvError, LeaseExpireRequest, Member, V2_VERSION, V2Action, V2Error,
-    V2Event, V2Node, V2Read, V2Request, V2Wait,
+    Command, CommandResponse, KvError, LeaseExpireRequest, Member, V2Action, V2Error, V2Event,
+    V2Node, V2Read, V2Request, V2Wait,
 };
 use quorate_mvcc::{NewCluster, RequestError, StagedSnapshot, V2History};
-use quorate_types::{ByteSize, CommittedEntry, Instant, Term};
+use quorate_types::{ByteSize, CommittedEntry, Instant, Term, since};
 
 use V2Action::{CompareAndDelete, CompareAndSwap, Create, Delete, Set, Update};
 
@@ -27,7 +27,7 @@ fn bootstrapped() -> TestStore {
 }
 
 fn bootstrap_command() -> Command {
-    bootstrap(V2_VERSION)
+    bootstrap(since::V2_STORE)
 }
 
 fn file(action: V2Action, path: &str, value: &'static str) -> V2Request {
@@ -42,7 +42,7 @@ fn directory(action: V2Action, path: &str) -> V2Request {
 fn change(single: &mut TestStore, request: V2Request) -> Result<V2Event, (u16, String)> {
     match single.apply(request) {
         Ok(CommandResponse::V2(response)) => Ok(response.event),
-        Err(KvError::Tree(refused)) => Err((refused.kind.code(), refused.cause)),
+        Err(KvError::V2(refused)) => Err((refused.kind.code(), refused.cause)),
         other => panic!("a change of the tree is answered as one: {other:?}"),
     }
 }
@@ -51,7 +51,7 @@ fn read(single: &TestStore, path: &str, recursive: bool) -> Result<V2Node, (u16,
     let read = V2Read { path: path.into(), recursive, serializable: false };
     match single.store.reader().v2(&read, Instant::ZERO) {
         Ok(response) => Ok(response.event.node),
-        Err(RequestError::Refused(KvError::Tree(refused))) => {
+        Err(RequestError::Refused(KvError::V2(refused))) => {
             Err((refused.kind.code(), refused.cause))
         }
         other => panic!("{other:?}"),
@@ -250,7 +250,7 @@ fn event_history_is_limited() {
         (received(&store, 3), received(&store, 5), received(&store, 6)),
         (Some(3), Some(5), None)
     );
-    let Err(RequestError::Refused(KvError::Tree(V2Error { cause, index, .. }))) = news(&store, 2)
+    let Err(RequestError::Refused(KvError::V2(V2Error { cause, index, .. }))) = news(&store, 2)
     else {
         panic!("it is forgotten");
     };
@@ -355,7 +355,7 @@ proptest! {
         prop_assert_eq!(dump(&engine), dump(&single.engine));
         let received = outcomes.into_iter().skip(1).map(|outcome| match outcome.result {
             Ok(CommandResponse::V2(response)) => Ok(response.event),
-            Err(KvError::Tree(refused)) => Err((refused.kind.code(), refused.cause)),
+            Err(KvError::V2(refused)) => Err((refused.kind.code(), refused.cause)),
             other => panic!("{other:?}"),
         });
         prop_assert_eq!(received.collect::<Vec<_>>(), responses);

@@ -147,7 +147,8 @@ fn has_not_begun(client: &Client, member: &MemberRecord) -> Result<bool, Error> 
     }
     let consensus = client.status().wait()?.consensus.map_err(Error::Stopped)?;
     let id = MemberId::from_u64(member.id);
-    let is_heard = id.zip(consensus.survey).is_some_and(|(id, report)| report.get(id).is_some());
+    let is_heard =
+        id.zip(consensus.health_report).is_some_and(|(id, report)| report.get(id).is_some());
     Ok(!is_heard)
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn transfer(member: &Arc<Member>, client: &Client, to: MemberId) -> P
             let probe = member.driver.probe();
             let now = client.now();
             // On slow disks and links, a transfer takes longer than an election timeout.
-            let health = probe.survey.as_deref().map(|report| Liveness::of(report, now));
+            let health = probe.health_report.as_deref().map(|report| Liveness::of(report, now));
             let can_lead = probe.membership.voters().any(|voter| voter == to)
                 && health.is_some_and(|health| health.is_alive(to));
             let goes_on = can_lead || probe.term > before.term;

@@ -132,7 +132,7 @@ impl StateMachine for StoreMachine {
         self.store.membership()
     }
 
-    fn roster(&self) -> Option<Arc<TargetMembership>> {
+    fn target_membership(&self) -> Option<Arc<TargetMembership>> {
         self.target.as_ref().map(|(_, target)| target.clone())
     }
 
@@ -231,10 +231,10 @@ const QUICK_PARTS_MAX: usize = 4;
 /// Converts the members into the form that consensus uses.
 fn target_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembership {
     let origin = |data_id: u64, incarnation: u64, boot_id: u64| {
-        Some(Origin { data: DataId::from_u64(data_id)?, life: incarnation, birth: boot_id })
+        Some(Origin { data: DataId::from_u64(data_id)?, incarnation, boot_id })
     };
     let listed = members.list().filter_map(|member| {
-        let origin = origin(member.data_id, member.incarnation(), member.boot_id());
+        let origin = origin(member.data_id, member.incarnation, member.boot_id);
         let id = MemberId::from_u64(member.id)?;
         let address = given.map_or_else(|| member.peer_urls.join(","), |given| given.of(member));
         let address = address::for_tcp(&address);
@@ -244,8 +244,8 @@ fn target_of(members: &Members, given: Option<&GivenAddresses>) -> TargetMembers
         let id = MemberId::from_u64(removed.id)?;
         let urls = &removed.peer_urls;
         let address = || given.map_or_else(|| urls.join(","), |it| it.of_removed(removed.id, urls));
-        let address = removed.is_told.then(|| address::for_tcp(&address()));
-        let origin = origin(removed.data_id, removed.incarnation(), removed.boot_id());
+        let address = removed.is_notified.then(|| address::for_tcp(&address()));
+        let origin = origin(removed.data_id, removed.incarnation, removed.boot_id);
         Some(RemovedPeer { id, address, origin })
     });
     TargetMembership {

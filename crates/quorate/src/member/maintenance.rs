@@ -23,12 +23,11 @@ mod yielding;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::jobs::CLAIMS_VERSION;
 use quorate_kv_api::{Command, CompactionRequest};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
-use quorate_types::{Instant, MemberId};
+use quorate_types::{Instant, MemberId, since};
 
 use crate::config::Config;
 use crate::config::maintenance::AutoCompaction;
@@ -98,7 +97,7 @@ pub struct MaintenanceConfig {
     /// How often the number of revisions is checked, if the compaction keeps a number of them.
     pub revisions_interval: Duration,
     /// The number of history records that one step of garbage collection examines.
-    pub sweep_records_max: usize,
+    pub gc_records_max: usize,
     /// The id of the member.
     pub member: MemberId,
     /// How often a leader has the members compare their hashes; `None` for never.
@@ -142,7 +141,7 @@ impl Maintenance {
             reader: store.reader(),
             lessors,
             collector: store.garbage_collector(),
-            gc_records_max: config.sweep_records_max,
+            gc_records_max: config.gc_records_max,
             compactor: Compactor::new(config.auto_compaction, config.revisions_interval),
             next_lease_tick: Instant::ZERO,
             damage_alarm: DamageAlarm::new(store.reader(), config.member),
@@ -179,7 +178,7 @@ impl Maintenance {
             },
             auto_compaction: config.auto_compaction,
             revisions_interval: REVISIONS_INTERVAL,
-            sweep_records_max: GC_RECORDS_MAX,
+            gc_records_max: GC_RECORDS_MAX,
             member,
             hash_check_interval: config.hash_check_interval,
         };
@@ -273,7 +272,7 @@ impl Maintenance {
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
-        self.expiry.lock().gives_grace = self.reader.members().version() >= CLAIMS_VERSION;
+        self.expiry.lock().gives_grace = self.reader.members().version() >= since::JOB_CLAIMS;
         let (tick, next_tick) =
             self.expiry.lock().step(now, leadership.leads, self.reader.expiry_clock());
         commands.extend(tick.map(Command::from));
@@ -398,7 +397,8 @@ fn work_on_state(
     leadership.leads &= !member.lacks_lease(&maintenance.reader);
     let skipped = member.skipped();
     maintenance.paused_until = maintenance.paused_until.map(|end| end + skipped);
-    let work = maintenance.advance(now + skipped, leadership, driver.probe().survey.as_deref())?;
+    let work =
+        maintenance.advance(now + skipped, leadership, driver.probe().health_report.as_deref())?;
     let mut next = member.driver_instant(work.next);
     *member.hashing.lock() = work.hashing;
     for command in work.commands {

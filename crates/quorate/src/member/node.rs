@@ -546,10 +546,10 @@ fn facts(
         name: identity.name.clone(),
         client_urls: config.client_urls.clone(),
         data_id: data.get(),
-        life: incarnation,
-        birth: boot_id,
+        incarnation,
+        boot_id,
         version: config.cluster_version_max,
         ..MemberRecord::default()
     };
-    MemberFacts { own, founders: identity.bootstrap_members() }
+    MemberFacts { own, bootstrap_members: identity.bootstrap_members() }
 }

@@ -58,12 +58,12 @@ impl Backend for MemberBackend {
 
     fn status(&self, seen: Option<(&Consensus, Duration)>) -> Pending<Status> {
         let Some((seen, timeout)) = seen else { return Pending::ready(Ok(self.member.status())) };
-        let seen = (seen.leader, seen.membership.clone(), seen.survey.clone());
+        let seen = (seen.leader, seen.membership.clone(), seen.health_report.clone());
         let attempt = move |member: &Member, signal: &Arc<Signal>, is_over: bool| {
             // Registered first, so that no change is missed.
             member.driver.wake_on_cluster_change(signal);
             let now = member.driver.probe();
-            let has_changed = seen != (now.leader, now.membership, now.survey);
+            let has_changed = seen != (now.leader, now.membership, now.health_report);
             if has_changed || is_over || member.stop_error().is_some() {
                 return PollResult::Ended(Ok(member.status()));
             }

@@ -164,7 +164,7 @@ impl DiskSpace {
         let mut least = (bytes, reports.member);
         let mut with_learners = bytes;
         for used in reports.resources.iter().filter(|it| it.member != reports.member) {
-            let report = probe.survey.as_ref().and_then(|health| health.get(used.member));
+            let report = probe.health_report.as_ref().and_then(|health| health.get(used.member));
             let is_alive = report.is_some_and(|it| it.silent < 2 * reports.election_timeout);
             match used.room.filter(|_| is_alive) {
                 Some(room) if room.is_exhausted => exhausted.push(used.member),
@@ -310,7 +310,8 @@ impl Member {
         if own.is_exhausted && self.driver.leadership().leads {
             let probe = self.driver.probe();
             let successor = self.driver.resources().into_iter().find(|used| {
-                let report = probe.survey.as_ref().and_then(|health| health.get(used.member));
+                let report =
+                    probe.health_report.as_ref().and_then(|health| health.get(used.member));
                 used.member != self.member_id
                     && used.room.is_some_and(|room| room.bytes > 0)
                     && report.is_some_and(|it| it.silent < self.election_timeout)

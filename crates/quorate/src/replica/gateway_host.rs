@@ -15,11 +15,10 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Caller, Command, Credentials, KvError, Login, Secret};
 use quorate_mvcc::AuthState;
 use quorate_supervisor::{Readiness, WaitCause};
-use quorate_types::{ClusterId, MemberId};
+use quorate_types::{ClusterId, MemberId, since};
 
 use self::remote_read::RemoteReadTurn;
 use self::serving_member::ServingMember;
@@ -94,7 +93,7 @@ impl GatewayHost {
     /// Returns that member, unless one with newer users can be asked.
     fn member_with_users(&self) -> Option<Operator> {
         let can_ask =
-            || self.unreadiness().is_none() && self.backend().cluster_version() > RECEIPTS_VERSION;
+            || self.unreadiness().is_none() && self.backend().cluster_version() > since::RECEIPTS;
         self.replica()
             .and_then(Shared::serving_member)
             .or_else(|| self.member().filter(|_| self.replica().is_none() || !can_ask()))

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use quorate_archive::{Archive, ArchiveError};
 use quorate_client::ClientCredentials;
-use quorate_kv_api::generation::{GenerationRequest, SHIPPING_VERSION};
+use quorate_kv_api::generation::GenerationRequest;
 use quorate_kv_api::{CommandRow as _, Limits};
 use quorate_supervisor::Listing;
 use quorate_supervisor::internal::{ArchiveSettings, Wish};
 use quorate_transport::tcp::Security;
-use quorate_types::ByteSize;
+use quorate_types::{ByteSize, since};
 
 use crate::config::first_start::MEMBERS_MAX;
 use crate::config::maintenance::AutoCompaction;
@@ -383,7 +383,7 @@ fn validate_archive(archive: &Archive, config: &Config) -> Result<(), ConfigErro
         if lease.subsec_nanos() > 0 {
             return Err(wrong("archive (loss_max)", format!("{lease:?}"), "whole seconds".into()));
         }
-        needed = (SHIPPING_VERSION, "loss_max");
+        needed = (since::SEGMENTS, "loss_max");
     }
     let (version, setting) = needed;
     if config.cluster_version_max < version {

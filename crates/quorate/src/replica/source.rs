@@ -176,7 +176,11 @@ fn full_name(host: &str, resolv_conf: &str) -> String {
     let parse = |text: &str| resolv_conf::Config::parse_with_errors(text.as_bytes()).0;
     let is_docker = parse(resolv_conf).nameservers.last() == Some(&DOCKER_DNS.into());
     // Line by line, because an empty `search` would hide the domains before it.
-    let first_domain = |line| parse(line).get_last_search_or_domain().next().cloned();
+    // The parser skips a domain with a comma. That would rename a service that runs.
+    let first_domain = |line: &str| {
+        let config = parse(&line.replace(',', "%2C"));
+        config.get_last_search_or_domain().next().map(|domain| domain.replace("%2C", ","))
+    };
     let domain = if is_docker { None } else { resolv_conf.lines().rev().find_map(first_domain) };
     let domain = format!("{}.", domain.unwrap_or_default().trim_end_matches('.')).to_lowercase();
     let host = host.to_lowercase();
@@ -236,6 +240,7 @@ mod tests {
             ("search a.test\nsearch b.test # c.test", "shop.b.test"),
             ("domain a.test\nsearch", "shop.a.test"),
             ("; search a.test", "shop"),
+            ("search a.test,b.test c.test", "shop.a.test,b.test"),
             ("unknown\noptions unknown ndots:x\nnameserver x\n  search a.test", "shop.a.test"),
             ("nameserver 127.0.0.11\nnameserver 10.0.0.1\nsearch a.test", "shop.a.test"),
         ] {

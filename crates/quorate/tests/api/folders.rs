@@ -103,7 +103,7 @@ fn older_copy_is_rejected_at_every_opening() {
         let id = node.member_id();
         let is_known = |node: &Node| {
             let members = node.members().wait().expect("read").members;
-            members.iter().any(|member| member.id == id.get() && member.boot_id() != 0)
+            members.iter().any(|member| member.id == id.get() && member.boot_id != 0)
         };
         while !is_known(&others[0]) {
             others[0].after(Duration::from_millis(20)).wait().expect("it runs");

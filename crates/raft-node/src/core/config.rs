@@ -30,14 +30,14 @@ pub struct CoreConfig {
     /// An address of some member of the cluster. This member contacts it while there is no leader.
     pub via: Option<String>,
     /// The members recorded by the state machine; `None` if it records none.
-    pub roster: Option<Arc<TargetMembership>>,
+    pub target: Option<Arc<TargetMembership>>,
     /// The member's data folder. `None` simulates a member of the first version of Quorate, which
     /// reports nothing about itself.
     pub data: Option<DataId>,
     /// The newest command version that the state machine supports; reported to the other members.
     pub version: u32,
     /// The seed of the election timeouts, which is also the boot id of this incarnation; see
-    /// [`Origin::birth`](crate::Origin::birth).
+    /// [`Origin::boot_id`](crate::Origin::boot_id).
     pub seed: u64,
     /// Timing and limits.
     pub tuning: Tuning,

@@ -50,7 +50,6 @@ impl LogHistory {
 impl<T, R> Core<T, R> {
     /// Takes the lineage of the state machine. Call this after the opening, and before each input
     /// that reports an installed snapshot or new members.
-    #[doc(hidden)]
     pub fn learn_lineage(&mut self, lineage: Lineage) {
         self.history.is_kept = true;
         if lineage.knows_more_than(&self.history.lineage) {
@@ -65,7 +64,6 @@ impl<T, R> Core<T, R> {
     }
 
     /// Returns the lineage of the committed entries.
-    #[doc(hidden)]
     pub fn lineage(&self) -> &Lineage {
         &self.history.lineage
     }
@@ -141,7 +139,6 @@ impl<T, R> Core<T, R> {
 impl<T, R> Core<T, R> {
     /// Notes that some member has committed the history that ends with `tip`. For some election
     /// timeouts, no log without it gets this member's vote.
-    #[doc(hidden)]
     pub fn note_committed(&mut self, tip: Era, now: Instant) {
         let is_replaced = |(known, until): (Era, Instant)| known.end() <= tip.end() || until <= now;
         if self.history.newest.is_none_or(is_replaced) {

@@ -35,28 +35,20 @@ pub use quorate_types::errors::CoreError;
 use quorate_types::{ByteSize, Instant, LogIndex, LogPosition, MemberId, SplitMix64, Term};
 use raft::{RawNode, StateRole};
 
-#[doc(hidden)]
 pub use self::config::{CoreConfig, Tuning};
-#[doc(hidden)]
 pub use self::elections::role_change::{RoleCause, RoleChange};
-#[doc(hidden)]
 pub use self::health::observations::Observations;
 pub use self::health::report::{HealthReport, MemberReport};
-#[doc(hidden)]
 pub use self::health::resources::DiskRoom;
 pub use self::health::resources::MemberResources;
 use self::log::probes::ProbeTable;
-#[doc(hidden)]
 pub use self::membership::copies::OwnAddress;
-#[doc(hidden)]
 pub use self::membership::rivals::RivalClaim;
-#[doc(hidden)]
 pub use self::outputs::{
     Append, Fetch, Input, Install, OfferReply, Outbound, OutboundContact, Outputs, ProposeError,
     SnapshotEnd, SnapshotOrder,
 };
 pub use self::outputs::{Counters, Probe, Role};
-#[doc(hidden)]
 pub use self::proposals::IsUrgent;
 
 use self::elections::ElectionState;
@@ -95,7 +87,6 @@ use crate::membership::{Membership, conf_state_of, membership_of};
 use crate::wire::PeerBody;
 
 /// The data found on disk when a member is opened, as returned by [`crate::recover`].
-#[doc(hidden)]
 pub struct Recovered {
     /// The state of the log store.
     pub log: LogState,
@@ -111,7 +102,6 @@ pub struct Recovered {
 
 /// The consensus core of one member. `T` is the driver's ticket for a caller, `R` a response of the
 /// state machine.
-#[doc(hidden)]
 pub struct Core<T, R> {
     member: MemberId,
     tuning: Tuning,
@@ -185,7 +175,7 @@ impl<T, R> Core<T, R> {
     pub fn open(config: CoreConfig, found: Recovered, now: Instant) -> Result<Self, CoreError> {
         let sender = config.sender();
         let CoreConfig { member, incarnation, initial_membership, .. } = config;
-        let CoreConfig { cluster, contacts, via, roster: target, seed, tuning, .. } = config;
+        let CoreConfig { cluster, contacts, via, target, seed, tuning, .. } = config;
         let (hard_state, repairs) = RepairState::open(first_hard_state(&found)?, &found, now);
         let membership = found.membership.unwrap_or(initial_membership);
         let term = hard_state.term;
@@ -284,14 +274,14 @@ impl<T, R> Core<T, R> {
             Input::Propose { ticket, payload, deadline } => {
                 let added = self.proposals.add(ticket, payload, deadline, &self.tuning);
                 if let Err((ticket, error)) = added {
-                    self.outputs.answers.push((ticket, Err(error)));
+                    self.outputs.responses.push((ticket, Err(error)));
                 }
             }
             Input::Read { ticket, deadline, by_clock } => {
                 self.reads.add(ticket, deadline, by_clock);
             }
             Input::Appended { number } => self.on_appended(number, now),
-            Input::Applied { position, responses, roster: target } => {
+            Input::Applied { position, responses, target } => {
                 self.learn_members(target)?;
                 self.on_applied(position, responses, now)?;
             }
@@ -312,12 +302,12 @@ impl<T, R> Core<T, R> {
             Input::SnapshotStaged { id, from, head, position } => {
                 self.on_snapshot_staged(id, from, head, position, now)?;
             }
-            Input::Installed { position, roster: target, applied } => {
+            Input::Installed { position, target, applied } => {
                 self.learn_members(target)?;
                 self.on_installed(position);
                 self.end_applied_elsewhere(applied);
             }
-            Input::Answered { to, answer: response } => {
+            Input::ContactResponse { to, response } => {
                 self.on_contact_response(to, response, now)?
             }
             Input::Unreachable { peer } => self.raw.report_unreachable(peer.get()),
@@ -404,7 +394,7 @@ impl<T, R> Core<T, R> {
             log_size: ByteSize::new(self.raw.store().kept().size()),
             members,
             membership: self.membership_shown.clone(),
-            survey: self.health_report.clone(),
+            health_report: self.health_report.clone(),
             commands_pending: self.proposals.pending_count(),
             writing_since: self.appends.oldest(),
             counters: self.counters,

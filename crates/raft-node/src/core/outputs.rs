@@ -25,7 +25,7 @@ pub enum Input<T, R> {
         /// The received bytes.
         message: Bytes,
     },
-    /// A caller of this member proposes a command. It gets one response, in [`Outputs::answers`].
+    /// A caller of this member proposes a command. It gets one response, in [`Outputs::responses`].
     Propose {
         /// Returned with the response.
         ticket: T,
@@ -35,7 +35,7 @@ pub enum Input<T, R> {
         deadline: Instant,
     },
     /// A caller of this member requests a linearizable read. It gets one response, in
-    /// [`Outputs::answers`] or [`Outputs::readable`].
+    /// [`Outputs::responses`] or [`Outputs::readable`].
     Read {
         /// Returned with the response.
         ticket: T,
@@ -57,7 +57,7 @@ pub enum Input<T, R> {
         /// The responses to the commands that were applied just now.
         responses: Vec<(CommandId, R)>,
         /// The new cluster members, if the entries changed them.
-        roster: Option<Arc<TargetMembership>>,
+        target: Option<Arc<TargetMembership>>,
     },
     /// The state is durable up to a position.
     Flushed {
@@ -127,16 +127,16 @@ pub enum Input<T, R> {
         /// The last entry that it contains.
         position: LogPosition,
         /// The cluster members recorded in the new state.
-        roster: Option<Arc<TargetMembership>>,
+        target: Option<Arc<TargetMembership>>,
         /// The commands of [`Install::awaited`] that the new state has applied.
         applied: Vec<CommandId>,
     },
     /// A peer responded to a contact request.
-    Answered {
+    ContactResponse {
         /// From [`OutboundContact::to`].
         to: Option<MemberId>,
         /// The received bytes.
-        answer: Bytes,
+        response: Bytes,
     },
     /// Messages to a peer are being lost.
     Unreachable {
@@ -158,8 +158,8 @@ pub struct Outputs<T, R> {
     pub peers: Option<Vec<PeerAddress>>,
     /// Send at once, in order.
     pub messages: Vec<Outbound>,
-    /// Send to peers that may not know this member. Responses are reported by [`Input::Answered`].
-    pub introductions: Vec<OutboundContact>,
+    /// Send to peers that may not know this member. Responses are reported by [`Input::ContactResponse`].
+    pub contact_requests: Vec<OutboundContact>,
     /// Write to the log, in order. Each append is reported by [`Input::Appended`]; several may
     /// share a sync.
     pub appends: Vec<Append>,
@@ -181,7 +181,7 @@ pub struct Outputs<T, R> {
     /// Purge the log up to and including this position, after `appends`.
     pub purge: Option<LogPosition>,
     /// Responses to callers of [`Input::Propose`], and failures of [`Input::Read`].
-    pub answers: Vec<(T, Result<R, ProposeError>)>,
+    pub responses: Vec<(T, Result<R, ProposeError>)>,
     /// Reads that may be served now from this member's applied state.
     pub readable: Vec<T>,
     /// Changes of this member's role or leader, for observers.
@@ -199,7 +199,7 @@ impl<T, R> Default for Outputs<T, R> {
         Self {
             peers: None,
             messages: Vec::new(),
-            introductions: Vec::new(),
+            contact_requests: Vec::new(),
             appends: Vec::new(),
             apply: Vec::new(),
             install: None,
@@ -209,7 +209,7 @@ impl<T, R> Default for Outputs<T, R> {
             snapshots: Vec::new(),
             flush: None,
             purge: None,
-            answers: Vec::new(),
+            responses: Vec::new(),
             readable: Vec::new(),
             role_changes: Vec::new(),
             memberships: Vec::new(),

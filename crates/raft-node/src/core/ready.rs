@@ -206,10 +206,10 @@ impl<T, R> Core<T, R> {
             self.pace.applied(position.index, now, &self.tuning);
         }
         self.share_responses(&responses, now);
-        self.outputs.answers.reserve(responses.len().min(self.proposals.pending_count()));
+        self.outputs.responses.reserve(responses.len().min(self.proposals.pending_count()));
         for (id, response) in responses {
             if let Some(ticket) = self.proposals.finish(id) {
-                self.outputs.answers.push((ticket, Ok(response)));
+                self.outputs.responses.push((ticket, Ok(response)));
             }
         }
         Ok(())

@@ -133,7 +133,6 @@ impl<T, R> Core<T, R> {
     /// Begins the repair of the state. The state machine must have reported all that it has
     /// applied. It must ignore entries and [`SnapshotOrder::Open`](super::SnapshotOrder::Open)
     /// until it has installed a snapshot.
-    #[doc(hidden)]
     pub fn repair_state(&mut self, now: Instant) {
         self.repairs.begin(true, now);
         self.give_up_snapshots(|_, _| false);
@@ -146,7 +145,6 @@ impl<T, R> Core<T, R> {
     }
 
     /// Returns whether the state waits for its repair.
-    #[doc(hidden)]
     pub fn is_state_damaged(&self) -> bool {
         self.repairs.is_damaged()
     }

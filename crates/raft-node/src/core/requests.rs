@@ -181,16 +181,15 @@ impl<T, R> Core<T, R> {
 
     /// Returns until when the same holds for a lease read. A transfer of the leadership ends that,
     /// so the result of a poll must be published before its outputs are carried out.
-    #[doc(hidden)]
     pub fn serves_lease_reads_until(&self) -> Option<Instant> {
         let is_current = self.applied.index.get() == self.raw.raft.raft_log.committed;
         self.lease_end().filter(|_| is_current && !self.repairs.is_damaged())
     }
 
-    /// Takes back the emptied list of [`Outputs::answers`](super::Outputs), for its memory.
+    /// Takes back the emptied list of [`Outputs::responses`](super::Outputs), for its memory.
     pub(crate) fn reuse_responses(&mut self, list: Vec<(T, Result<R, ProposeError>)>) {
-        if self.outputs.answers.is_empty() && list.capacity() <= RESERVED_COUNT_MAX {
-            self.outputs.answers = list;
+        if self.outputs.responses.is_empty() && list.capacity() <= RESERVED_COUNT_MAX {
+            self.outputs.responses = list;
         }
     }
 

@@ -15,8 +15,7 @@ use crate::core::messages::check::Verdict;
 use crate::core::messages::{check, convert};
 use crate::core::snapshots::open::{OpenSnapshots, PartOutcome};
 use crate::core::snapshots::received::SnapshotParts;
-use crate::membership::Membership;
-use crate::membership::conf_state_of;
+use crate::membership::{Membership, conf_state_of};
 use crate::wire::{PeerBody, PeerMessage, RaftMessage, ViewName, ViewPart};
 
 /// The state of all snapshot transfers.
@@ -232,7 +231,6 @@ impl<T, R> Core<T, R> {
     }
 
     /// Notes that this member could not store the snapshot whose break is reported next.
-    #[doc(hidden)]
     pub fn back_off_from_snapshots(&mut self, now: Instant) {
         self.snapshots.incoming.backoff.fail(now, self.tuning.election_timeout);
     }
@@ -368,7 +366,7 @@ impl<T, R> Core<T, R> {
     pub(super) fn end_applied_elsewhere(&mut self, applied: Vec<CommandId>) {
         for id in applied {
             if let Some(ticket) = self.proposals.finish(id) {
-                self.outputs.answers.push((ticket, Err(ProposeError::AnswerLost)));
+                self.outputs.responses.push((ticket, Err(ProposeError::ResponseLost)));
             }
         }
     }

@@ -56,10 +56,10 @@ impl<T, R> Core<T, R> {
 
     pub(super) fn expire(&mut self, now: Instant) {
         for (ticket, error) in self.proposals.expire(now) {
-            self.outputs.answers.push((ticket, Err(error)));
+            self.outputs.responses.push((ticket, Err(error)));
         }
         for ticket in self.reads.expire(now) {
-            self.outputs.answers.push((ticket, Err(ProposeError::TimedOut)));
+            self.outputs.responses.push((ticket, Err(ProposeError::TimedOut)));
         }
     }
 

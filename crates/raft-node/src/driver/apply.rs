@@ -103,7 +103,7 @@ impl<M: StateMachine> Applier<M> {
     ) -> Self {
         let is_damaged = core.is_state_damaged();
         let run_size_max = (core.unapplied_size_max() / 4).min(RUN_SIZE_MAX) as usize;
-        let reported = machine.roster();
+        let reported = machine.target_membership();
         let damage = DamageReporter::of(&machine, &reports);
         Self {
             machine,
@@ -151,7 +151,7 @@ impl<M: StateMachine> Applier<M> {
         self.monitor.applied(begun, self.run.len());
         self.run.clear();
         let are_few = responses.len() <= INLINE_RESPONSES_MAX;
-        let applied = CoreEvent::Input(Input::Applied { position, responses, roster: self.news() });
+        let applied = CoreEvent::Input(Input::Applied { position, responses, target: self.news() });
         if are_few {
             self.reports.hand_over(applied);
         } else {
@@ -170,7 +170,7 @@ impl<M: StateMachine> Applier<M> {
         assert_eq!(self.machine.applied(), position, "the installed state has another position");
         let applied = awaited.into_iter().filter(|id| self.machine.is_over(*id)).collect();
         let target = self.news();
-        self.reports.report(Input::Installed { position, roster: target, applied });
+        self.reports.report(Input::Installed { position, target, applied });
         Ok(())
     }
 
@@ -193,7 +193,7 @@ impl<M: StateMachine> Applier<M> {
     /// Returns the recorded members if they have changed since the last report. The lineage goes
     /// ahead of them.
     fn news(&mut self) -> Option<Arc<TargetMembership>> {
-        let target = self.machine.roster()?;
+        let target = self.machine.target_membership()?;
         if self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &target)) {
             return None;
         }

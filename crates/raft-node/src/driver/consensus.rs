@@ -222,7 +222,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         for outbound in outputs.messages {
             self.transport.send(outbound.to, outbound.message);
         }
-        for OutboundContact { to, address, request } in outputs.introductions {
+        for OutboundContact { to, address, request } in outputs.contact_requests {
             self.transport.introduce(to, &address, request);
         }
         let jobs = &self.jobs;
@@ -267,10 +267,10 @@ impl<R: Send + 'static> ConsensusLoop<R> {
         if let Some(through) = outputs.purge {
             jobs.to_log.send(LogJob::Purge(through)).map_err(|_| ThreadGone)?;
         }
-        if !outputs.answers.is_empty() || !outputs.readable.is_empty() {
-            self.respond(&mut outputs.answers, outputs.readable);
+        if !outputs.responses.is_empty() || !outputs.readable.is_empty() {
+            self.respond(&mut outputs.responses, outputs.readable);
         }
-        self.core.reuse_responses(outputs.answers);
+        self.core.reuse_responses(outputs.responses);
         // Observers come last, so that a slow one does not delay other work.
         outputs.role_changes.iter().for_each(|change| self.monitor.role_changed(change));
         for (index, membership) in &outputs.memberships {
@@ -287,7 +287,7 @@ impl<R: Send + 'static> ConsensusLoop<R> {
 /// Returns a value that changes with the leader, the membership and the health report. The core
 /// replaces the latter two while the probe still holds the former ones, so addresses are enough.
 fn cluster_version(probe: &Probe) -> impl PartialEq + use<> {
-    (probe.leader, Arc::as_ptr(&probe.membership), probe.survey.as_ref().map(Arc::as_ptr))
+    (probe.leader, Arc::as_ptr(&probe.membership), probe.health_report.as_ref().map(Arc::as_ptr))
 }
 
 /// The name of the consensus thread.

@@ -48,13 +48,11 @@ impl<R> DamageReporter<R> {
 
 impl<R: Send + 'static> Driver<R> {
     /// Begins the repair of the state if the state machine waits for one.
-    #[doc(hidden)]
     pub fn check_damage(&self) {
         self.mailbox.send(CoreEvent::DamageFound);
     }
 
     /// See [`Core::drop_damaged_log`](crate::core::Core::drop_damaged_log).
-    #[doc(hidden)]
     pub fn drop_damaged_log(&self) {
         self.mailbox.send(CoreEvent::LogDamaged);
     }

@@ -20,7 +20,6 @@ struct GatheringGuard<'a, R: Send + 'static> {
 impl<R: Send + 'static> Driver<R> {
     /// Runs `work`, whose requests reach consensus together at its end. They then share a log entry
     /// or a round of heartbeats. `work` must not wait for them. Not for applications.
-    #[doc(hidden)]
     pub fn gather(&self, work: impl FnOnce()) {
         let former = GATHERS_FOR.with(|driver| driver.replace(self.address()));
         let _passes_on = GatheringGuard { driver: self, former };

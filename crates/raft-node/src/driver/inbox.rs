@@ -69,6 +69,6 @@ impl<R: Send + 'static> Inbox for MemberInbox<R> {
     }
 
     fn answered(&self, to: Option<MemberId>, response: Bytes) {
-        self.mailbox.report(Input::Answered { to, answer: response });
+        self.mailbox.report(Input::ContactResponse { to, response });
     }
 }

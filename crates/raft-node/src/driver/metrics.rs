@@ -30,7 +30,7 @@ pub struct DriverMetrics {
     /// Linearizable reads of this member's callers, until they may be served.
     pub reads: Durations,
     /// The number of successful requests by name.
-    pub answered: Vec<(&'static str, u64)>,
+    pub successes: Vec<(&'static str, u64)>,
     /// Commands and reads that failed: overloaded, timed out, or with an unknown outcome.
     pub requests_failed: u64,
     /// The number of callers that are waiting now.
@@ -114,7 +114,7 @@ impl LiveMetrics {
             applies: self.applies.read(),
             commands: self.commands.read(),
             reads: self.reads.read(),
-            answered: self.successes.iter().filter_map(successes).collect(),
+            successes: self.successes.iter().filter_map(successes).collect(),
             requests_failed: count(&self.requests_failed),
             callers: 0,
             callers_size: ByteSize::new(0),
@@ -179,6 +179,6 @@ mod tests {
         for _ in 0..2 * KINDS_MAX {
             metrics.count_success(Box::leak("Put".to_owned().into_boxed_str()));
         }
-        assert_eq!(metrics.read().answered, [("Put", 2 * KINDS_MAX as u64)]);
+        assert_eq!(metrics.read().successes, [("Put", 2 * KINDS_MAX as u64)]);
     }
 }

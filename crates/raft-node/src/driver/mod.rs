@@ -47,42 +47,27 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-#[doc(hidden)]
 pub use quorate_runtime::clock::{Clock, Deadline};
-#[doc(hidden)]
 pub use quorate_runtime::duty::Duty;
-#[doc(hidden)]
 pub use quorate_runtime::relay::wake;
-#[doc(hidden)]
 pub use quorate_runtime::signal::{Signal, block_on};
-#[doc(hidden)]
 pub use quorate_runtime::timers::{Timer, Timers};
-#[doc(hidden)]
 pub use quorate_runtime::wakers::contain;
-#[doc(hidden)]
 pub use quorate_types::Task;
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::{ByteSize, Instant, LogIndex, MemberId, Term};
 
-#[doc(hidden)]
 pub use self::completion::{Abandoned, Completer, Completion, completion};
 pub use self::durations::Durations;
-#[doc(hidden)]
 pub use self::durations::Histogram;
-#[doc(hidden)]
 pub use self::inbox::JoinHandler;
-#[doc(hidden)]
 pub use self::leadership::Leadership;
 pub use self::metrics::{DriverMetrics, SnapshotProgress};
-#[doc(hidden)]
 pub use self::pacer::Pacer;
-#[doc(hidden)]
 pub use self::start::DriverConfig;
 pub use self::start::StartError;
 pub use self::stop::StopCause;
-#[doc(hidden)]
 pub use self::threads::spawn;
-#[doc(hidden)]
 pub use self::threads::start_thread;
 pub use self::traffic::{PeerMetrics, RoundTrips};
 
@@ -96,7 +81,6 @@ use crate::core::{Input, IsUrgent, Probe, ProposeError};
 use crate::machine::Flusher;
 
 /// A running member. Dropping it stops the member.
-#[doc(hidden)]
 pub struct Driver<R: Send + 'static> {
     mailbox: Mailbox<R>,
     /// The requests that wait for the end of [`Self::gather`]. The box keeps the driver `Unpin`.
@@ -136,7 +120,6 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Proposes a command of the member itself. No caller waits for it, so it is not reported as
     /// slow. Applications must not use this.
-    #[doc(hidden)]
     pub fn propose_own(
         &self,
         what: &'static str,
@@ -167,7 +150,6 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Returns whether a proposed command has not ended. Applications must not use this.
-    #[doc(hidden)]
     pub fn has_commands(&self) -> bool {
         // Reads have no payload.
         [&self.callers, &self.urgent_callers].iter().any(|callers| callers.read().1.bytes() > 0)
@@ -201,7 +183,6 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Requests a read, unless it may be served at once. Not for applications.
-    #[doc(hidden)]
     pub fn ask_to_read(
         &self,
         timeout: Duration,
@@ -268,19 +249,16 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Returns the eras of the committed entries. They include all that any response has shown.
-    #[doc(hidden)]
     pub fn lineage(&self) -> Lineage {
         self.monitor.lineage.lock().clone()
     }
 
     /// See [`Core::note_committed`](crate::core::Core::note_committed).
-    #[doc(hidden)]
     pub fn note_committed(&self, tip: Era) {
         self.mailbox.send(CoreEvent::Committed(tip));
     }
 
     /// Keeps the entries after the last one that an archive has, within the bounds of the log.
-    #[doc(hidden)]
     pub fn note_archived(&self, last: Option<LogIndex>) {
         self.mailbox.send(CoreEvent::Archived(last));
     }
@@ -329,7 +307,6 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Returns the body of a thread that runs [`Self::timers`] until the member stops.
-    #[doc(hidden)]
     pub fn timers_body(&self) -> impl FnOnce() + Send + use<R> {
         let timers = self.timers.clone();
         let relay = self.monitor.relay.clone();
@@ -384,7 +361,7 @@ impl<R: Send + 'static> Driver<R> {
         self.mailbox.report(Input::TransferLeader { to });
     }
 
-    /// Asks the leader for a health report about all members at once; [`Probe::survey`] shows it a
+    /// Asks the leader for a health report about all members at once; [`Probe::health_report`] shows it a
     /// moment later. Without this call there is one every half second.
     pub fn request_health_report(&self) {
         self.mailbox.send(CoreEvent::RequestHealthReport);

@@ -10,7 +10,6 @@ use crate::core::{DiskRoom, MemberResources, Observations};
 
 impl<R: Send + 'static> Driver<R> {
     /// Returns how long the last log sync took.
-    #[doc(hidden)]
     pub fn last_sync(&self) -> std::time::Duration {
         *self.monitor.last_sync.lock()
     }
@@ -27,25 +26,21 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Sets the room on the disk, which health reports pass on. As a follower, the member accepts
     /// `log_bytes` of further entries.
-    #[doc(hidden)]
     pub fn set_room(&self, room: DiskRoom, log_bytes: u64) {
         self.mailbox.send(CoreEvent::Room(room, log_bytes));
     }
 
     /// Returns the bytes of the commands of this member's callers that have no response yet.
-    #[doc(hidden)]
     pub fn pending_size(&self) -> u64 {
         self.callers.read().1.bytes()
     }
 
     /// Sets the time since 1970 that the member's clock shows now.
-    #[doc(hidden)]
     pub fn set_time_of_day(&self, time: Duration) {
         self.mailbox.send(CoreEvent::TimeOfDay(time, self.clock.now()));
     }
 
     /// Returns what the member has seen of the others. Never blocks.
-    #[doc(hidden)]
     pub fn observations(&self) -> Observations {
         self.monitor.observations.lock().clone()
     }

@@ -109,7 +109,6 @@ impl<R: Send + 'static> Driver<R> {
     /// # Errors
     ///
     /// As [`Self::start`].
-    #[doc(hidden)]
     pub fn start_at<M: StateMachine<Response = R>>(
         address: OwnAddress,
         config: DriverConfig,
@@ -143,7 +142,7 @@ impl<R: Send + 'static> Driver<R> {
             initial_membership: config.initial_membership,
             contacts: config.contacts,
             via: config.via,
-            roster: machine.roster(),
+            target: machine.target_membership(),
             data: Some(config.data),
             version: config.version,
             seed: config.seed,

@@ -46,10 +46,10 @@ pub struct Origin {
     /// The data folder.
     pub data: DataId,
     /// The incarnation, counted in the data folder.
-    pub life: u64,
+    pub incarnation: u64,
     /// The boot id: a random number drawn when the incarnation begins. It tells apart two copies of
     /// one folder, which may count equal incarnation numbers.
-    pub birth: u64,
+    pub boot_id: u64,
 }
 
 impl TargetMembership {
@@ -91,24 +91,12 @@ impl TargetMembership {
 }
 
 impl Origin {
-    /// Returns the incarnation.
-    #[must_use]
-    pub fn incarnation(&self) -> u64 {
-        self.life
-    }
-
-    /// Returns the boot id.
-    #[must_use]
-    pub fn boot_id(&self) -> u64 {
-        self.birth
-    }
-
     /// Whether a member last seen as `self` may return as `later`: the same incarnation, or a later
     /// one on the same folder.
     pub fn may_become(&self, later: &Self) -> bool {
         self.data == later.data
-            && (self.life < later.incarnation()
-                || (self.life, self.birth) == (later.incarnation(), later.boot_id()))
+            && (self.incarnation < later.incarnation
+                || (self.incarnation, self.boot_id) == (later.incarnation, later.boot_id))
     }
 }
 
@@ -118,7 +106,7 @@ mod tests {
 
     #[test]
     fn new_folders_and_old_incarnations_are_detected() {
-        let known = Origin { data: DataId::new(7), life: 3, birth: 33 };
+        let known = Origin { data: DataId::new(7), incarnation: 3, boot_id: 33 };
         for (data, incarnation, boot_id, expected) in [
             (7, 3, 33, true),
             (7, 4, 1, true),
@@ -126,7 +114,7 @@ mod tests {
             (7, 2, 33, false),
             (8, 9, 33, false),
         ] {
-            let later = Origin { data: DataId::new(data), life: incarnation, birth: boot_id };
+            let later = Origin { data: DataId::new(data), incarnation, boot_id };
             assert_eq!(known.may_become(&later), expected, "{later:?}");
         }
     }

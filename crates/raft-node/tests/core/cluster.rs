@@ -180,7 +180,7 @@ impl Cluster {
             initial_membership: Membership::of_voters((1..=bootstrap_count).map(MemberId::new)),
             via: self.via.map(|slot| slot.to_string()),
             contacts: (1..id).filter(|_| id > bootstrap_count).map(contact).collect(),
-            roster: flushed.target_membership(),
+            target: flushed.target_membership(),
             data: Some(DataId::new(data)),
             version: 1,
             seed: id + 100 * (incarnation - 1),
@@ -530,9 +530,9 @@ impl Cluster {
             self.members[index].peers = Some(peers.iter().map(|peer| peer.member).collect());
         }
         self.send(index, outputs.messages);
-        self.contact_requests.extend(outputs.introductions.into_iter().map(|it| (index, it)));
+        self.contact_requests.extend(outputs.contact_requests.into_iter().map(|it| (index, it)));
         let member = &mut self.members[index];
-        member.responses.extend(outputs.answers.into_iter().map(|(_, response)| response));
+        member.responses.extend(outputs.responses.into_iter().map(|(_, response)| response));
         member.readable.extend(outputs.readable);
         member.replies.extend(outputs.offers.into_iter().map(|(_, reply)| reply));
         // Outputs that follow from the appends come after these entries.
@@ -555,7 +555,7 @@ impl Cluster {
             self.members[index].keep_state();
             let state = &self.members[index].state;
             let applied = install.awaited.into_iter().filter(|id| state.has_applied(*id)).collect();
-            self.try_input(index, Input::Installed { position, roster: target, applied })?;
+            self.try_input(index, Input::Installed { position, target, applied })?;
         }
         for fetch in outputs.fetches {
             self.fetch(index, fetch)?;

@@ -20,7 +20,7 @@ impl Cluster {
                 continue;
             }
             if let Ok(response) = self.contact(receiver, request) {
-                self.input_or_removal(from, Input::Answered { to, answer: response })?;
+                self.input_or_removal(from, Input::ContactResponse { to, response })?;
             }
         }
         Ok(())

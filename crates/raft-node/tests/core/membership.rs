@@ -404,7 +404,7 @@ fn a_learner_that_needs_a_snapshot_is_reported_without_entries() {
     let learner = cluster.join();
     let matched = |cluster: &mut Cluster| {
         cluster.run_for(LONG);
-        cluster.probe(0).survey.expect("it leads").members[learner].matched.get()
+        cluster.probe(0).health_report.expect("it leads").members[learner].matched.get()
     };
     cluster.propose(0, "members 1 | 2");
     assert!(matched(&mut cluster) > 0);

@@ -46,8 +46,11 @@ impl State {
                 list(&mut target, members);
             } else if let Some(folder) = command.strip_prefix("folder ") {
                 let numbers: Vec<u64> = folder.split(' ').map(number).collect();
-                let origin =
-                    Origin { data: DataId::new(numbers[1]), life: numbers[2], birth: numbers[3] };
+                let origin = Origin {
+                    data: DataId::new(numbers[1]),
+                    incarnation: numbers[2],
+                    boot_id: numbers[3],
+                };
                 let member = target.members.iter_mut().find(|member| member.id.get() == numbers[0]);
                 member.expect("a member").origin = Some(origin);
             }

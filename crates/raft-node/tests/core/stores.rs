@@ -31,7 +31,7 @@ impl Cluster {
         }
         let target =
             member.state.target_membership().filter(|target| before.as_ref() != Some(target));
-        self.try_input(index, Input::Applied { position, responses, roster: target })
+        self.try_input(index, Input::Applied { position, responses, target })
     }
 
     pub(super) fn fetch(&mut self, index: usize, fetch: Fetch) -> Result<(), CoreError> {

@@ -129,7 +129,7 @@ fn describe(outputs: &Outputs<String, String>) -> Vec<Line> {
     if let Some(position) = &outputs.purge {
         result(format!("forgets its log up to {}", position_text(*position)));
     }
-    for (ticket, response) in &outputs.answers {
+    for (ticket, response) in &outputs.responses {
         match response {
             Ok(_) => result(format!("answers {ticket}: done")),
             Err(error) => result(format!("answers {ticket}: {error}")),

@@ -13,7 +13,6 @@ use crate::Table;
 
 /// Says which rows repeat the end of another row's value. It is only a hint: the bytes are
 /// compared. Not for applications.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct RepeatedValues {
     /// The table of the originals. A restore fills it before that of the copies.
@@ -25,7 +24,6 @@ pub struct RepeatedValues {
 }
 
 /// What a row repeats. Not for applications.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Repetition<'a> {
     /// The key of the original.

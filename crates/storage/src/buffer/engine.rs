@@ -146,7 +146,6 @@ impl BufferedEngine {
 
     /// Makes changes stay in memory, unless they are flushed, while `disk` has no room for them.
     /// Not for applications.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_disk(mut self, disk: Option<Arc<dyn Disk>>) -> Self {
         self.disk = disk;
@@ -155,7 +154,6 @@ impl BufferedEngine {
 
     /// Lets a busy engine prove keys of some tables absent without the engine below, which gives a
     /// quarter of its `cache` for that. Not for applications.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_filter(self, tables: &'static [Table], cache: ByteSize) -> Self {
         let write_buffer = ByteSize::new(2 * self.layer_size.load(Ordering::Relaxed));

@@ -64,7 +64,6 @@ pub struct CheckpointOptions {
 }
 
 /// How a [`CheckpointEngine`] uses memory. Not for applications.
-#[doc(hidden)]
 #[derive(Clone, Copy, Default, Debug)]
 pub struct CheckpointMemory {
     /// What the content should not exceed, until [`Engine::limit_memory`] changes it.
@@ -148,7 +147,6 @@ impl CheckpointEngine {
     /// # Errors
     ///
     /// As [`Self::open`].
-    #[doc(hidden)]
     pub fn open_within(
         path: &Path,
         tables: &[Table],
@@ -197,7 +195,6 @@ impl CheckpointEngine {
     }
 
     /// Makes the engine wait for room if `disk` is full. Not for applications.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
         disk.into_iter().for_each(|disk| self.shared.waits.begin_on(disk));

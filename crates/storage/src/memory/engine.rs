@@ -107,7 +107,6 @@ impl MemoryEngine {
     }
 
     /// Returns an independent engine with the same content. Applications must not use it.
-    #[doc(hidden)]
     pub fn fork(&self) -> Self {
         let copy = Self::new(&self.shared.tables);
         *copy.shared.current.write() = self.shared.current.read().clone();
@@ -116,14 +115,12 @@ impl MemoryEngine {
 
     /// Makes the engine count its rows as the checkpoint engine does, whose memory can run out. A
     /// fork does not inherit that. Applications must not use it.
-    #[doc(hidden)]
     pub fn make_scarce(&self) {
         self.shared.is_scarce.store(true, Ordering::Relaxed);
         self.shared.note_size(&self.shared.current.read().content);
     }
 
     /// Returns the largest size since [`Self::make_scarce`]. Applications must not use it.
-    #[doc(hidden)]
     pub fn size_max(&self) -> u64 {
         self.shared.size_max.load(Ordering::Relaxed)
     }

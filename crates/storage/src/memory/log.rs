@@ -70,7 +70,6 @@ impl MemoryLog {
     }
 
     /// Returns an independent log with the same content. Applications must not use it.
-    #[doc(hidden)]
     pub fn fork(&self) -> Self {
         let copy = Self::new();
         *copy.shared.content.write() = self.shared.content.read().clone();
@@ -146,7 +145,6 @@ impl MemoryLog {
     }
 
     /// Cancels a requested failure of the next read. Applications must not use it.
-    #[doc(hidden)]
     pub fn forget_damage(&self) {
         self.shared.faults.forget_read();
     }

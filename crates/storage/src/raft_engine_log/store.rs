@@ -125,7 +125,6 @@ impl RaftEngineLog {
     }
 
     /// Makes the log use the reserve of a full disk, and then wait for room. Not for applications.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Arc<dyn Disk>) -> Self {
         self.waits.begin_on(disk);

@@ -8,8 +8,7 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate_types::ByteSize;
-use quorate_types::DataId;
+use quorate_types::{ByteSize, DataId};
 
 use super::generation::RocksGeneration;
 use super::ingest::{self, Ingestion};
@@ -98,7 +97,6 @@ impl RocksEngine {
     /// # Errors
     ///
     /// As [`Self::open`].
-    #[doc(hidden)]
     pub fn open_tuned(
         path: &Path,
         tables: &[Table],
@@ -122,7 +120,6 @@ impl RocksEngine {
     /// # Errors
     ///
     /// As [`Self::open`].
-    #[doc(hidden)]
     pub fn open_shadow(
         path: &Path,
         tables: &[Table],
@@ -185,7 +182,6 @@ impl RocksEngine {
     }
 
     /// Makes the engine wait for room if `disk` is full. Not for applications.
-    #[doc(hidden)]
     #[must_use]
     pub fn on_disk(self, disk: Option<Arc<dyn Disk>>) -> Self {
         disk.into_iter().for_each(|disk| self.shared.options.waits.begin_on(disk));

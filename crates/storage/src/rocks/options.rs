@@ -79,7 +79,6 @@ impl RocksOptions {
 }
 
 /// How the rows of some tables arrive. Applications must not use it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Default, Debug)]
 pub struct TableKinds {
     /// New rows come in no order, so a young file overlaps all others.

@@ -9,7 +9,6 @@ use crate::StorageError;
 
 /// Makes the next read of a file come from the disk, as far as the operating system allows that.
 /// Applications must not use it.
-#[doc(hidden)]
 pub fn evict(path: &Path) {
     #[cfg(target_os = "linux")]
     if let Ok(file) = crate::files::options().read(true).open(path) {

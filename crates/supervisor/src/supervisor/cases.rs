@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_archive::{BackupName, Catalog, Encryption};
 use quorate_kv_api::Command;
-use quorate_kv_api::generation::{Generation, LogPoint, Phase, SHIPPING_VERSION};
+use quorate_kv_api::generation::{Generation, LogPoint, Phase};
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
-use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
+use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term, since};
 
 use super::{ArchiveSettings, StepOutput, Supervisor, SupervisorSettings};
 use crate::archive::cases::{OWN, backup, catalog, generation, lineage};
@@ -231,7 +231,7 @@ impl ReplicaHost for TestHost {
             removed: Vec::new(),
             bootstrap_ids: vec![1, 2, 3],
             changed: 1,
-            version: SHIPPING_VERSION - u32::from(self.is_held),
+            version: since::SEGMENTS - u32::from(self.is_held),
             generation: self.generation,
             revision: 100,
             written_size: 0,

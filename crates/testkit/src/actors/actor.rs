@@ -207,7 +207,7 @@ pub enum ActorError {
         /// Description of the problem.
         detail: String,
         /// Source location of the check.
-        place: &'static Location<'static>,
+        location: &'static Location<'static>,
     },
 }
 
@@ -215,14 +215,14 @@ impl ActorError {
     /// Creates an error for a problem that the caller found.
     #[track_caller]
     pub fn broken(detail: impl Into<String>) -> Self {
-        Self::Broken { detail: detail.into(), place: Location::caller() }
+        Self::Broken { detail: detail.into(), location: Location::caller() }
     }
 
     /// Returns the source location of a condition that did not hold.
     pub(crate) fn location(&self) -> Option<&'static Location<'static>> {
         match self {
             Self::Request(_) => None,
-            Self::Broken { place: location, .. } => Some(location),
+            Self::Broken { location, .. } => Some(location),
         }
     }
 

@@ -197,7 +197,11 @@ impl Runtime for SimulatedMember {
     }
 
     fn unique(&self) -> Unique {
-        Unique { member: self.slot as u64 + 1, life: self.incarnation, number: self.stage.count() }
+        Unique {
+            member: self.slot as u64 + 1,
+            boot_id: self.incarnation,
+            number: self.stage.count(),
+        }
     }
 
     fn promise(&self) -> (ResponsePromise, Pending<Response>) {

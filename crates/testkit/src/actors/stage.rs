@@ -15,12 +15,12 @@ use quorate::backend::dispatch::Dispatcher;
 use quorate::monitoring::Status;
 use quorate::simulation::PrefixAdmission;
 use quorate_kv_api::receipts::WriteTag;
-use quorate_kv_api::{AUTH_VERSION, AuthQuery, Caller, Command, Query, Response, ViewQuery};
+use quorate_kv_api::{AuthQuery, Caller, Command, Query, Response, ViewQuery};
 use quorate_mvcc::{LimitedPrefixes, Members};
 use quorate_raft_node::driver::Completer;
 use quorate_runtime::executor::TaskFuture;
 use quorate_runtime::threads::RunOver;
-use quorate_types::Instant;
+use quorate_types::{Instant, since};
 
 /// The state shared by the simulator and the actors of one run.
 pub(crate) struct ActorHub {
@@ -82,7 +82,7 @@ pub(crate) enum CallKind {
 impl CallKind {
     /// Returns whether this is a command that members apply only once they also check callers.
     pub(crate) fn needs_users(&self) -> bool {
-        matches!(self, Self::Command(command) if command.since() >= AUTH_VERSION)
+        matches!(self, Self::Command(command) if command.since() >= since::USERS)
     }
 }
 

@@ -294,7 +294,7 @@ pub(crate) fn refusal_name(cause: &KvError) -> &'static str {
         KvError::MalformedCommand => "refused.malformed_command",
         KvError::NotReadOnly => "refused.not_read_only",
         KvError::EmptyWatchRange => "refused.empty_watch_range",
-        KvError::Tree(_) | KvError::NotKnownToAll => "refused.tree",
+        KvError::V2(_) | KvError::NotKnownToAll => "refused.tree",
         _ => "refused.otherwise",
     }
 }

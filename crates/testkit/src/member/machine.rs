@@ -69,7 +69,7 @@ impl SimMachine {
         let disk = Arc::new(SimulatedDisk::default());
         let room = Arc::new(DiskSpace::on(Some(disk.clone())));
         let kv = StoreMachine::new(store).with_given_addresses(given).within(room);
-        Ok(Self { reported: kv.roster(), kv, disk, slot, sabotage })
+        Ok(Self { reported: kv.target_membership(), kv, disk, slot, sabotage })
     }
 
     /// Lets the member begin the log of its cluster.
@@ -89,7 +89,7 @@ impl SimMachine {
 
     /// Returns the members, if consensus has not been notified of them.
     pub(crate) fn news(&mut self) -> Option<Arc<TargetMembership>> {
-        let target = self.kv.roster()?;
+        let target = self.kv.target_membership()?;
         let is_known =
             self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &target));
         (!is_known).then(|| self.reported.insert(target).clone())

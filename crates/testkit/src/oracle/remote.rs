@@ -71,7 +71,7 @@ fn check_write(
             )
         }
         Some((at, Err(error)))
-            if error.is_outcome_unknown() || matches!(error, Error::AnswerLost) =>
+            if error.is_outcome_unknown() || matches!(error, Error::ResponseLost) =>
         {
             Violation::unless(*at >= call.called + call.timeout, "remote-unknown", detail)
         }

@@ -29,7 +29,7 @@ impl Request {
                 let physical = *physical;
                 write(CompactionRequest { revision, physical })
             }
-            Self::Swept(revision) => Call::Collected(context.revision(*revision)),
+            Self::Collected(revision) => Call::Collected(context.revision(*revision)),
             // The client of a member also raises a time to live that is too short.
             Self::LeaseGrant(request::LeaseGrant { id, ttl }) => {
                 write(LeaseGrantRequest { id: *id, ttl: (*ttl).max(1) })
@@ -44,11 +44,11 @@ impl Request {
                 write(AlarmRequest { action: *action, member_id: *member, alarm: *alarm })
             }
             Self::Alarms => Call::Alarms,
-            Self::TreeChange(change) => write(context.v2_change(change)),
-            Self::TreeGet(V2Get { path, recursive, local }) => {
+            Self::V2Change(change) => write(context.v2_change(change)),
+            Self::V2Get(V2Get { path, recursive, local }) => {
                 Call::V2(V2Read { path: path.clone(), recursive: *recursive, serializable: *local })
             }
-            Self::TreeNext(V2Next { path, recursive, index }) => Call::V2Wait(V2Wait {
+            Self::V2Next(V2Next { path, recursive, index }) => Call::V2Wait(V2Wait {
                 path: path.clone(),
                 recursive: *recursive,
                 index: context.v2_index(*index),

@@ -315,7 +315,7 @@ fn compaction(stream: &mut Stream) -> Request {
         _ => Revision::Seen(stream.between(1, 3) as i64),
     };
     if stream.chance(MILLION / 5) {
-        return Request::Swept(revision);
+        return Request::Collected(revision);
     }
     Request::Compact(Compact { revision, physical: stream.chance(MILLION / 4) })
 }

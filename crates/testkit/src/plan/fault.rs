@@ -189,7 +189,8 @@ pub enum Fault {
     },
     /// The leader receives everything late, by more than an election timeout. Then it is cut off
     /// from all others, while their responses are still on their way to it.
-    LateAnswers {
+    #[serde(rename = "late_answers")]
+    LateResponses {
         /// How long the leader is cut off.
         #[serde(with = "json::span")]
         lasting: Duration,

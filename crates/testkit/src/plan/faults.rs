@@ -146,7 +146,7 @@ fn usurp(stream: &mut Stream, members: usize) -> Option<Fault> {
     let fault = match stream.below(3) {
         0 => Fault::LateOrder { to: witness, lasting },
         // Long enough for an election.
-        1 => Fault::LateAnswers { lasting: lasting + Duration::from_secs(1) },
+        1 => Fault::LateResponses { lasting: lasting + Duration::from_secs(1) },
         _ => Fault::Usurpation { witness, wait, lasting },
     };
     (members > 2).then_some(fault)

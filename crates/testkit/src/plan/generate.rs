@@ -33,7 +33,7 @@ impl Plan {
             seed,
             origin: None,
             members,
-            newcomers: joiners(seed, &options.faults),
+            joining_members: joiners(seed, &options.faults),
             duration,
             limits: Limits {
                 space_quota: space_quota_of(seed),

@@ -16,7 +16,8 @@ use crate::rng::{MILLION, Purpose, Stream};
 #[serde(deny_unknown_fields)]
 pub struct Housekeeping {
     /// Number of records that garbage collection scans in one step.
-    pub sweep_records_max: usize,
+    #[serde(rename = "sweep_records_max")]
+    pub gc_records_max: usize,
     /// Interval at which a leader writes checkpoints of the remaining times of leases; zero for
     /// never.
     #[serde(with = "json::span")]
@@ -66,7 +67,7 @@ impl Housekeeping {
         let hash_check_interval = millis(stream.between(300, 3_000));
         let expiries_max = if stream.chance(MILLION / 4) { 1 } else { expiries_max() };
         Self {
-            sweep_records_max: gc_records_max,
+            gc_records_max: gc_records_max,
             checkpoint_interval,
             retry_interval,
             expiries_max,
@@ -91,7 +92,7 @@ impl Housekeeping {
                 (retention, _) => AutoCompaction::Periodic(retention),
             },
             revisions_interval: REVISIONS_INTERVAL,
-            sweep_records_max: self.sweep_records_max,
+            gc_records_max: self.gc_records_max,
             member,
             hash_check_interval: Some(self.hash_check_interval).filter(|it| !it.is_zero()),
         }
@@ -107,7 +108,7 @@ impl Default for Housekeeping {
     fn default() -> Self {
         let leases = LessorTiming::default();
         Self {
-            sweep_records_max: 1_000,
+            gc_records_max: 1_000,
             checkpoint_interval: leases.checkpoint_interval,
             retry_interval: leases.retry_interval,
             expiries_max: leases.expiries_max,

@@ -25,7 +25,8 @@ pub enum Request {
     /// Compacts old revisions.
     Compact(Compact),
     /// Waits until the garbage collection after compactions up to a revision has finished.
-    Swept(Revision),
+    #[serde(rename = "swept")]
+    Collected(Revision),
     /// Grants a lease.
     LeaseGrant(LeaseGrant),
     /// Revokes a lease.
@@ -41,11 +42,14 @@ pub enum Request {
     /// Lists the alarms.
     Alarms,
     /// Changes the v2 store.
-    TreeChange(V2Change),
+    #[serde(rename = "tree_change")]
+    V2Change(V2Change),
     /// Reads a node of the v2 store.
-    TreeGet(V2Get),
+    #[serde(rename = "tree_get")]
+    V2Get(V2Get),
     /// Waits for the next event of the v2 store.
-    TreeNext(V2Next),
+    #[serde(rename = "tree_next")]
+    V2Next(V2Next),
 }
 
 /// A range of keys.

@@ -77,7 +77,7 @@ pub struct V2Next {
 
 /// Returns the operations of the clients of a seed on the v2 store. Two seeds of three have none.
 pub(super) fn v2_operations(seed: u64, members: usize, duration: Duration) -> Vec<Operation> {
-    let mut stream = Stream::new(seed, Purpose::Trees, 0, 0);
+    let mut stream = Stream::new(seed, Purpose::V2, 0, 0);
     let mut operations = Vec::new();
     if stream.below(3) != 0 {
         return operations;
@@ -91,7 +91,7 @@ pub(super) fn v2_operations(seed: u64, members: usize, duration: Duration) -> Ve
         }
         let timeout = stream.duration(Duration::from_millis(200), Duration::from_secs(4));
         let member = stream.index(members);
-        let mut content = Stream::new(seed, Purpose::Trees, 1, operations.len() as u64);
+        let mut content = Stream::new(seed, Purpose::V2, 1, operations.len() as u64);
         operations.push(Operation { at, member, timeout, request: v2(&mut content) });
     }
     operations
@@ -103,7 +103,7 @@ pub(crate) fn v2(stream: &mut Stream) -> Request {
     match stream.below(10) {
         0..2 => {
             let local = stream.chance(MILLION / 4);
-            Request::TreeGet(V2Get { path, recursive, local })
+            Request::V2Get(V2Get { path, recursive, local })
         }
         2..4 => {
             let index = match stream.below(12) {
@@ -111,9 +111,9 @@ pub(crate) fn v2(stream: &mut Stream) -> Request {
                 1 => Revision::Seen(-(stream.below(100) as i64)),
                 _ => Revision::Seen(3 - stream.below(8) as i64),
             };
-            Request::TreeNext(V2Next { path, recursive, index })
+            Request::V2Next(V2Next { path, recursive, index })
         }
-        _ => Request::TreeChange(v2_change(stream, path, recursive)),
+        _ => Request::V2Change(v2_change(stream, path, recursive)),
     }
 }
 

@@ -13,7 +13,7 @@ impl Plan {
     /// Returns [`PlanError::Invalid`] with the first field that has an invalid value.
     pub fn validate(&self) -> Result<(), PlanError> {
         within("members", self.members as u64, 1, MEMBERS_MAX as u64)?;
-        within("newcomers", self.newcomers as u64, 0, JOINERS_MAX)?;
+        within("newcomers", self.joining_members as u64, 0, JOINERS_MAX)?;
         time("duration", self.duration, Duration::from_millis(1))?;
         self.validate_limits()?;
         self.validate_housekeeping()?;
@@ -49,7 +49,7 @@ impl Plan {
             self.member(field("member"), watch.member)?;
             time(field("pace"), watch.pace, Duration::ZERO)?;
             // Without any timeout, it would send requests for ever without time passing.
-            time(field("patience"), watch.patience, Duration::from_millis(1))?;
+            time(field("patience"), watch.timeout, Duration::from_millis(1))?;
             within(field("progress_ppm"), watch.progress_ppm, 0, MILLION)?;
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Plan {
     fn validate_housekeeping(&self) -> Result<(), PlanError> {
         let housekeeping = &self.housekeeping;
         let zero = Duration::ZERO;
-        let records = housekeeping.sweep_records_max as u64;
+        let records = housekeeping.gc_records_max as u64;
         within("housekeeping.sweep_records_max", records, 1, u64::from(u32::MAX))?;
         time("housekeeping.checkpoint_interval", housekeeping.checkpoint_interval, zero)?;
         time("housekeeping.retry_interval", housekeeping.retry_interval, zero)?;
@@ -188,7 +188,7 @@ impl Plan {
                 self.member(name("to"), *to)?;
                 long("lasting", *lasting)
             }
-            Fault::LateAnswers { lasting } => long("lasting", *lasting),
+            Fault::LateResponses { lasting } => long("lasting", *lasting),
             Fault::Swizzle { cuts, mends, gap, .. } => {
                 let mut ends = cuts.iter().flat_map(|(from, to)| [*from, *to]);
                 ends.try_for_each(|end| self.member(name("cuts"), end))?;
@@ -318,7 +318,7 @@ mod tests {
         check("limits.messages_in_flight_max", |plan| plan.limits.messages_in_flight_max = 0);
         check("limits.fetches_max", |plan| plan.limits.fetches_max = 0);
         check("limits.flush_after_entries", |plan| plan.limits.flush_after_entries = 0);
-        check("housekeeping.sweep_records_max", |plan| plan.housekeeping.sweep_records_max = 0);
+        check("housekeeping.sweep_records_max", |plan| plan.housekeeping.gc_records_max = 0);
         let short = Duration::from_nanos(1);
         check("housekeeping.retention", |plan| plan.housekeeping.retention = short);
         check("housekeeping.revisions_kept", |plan| plan.housekeeping.revisions_kept = -1);
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn watches_must_refer_to_existing_members_and_take_time() {
-        let watch = PlannedWatch { patience: Duration::from_secs(1), ..PlannedWatch::default() };
+        let watch = PlannedWatch { timeout: Duration::from_secs(1), ..PlannedWatch::default() };
         let check_watch = |field: &str, watch: PlannedWatch| {
             check(field, |plan| plan.watches = vec![watch]);
         };

@@ -42,7 +42,8 @@ pub struct PlannedWatch {
     pub pace: Duration,
     /// Time that it waits for events before its next request.
     #[serde(with = "json::span")]
-    pub patience: Duration,
+    #[serde(rename = "patience")]
+    pub timeout: Duration,
     /// Chance, in parts per million, that it requests the available events instead of waiting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub progress_ppm: u64,
@@ -126,7 +127,7 @@ fn watch(stream: &mut Stream, members: usize, duration: Duration, mix: &Mix) -> 
             // Slow enough to need events that members no longer have in memory.
             _ => stream.duration(millis(500), millis(5_000)),
         },
-        patience: stream.duration(millis(10), TIMEOUT_MAX),
+        timeout: stream.duration(millis(10), TIMEOUT_MAX),
         progress_ppm: match stream.below(3) {
             0 => 0,
             1 => MILLION / 20,

@@ -10,8 +10,8 @@ use crate::plan::{Plan, TimedFault};
 impl ShrinkSearch<'_> {
     /// Tries ever larger clusters, but only smaller ones than the present one.
     pub(super) fn fewer_members(&mut self) {
-        for joiners in 0..self.plan.newcomers {
-            if self.accepts(Plan { newcomers: joiners, ..self.plan.clone() }) {
+        for joiners in 0..self.plan.joining_members {
+            if self.accepts(Plan { joining_members: joiners, ..self.plan.clone() }) {
                 break;
             }
         }

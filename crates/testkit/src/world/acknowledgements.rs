@@ -4,9 +4,9 @@
 //! membership change needs more: members use it only if they know that it is committed.
 
 use quorate::members::MembersResponse;
-use quorate_kv_api::{AUTH_VERSION, Command};
+use quorate_kv_api::Command;
 use quorate_raft_node::Membership;
-use quorate_types::MemberId;
+use quorate_types::{MemberId, since};
 
 use super::World;
 use super::memberships::slot_of;
@@ -91,7 +91,7 @@ fn is_administrative(call: &Call) -> bool {
     Command::decode(payload).is_some_and(|command| match command {
         Command::Compaction(_) | Command::Alarm(_) => true,
         Command::MarkTime(_) => false,
-        other => other.since() >= AUTH_VERSION,
+        other => other.since() >= since::USERS,
     })
 }
 

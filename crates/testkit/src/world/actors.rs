@@ -284,7 +284,7 @@ impl World<'_> {
                 Some(running) => {
                     let mut probe = running.core.probe();
                     // The caller measures true time.
-                    if let Some(report) = &mut probe.survey {
+                    if let Some(report) = &mut probe.health_report {
                         let taken = member.true_time(report.taken);
                         Arc::make_mut(report).taken = taken;
                     }

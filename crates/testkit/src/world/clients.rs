@@ -126,9 +126,9 @@ impl World<'_> {
                 self.end_call(ticket, CallEnd::Reply(reply));
                 self.crash_all_after(ticket);
             }
-            Err(ProposeError::AnswerLost) => {
-                self.counts.answers_lost += 1;
-                self.notify_actor_of_cause(ticket, ProposeError::AnswerLost);
+            Err(ProposeError::ResponseLost) => {
+                self.counts.responses_lost += 1;
+                self.notify_actor_of_cause(ticket, ProposeError::ResponseLost);
                 self.end_call(ticket, CallEnd::Lost);
             }
             Err(ProposeError::OutcomeUnknown)

@@ -54,7 +54,7 @@ impl World<'_> {
         let mut inbox = std::mem::take(&mut running.inbox).into_iter();
         let core = &mut running.core;
         let has_news = |it: &Input<_, _>| {
-            matches!(it, Input::Installed { .. } | Input::Applied { roster: Some(_), .. })
+            matches!(it, Input::Installed { .. } | Input::Applied { target: Some(_), .. })
         };
         if inbox.as_slice().iter().any(has_news)
             && let Some(lineage) = running.machine.kv.store().lineage()
@@ -98,7 +98,7 @@ impl World<'_> {
             self.serve_peers(slot, peers);
         }
         self.send_all(slot, outputs.messages)?;
-        for outbound in outputs.introductions {
+        for outbound in outputs.contact_requests {
             self.contact(slot, outbound);
         }
         if self.reached(slot, Step::Sent) {
@@ -140,7 +140,7 @@ impl World<'_> {
             // A write failed at once, so the member has stopped.
             return Ok(());
         }
-        for (ticket, result) in outputs.answers {
+        for (ticket, result) in outputs.responses {
             check_open(ticket, self.history[ticket].ended.is_some())?;
             self.read_floors.ended(ticket, None)?;
             self.on_response(ticket, result)?;

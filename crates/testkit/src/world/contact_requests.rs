@@ -50,7 +50,7 @@ impl World<'_> {
         let is_there = |slot: &usize| self.members[*slot].enrollment.is_at(&address);
         let receiver = (0..self.members.len()).find(is_there).filter(|slot| *slot != from);
         // Without new members all members know each other.
-        let Some(receiver) = receiver.filter(|_| self.plan.newcomers > 0) else { return };
+        let Some(receiver) = receiver.filter(|_| self.plan.joining_members > 0) else { return };
         let incarnation = self.members[from].incarnation;
         if let Some(at) = self.arrival(from, receiver) {
             self.queue.push(at, Event::Contact { from, incarnation, to, slot: receiver, request });
@@ -69,7 +69,7 @@ impl World<'_> {
         let reply = running.core.on_contact(request);
         self.wake_soon(receiver);
         if let (Ok(reply), Some(at)) = (reply, self.arrival(receiver, from)) {
-            self.counts.introductions_answered += 1;
+            self.counts.contact_responses += 1;
             self.queue.push(at, Event::Response { member: from, incarnation, to, reply });
         }
     }
@@ -78,8 +78,12 @@ impl World<'_> {
     /// if the link is cut or the message is lost.
     fn arrival(&mut self, from: usize, to: usize) -> Option<Instant> {
         self.contact_requests += 1;
-        let mut noise =
-            Stream::new(self.plan.seed, Purpose::Introductions, from as u64, self.contact_requests);
+        let mut noise = Stream::new(
+            self.plan.seed,
+            Purpose::ContactRequests,
+            from as u64,
+            self.contact_requests,
+        );
         let network = &self.plan.network;
         let is_lost = self.recovery.is_none() && noise.chance(network.lost_ppm);
         let delay = noise.duration(network.delay_min, network.delay_max.min(DELAY_MAX));

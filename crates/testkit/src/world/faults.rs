@@ -82,7 +82,7 @@ impl World<'_> {
                 self.counts.note(FaultKind::Swizzle);
                 self.go_on(index, 0);
             }
-            Fault::LateOrder { .. } | Fault::LateAnswers { .. } => self.go_on(index, 0),
+            Fault::LateOrder { .. } | Fault::LateResponses { .. } => self.go_on(index, 0),
             Fault::Usurpation { witness, wait, .. } => self.usurp(index, *witness, *wait),
             Fault::TransferLeader { asked, to } => {
                 self.counts.note(FaultKind::Transfer);
@@ -226,7 +226,7 @@ impl World<'_> {
             Fault::LateOrder { to, lasting } if step < 3 => {
                 return self.order_late(index, step, *to, *lasting);
             }
-            Fault::LateAnswers { lasting } if step < 3 => {
+            Fault::LateResponses { lasting } if step < 3 => {
                 return self.delay_responses(index, step, *lasting);
             }
             _ => {}

@@ -198,7 +198,7 @@ impl World<'_> {
     /// Removes members that left the cluster in the meantime, because of an earlier change, from
     /// those that must recover. Returns whether the others can decide without them.
     fn follow_members(&self, recovery: &mut Recovery) -> bool {
-        if self.plan.newcomers == 0 {
+        if self.plan.joining_members == 0 {
             return true;
         }
         let present = self.present();
@@ -301,7 +301,7 @@ impl World<'_> {
     /// Returns the time limit for all members to agree. It is longer if new members must catch up
     /// and members without data must be removed.
     fn converge_max(&self) -> Duration {
-        if self.plan.newcomers == 0 { CONVERGE_MAX } else { CONVERGE_MAX * 2 }
+        if self.plan.joining_members == 0 { CONVERGE_MAX } else { CONVERGE_MAX * 2 }
     }
 
     /// Returns the time limit for an election, by the slowest of all clocks: a member that is away
@@ -309,7 +309,7 @@ impl World<'_> {
     fn elect_max(&self) -> Duration {
         let rate = self.members.iter().map(|member| member.clock.nanos_per_milli).min();
         let rate = rate.unwrap_or(MILLION).clamp(1, MILLION);
-        let timeouts = match self.plan.newcomers {
+        let timeouts = match self.plan.joining_members {
             0 => ELECTION_TIMEOUTS,
             _ => ELECTION_TIMEOUTS + CONTACT_TIMEOUTS,
         };

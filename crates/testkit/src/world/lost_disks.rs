@@ -24,7 +24,7 @@ impl World<'_> {
         let copies = |timed: &crate::plan::TimedFault| {
             matches!(timed.fault, Fault::LoseDisk { copy: true, .. })
         };
-        if self.plan.newcomers > 0 && self.plan.faults.iter().any(copies) {
+        if self.plan.joining_members > 0 && self.plan.faults.iter().any(copies) {
             let member = &mut self.members[slot];
             member.enrollment.copy = DiskCopy::of(&member.log, &member.engine).ok();
         }
@@ -78,7 +78,7 @@ impl World<'_> {
         let enrollment = &self.members[slot].enrollment;
         let incarnation = enrollment.copy.as_ref().map(|copy| copy.log.state().incarnation + 1);
         let is_notified = known.data_id == enrollment.data.get()
-            && (!copy || incarnation.is_some_and(|incarnation| incarnation <= known.incarnation()));
+            && (!copy || incarnation.is_some_and(|incarnation| incarnation <= known.incarnation));
         let published_at = cluster.published_at.get(&id).copied().unwrap_or(u64::MAX);
         let known_at = published_at.max(self.consensus.memberships.last_index());
         let others = cluster.members.iter().map(|member| slot_of(member.id));

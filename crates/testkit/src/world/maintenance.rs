@@ -68,7 +68,7 @@ impl World<'_> {
         }
         if self.kept_history().is_some() {
             // Actors may write more than steps of single records collect in the time of a recovery.
-            plan.sweep_records_max = plan.sweep_records_max.max(20);
+            plan.gc_records_max = plan.gc_records_max.max(20);
         }
         plan.config(self.members[slot].id, self.plan.limits.election_timeout)
     }
@@ -132,7 +132,7 @@ impl World<'_> {
         let leadership = Leadership { term: running.core.term(), leads: running.core.leads() };
         let revision = running.machine.kv.store().reader().revision();
         let applied = running.machine.kv.applied().index;
-        let report = running.core.probe().survey;
+        let report = running.core.probe().health_report;
         let chores = &mut running.chores;
         let left = match chores.keeper.advance(local, leadership, report.as_deref()) {
             Ok(left) => left,

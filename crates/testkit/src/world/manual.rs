@@ -48,7 +48,7 @@ impl World<'_> {
         match self.history.get(ticket)?.ending()? {
             CallEnd::Failed => Some(Err(Error::TimedOut)),
             CallEnd::Unknown => Some(Err(Error::OutcomeUnknown)),
-            CallEnd::Lost => Some(Err(Error::AnswerLost)),
+            CallEnd::Lost => Some(Err(Error::ResponseLost)),
             reported => Some(result_of(Some(reported))),
         }
     }

@@ -29,7 +29,7 @@ impl World<'_> {
     /// Returns the present members in order; the plan refers to them by position.
     pub(super) fn present(&self) -> Vec<usize> {
         let cluster = self.applied.model().cluster();
-        if self.plan.newcomers == 0 || cluster.members.is_empty() {
+        if self.plan.joining_members == 0 || cluster.members.is_empty() {
             return (0..self.plan.members).collect();
         }
         let positions = cluster.members.iter().map(|member| slot_of(member.id));
@@ -38,7 +38,7 @@ impl World<'_> {
 
     /// Returns the member at a position of the plan.
     pub(super) fn slot(&self, planned: usize) -> usize {
-        if self.plan.newcomers == 0 {
+        if self.plan.joining_members == 0 {
             return planned;
         }
         let present = self.present();
@@ -57,12 +57,12 @@ impl World<'_> {
     pub(super) fn facts(&self, slot: usize, incarnation: u64, boot_id: u64) -> MemberFacts {
         let own = MemberRecord {
             data_id: self.members[slot].enrollment.data.get(),
-            life: incarnation,
-            birth: boot_id,
+            incarnation,
+            boot_id,
             version: COMMANDS_VERSION,
             ..record(slot)
         };
-        MemberFacts { own, founders: self.bootstrap_members(slot) }
+        MemberFacts { own, bootstrap_members: self.bootstrap_members(slot) }
     }
 
     /// Returns the bootstrap members if this is one of them; otherwise none.
@@ -82,9 +82,10 @@ impl World<'_> {
     /// each one is given the addresses of all.
     pub(super) fn move_all(&mut self, fault: usize, present: &[usize]) {
         let entity = MOVES_OF_ALL + fault as u64;
-        let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, entity, 0);
+        let mut noise = Stream::new(self.plan.seed, Purpose::JoiningMembers, entity, 0);
         let runs = |slot: &usize| self.members[*slot].running.is_some();
-        if self.plan.newcomers == 0 || !noise.chance(MILLION / 2) || present.iter().any(runs) {
+        if self.plan.joining_members == 0 || !noise.chance(MILLION / 2) || present.iter().any(runs)
+        {
             return;
         }
         self.counts.moves_of_all += 1;
@@ -117,7 +118,7 @@ impl World<'_> {
     pub(super) fn serve_peers(&mut self, slot: usize, peers: Vec<PeerAddress>) {
         let address = |peer: PeerAddress| (slot_of(peer.member.get()), peer.address);
         if let Some(running) = self.running(slot) {
-            let target = running.machine.kv.roster();
+            let target = running.machine.kv.target_membership();
             let is_listed = |member: MemberId| {
                 target.as_ref().is_some_and(|it| it.get(member).is_some() || it.was_removed(member))
             };
@@ -129,7 +130,7 @@ impl World<'_> {
 
     /// Returns whether a member knows the address of another one.
     pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
-        self.plan.newcomers == 0
+        self.plan.joining_members == 0
             || self.members[from].running.as_ref().is_some_and(|running| {
                 running.peers.get(&to).is_some_and(|at| self.members[to].enrollment.is_at(at))
             })
@@ -137,7 +138,7 @@ impl World<'_> {
 
     /// Returns whether a member accepts messages of another one.
     pub(super) fn listens(&self, to: usize, from: usize) -> bool {
-        self.plan.newcomers == 0
+        self.plan.joining_members == 0
             || self.members[to].running.as_ref().is_some_and(|it| it.peers.contains_key(&from))
     }
 
@@ -244,8 +245,8 @@ impl World<'_> {
     /// Schedules the start of a member that was added, mostly soon. One in five is only started
     /// after all faults have ended; meanwhile others are added.
     fn begin_joiner(&mut self, slot: usize) {
-        let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, slot as u64, 0);
-        let mut memory = Stream::new(self.plan.seed, Purpose::Newcomers, slot as u64, 1);
+        let mut noise = Stream::new(self.plan.seed, Purpose::JoiningMembers, slot as u64, 0);
+        let mut memory = Stream::new(self.plan.seed, Purpose::JoiningMembers, slot as u64, 1);
         if memory.below(5) == 0 && self.recovery.is_none() {
             return;
         }
@@ -283,7 +284,7 @@ impl World<'_> {
         };
         Violation::unless(is_due, "core-error", || format!("member {id}: {error}"))?;
         match error {
-            CoreError::Removed => self.counts.members_dismissed += 1,
+            CoreError::Removed => self.counts.removal_notices += 1,
             _ => self.counts.lost_disks_refused += 1,
         }
         let cause = error.to_string();
@@ -309,7 +310,7 @@ impl World<'_> {
     /// that also takes a quorum of the former voters.
     pub(super) fn is_quorum(&self, who: &[usize]) -> bool {
         let running = self.members.iter().filter_map(|member| member.running.as_ref());
-        let known = running.filter_map(|it| it.core.probe().survey?.known_change).max();
+        let known = running.filter_map(|it| it.core.probe().health_report?.known_change).max();
         let is_complete =
             known.is_some_and(|it| it.get() >= self.applied.model().cluster().changed);
         let memberships = &self.consensus.memberships;
@@ -346,7 +347,7 @@ impl World<'_> {
                 continue;
             };
             let boot_id = rng(self.plan.seed, Purpose::Core, slot as u64, member.incarnation);
-            if known.boot_id() != boot_id {
+            if known.boot_id != boot_id {
                 return Some(format!("another incarnation of member {} is recorded", slot + 1));
             }
             let counts = running.core.probe().membership;

@@ -84,9 +84,9 @@ impl World<'_> {
 
     /// Returns after how long dead voters are replaced: in half of the runs with changing members.
     pub(super) fn replace_dead_members(&self) -> Option<Duration> {
-        let mut noise = Stream::new(self.plan.seed, Purpose::Newcomers, REPLACEMENTS, 0);
+        let mut noise = Stream::new(self.plan.seed, Purpose::JoiningMembers, REPLACEMENTS, 0);
         let after = noise.duration(Duration::from_secs(1), Duration::from_secs(3));
-        (self.plan.newcomers > 0 && noise.below(2) == 0).then_some(after)
+        (self.plan.joining_members > 0 && noise.below(2) == 0).then_some(after)
     }
 
     /// Checks that the maintenance removes a member only with that setting, in exchange for one

@@ -112,7 +112,7 @@ impl World<'_> {
                 return self.try_v2_wait(slot, ticket, wait, is_over);
             }
             Call::Range(read) => Milestone::Revision(read.at_least.unwrap_or(0)),
-            Call::Collected(revision) => Milestone::Swept(*revision),
+            Call::Collected(revision) => Milestone::Collected(*revision),
             _ => return Ok(()),
         };
         match reader.wait_for(milestone, wake) {

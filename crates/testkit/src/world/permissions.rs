@@ -2,8 +2,9 @@
 
 use quorate::Error;
 use quorate::error::StopCause;
-use quorate_kv_api::{AUTH_VERSION, AuthInfo, AuthQuery, Caller, KvError};
+use quorate_kv_api::{AuthInfo, AuthQuery, Caller, KvError};
 use quorate_mvcc::{Operation, RequestError};
+use quorate_types::since;
 
 use super::World;
 use crate::actors::stage::CallKind;
@@ -27,7 +28,7 @@ impl World<'_> {
         let Some(running) = &self.members[slot].running else { return Ok(true) };
         let reader = running.machine.kv.store().reader();
         let is_checked_later =
-            reader.members().version() >= AUTH_VERSION || running.machine.awaits_repair();
+            reader.members().version() >= since::USERS || running.machine.awaits_repair();
         if matches!(request, CallKind::Command(_)) && is_checked_later {
             return Ok(true);
         }

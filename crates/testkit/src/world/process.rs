@@ -126,7 +126,7 @@ impl World<'_> {
             initial_membership: Membership::of_voters(voters),
             contacts,
             via: member.enrollment.via.clone(),
-            roster: machine.kv.roster(),
+            target: machine.kv.target_membership(),
             data: Some(data),
             version: COMMANDS_VERSION,
             seed: boot_id,

@@ -9,8 +9,7 @@ use std::time::Duration;
 use quorate::Client;
 use quorate::backend::dispatch::{Dispatcher, LinkAction, LinkFailure, LinkId};
 use quorate::simulation::remote::{ClientConnection, ClientHost, ClientIdentity, HostOptions};
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
-use quorate_types::Instant;
+use quorate_types::{Instant, since};
 
 use super::World;
 use crate::actors::actor::REQUEST_TIMEOUT;
@@ -318,7 +317,7 @@ impl World<'_> {
         // The backend of a simulated member always reports the latest version.
         let version =
             |it: &crate::member::SimProcess| it.machine.kv.store().reader().members().version();
-        if member.running.as_ref().is_none_or(|running| version(running) < RECEIPTS_VERSION) {
+        if member.running.as_ref().is_none_or(|running| version(running) < since::RECEIPTS) {
             return self.reset(id);
         }
         let host = self.remote.hosts.entry(it.member).or_insert_with(|| {

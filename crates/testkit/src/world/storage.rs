@@ -294,7 +294,7 @@ impl World<'_> {
             return Ok(None);
         }
         let responses = replies.into_iter().map(|reply| (reply.id, reply)).collect();
-        Ok(Some(Input::Applied { position, responses, roster: target }))
+        Ok(Some(Input::Applied { position, responses, target }))
     }
 
     fn compare_running(&mut self, slot: usize) -> Result<(), Violation> {
@@ -348,7 +348,7 @@ impl World<'_> {
         if self.reached(slot, Step::Installed) {
             return Ok(None);
         }
-        Ok(Some(Input::Installed { position: install.position, roster: target, applied }))
+        Ok(Some(Input::Installed { position: install.position, target, applied }))
     }
 
     fn open_snapshot(

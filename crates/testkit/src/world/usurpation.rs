@@ -93,7 +93,7 @@ impl World<'_> {
         self.queue.push(next, Event::FaultStep { fault: index, step: step + 1 });
     }
 
-    /// Takes a step of [`Fault::LateAnswers`](crate::Fault::LateAnswers): delays what the leader
+    /// Takes a step of [`Fault::LateResponses`](crate::Fault::LateResponses): delays what the leader
     /// receives, delays it more, cuts the leader off.
     pub(super) fn delay_responses(&mut self, index: usize, step: usize, lasting: Duration) {
         // A leader that hears nothing for an election timeout steps down. So the delay grows by
@@ -110,7 +110,7 @@ impl World<'_> {
             self.recorder.slowed(self.now, leader, index);
             self.lasting.insert(index, FaultEffect::SlowReceiver(leader));
         } else {
-            self.counts.note(FaultKind::LateAnswers);
+            self.counts.note(FaultKind::LateResponses);
             self.members[leader].receive_delay = Duration::ZERO;
             self.cut_off(index, leader);
             next = self.now + lasting;
@@ -146,7 +146,10 @@ impl World<'_> {
 
 /// Whether a fault is one of this file.
 pub(super) fn is_usurpation(fault: &Fault) -> bool {
-    matches!(fault, Fault::Usurpation { .. } | Fault::LateOrder { .. } | Fault::LateAnswers { .. })
+    matches!(
+        fault,
+        Fault::Usurpation { .. } | Fault::LateOrder { .. } | Fault::LateResponses { .. }
+    )
 }
 
 /// The links between `slot` and each of `others`, in both directions.

@@ -107,7 +107,7 @@ impl World<'_> {
         let ticket = self.history.len();
         watcher.calls.push(ticket);
         self.watchers.waiting.insert(ticket, number);
-        let begun = self.call_of_actor(slot, call, watch.patience)?;
+        let begun = self.call_of_actor(slot, call, watch.timeout)?;
         assert_eq!(begun, ticket, "calls are numbered in order");
         Ok(())
     }

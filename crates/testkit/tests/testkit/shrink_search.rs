@@ -10,7 +10,7 @@ use quorate_testkit::{
 
 fn failure(checker: &'static str, detail: &str, at: VirtualTime) -> Box<Failure> {
     let violation =
-        Violation { checker, detail: detail.to_owned(), calls: Vec::new(), place: None };
+        Violation { checker, detail: detail.to_owned(), calls: Vec::new(), location: None };
     Box::new(Failure { seed: 1, violation, at, lines: Vec::new(), timeline: None })
 }
 

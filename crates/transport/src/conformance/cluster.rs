@@ -89,7 +89,7 @@ pub fn lets_a_member_join(network: &dyn Network) {
     let request = Bytes::from_static(b"join");
     let response = asking.contact(&address, request.clone(), TIMEOUT);
     assert!(response.as_ref().ok() == Some(&request), "contact before the start: {response:?}");
-    first.recorder.seen().introduction = Some(Err("full".to_owned()));
+    first.recorder.seen().contact_response = Some(Err("full".to_owned()));
     let refused = asking.contact(&address, request, TIMEOUT);
     assert!(matches!(refused, Err(TransportError::Refused { .. })), "{refused:?}");
     asking.stop();
@@ -109,7 +109,7 @@ pub fn finds_no_member_that_has_stopped(network: &dyn Network) {
     first.transport.stop();
     // Another network may listen on that address by now, so any result is possible.
     let _response = asking.contact(&address, Bytes::new(), Duration::from_secs(1));
-    assert!(first.recorder.seen().introduced.is_empty(), "a stopped member gets no request");
+    assert!(first.recorder.seen().contact_requests.is_empty(), "a stopped member gets no request");
     asking.stop();
 }
 

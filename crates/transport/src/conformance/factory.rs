@@ -79,7 +79,7 @@ impl Network for FactoryNetwork {
         self.addresses.lock()[&member].clone()
     }
 
-    fn introduce(
+    fn contact(
         &self,
         address: &str,
         request: Bytes,

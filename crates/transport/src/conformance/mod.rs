@@ -61,7 +61,7 @@ pub trait Network: Sync {
     /// # Errors
     ///
     /// The same as [`tcp::contact`](crate::tcp::contact).
-    fn introduce(
+    fn contact(
         &self,
         address: &str,
         request: Bytes,

@@ -38,14 +38,14 @@ pub struct Seen {
     /// How to handle bulk streams.
     pub bulk_plan: BulkPlan,
     /// All requests of unknown peers, in order of arrival.
-    pub introduced: Vec<Bytes>,
+    pub contact_requests: Vec<Bytes>,
     /// The response to requests of unknown peers; by default, the request itself.
-    pub introduction: Option<Result<Bytes, String>>,
+    pub contact_response: Option<Result<Bytes, String>>,
     /// Requests of unknown peers block until this is cleared.
-    pub introductions_stalled: bool,
+    pub contacts_stalled: bool,
     /// All responses to this member's own requests, with the member that each request was meant
     /// for.
-    pub answered: Vec<(Option<MemberId>, Bytes)>,
+    pub contact_responses: Vec<(Option<MemberId>, Bytes)>,
     /// Called once, within the next message call and before the message is recorded.
     pub act: Option<Box<dyn FnOnce() + Send>>,
     /// Messages block in the inbox call until this is cleared.
@@ -90,7 +90,7 @@ impl Recorder {
     /// Releases blocked calls.
     pub fn open_gate(&self) {
         let mut seen = self.seen.lock();
-        (seen.stalled, seen.introductions_stalled) = (false, false);
+        (seen.stalled, seen.contacts_stalled) = (false, false);
         drop(seen);
         self.changed.notify_all();
     }
@@ -201,17 +201,17 @@ impl Inbox for Recorder {
     /// Unlike the others, this call may come after `stop` returned.
     fn introduced(&self, request: Bytes) -> Result<Bytes, String> {
         let mut seen = self.seen.lock();
-        seen.introduced.push(request.clone());
+        seen.contact_requests.push(request.clone());
         self.changed.notify_all();
-        while seen.introductions_stalled {
+        while seen.contacts_stalled {
             self.changed.wait(&mut seen);
         }
-        seen.introduction.clone().unwrap_or(Ok(request))
+        seen.contact_response.clone().unwrap_or(Ok(request))
     }
 
     /// This call may come after `stop` returned, too.
     fn answered(&self, to: Option<MemberId>, response: Bytes) {
-        self.seen.lock().answered.push((to, response));
+        self.seen.lock().contact_responses.push((to, response));
         self.changed.notify_all();
     }
 }

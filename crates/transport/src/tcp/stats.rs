@@ -55,7 +55,7 @@ pub struct TcpStats {
     /// unknown peers refused because too many were being handled.
     pub refused_busy: u64,
     /// Requests of unknown peers that were passed to the inbox.
-    pub introductions: u64,
+    pub contact_requests: u64,
     /// Callers that did not complete their handshake in time.
     pub handshakes_timed_out: u64,
     /// Callers and peers that this member disconnected because of TLS, by cause.
@@ -134,7 +134,7 @@ impl TcpCounters {
             refused_wrong_member: self.refused_wrong_member.read(),
             refused_version: self.refused_version.read(),
             refused_busy: self.refused_busy.read(),
-            introductions: self.contacts.read(),
+            contact_requests: self.contacts.read(),
             handshakes_timed_out: self.handshakes_timed_out.read(),
             untrusted: self.untrusted.lock().clone(),
             distrusted: self.distrusted.lock().clone(),

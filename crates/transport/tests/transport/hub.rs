@@ -51,7 +51,7 @@ impl Network for HubNetwork {
         format!("member {member}")
     }
 
-    fn introduce(
+    fn contact(
         &self,
         address: &str,
         request: Bytes,

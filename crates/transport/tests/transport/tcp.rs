@@ -93,7 +93,7 @@ impl Network for TcpNetwork {
         self.members.lock().expect("no check panicked")[&member].address.to_string()
     }
 
-    fn introduce(
+    fn contact(
         &self,
         address: &str,
         request: Bytes,

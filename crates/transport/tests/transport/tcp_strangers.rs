@@ -57,13 +57,13 @@ fn a_hand_written_request_gets_a_response() {
     let mut said = Vec::new();
     stream.read_to_end(&mut said).expect("the answer comes, and nothing else");
     assert_eq!(said, frame(8, b"\0by hand"));
-    second.recorder.seen().introduction = Some(Err("no".to_owned()));
+    second.recorder.seen().contact_response = Some(Err("no".to_owned()));
     let mut stream = stranger(&second);
     stream.write_all(&frame(7, b"")).expect("the socket takes a few bytes");
     said.clear();
     stream.read_to_end(&mut said).expect("the answer comes, and nothing else");
     assert_eq!(said, frame(8, b"\x01no"));
-    assert_eq!(second.transport.stats().introductions, 2);
+    assert_eq!(second.transport.stats().contact_requests, 2);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_malformed_request_does_not_reach_the_inbox() {
         assert_closed(&mut stream);
         wait_until("the count", || second.transport.stats().malformed == count);
     }
-    assert!(second.recorder.seen().introduced.is_empty());
+    assert!(second.recorder.seen().contact_requests.is_empty());
     assert!(gets_reply(&second));
     first.send_until_arrived(&second, "unharmed");
 }
@@ -111,7 +111,7 @@ fn callers_without_a_request_do_not_keep_others_out() {
     member.recorder.wait("the message", |seen| seen.messages.len() == 1);
     assert!(gets_reply(&member));
     strangers[..60].iter_mut().for_each(assert_closed);
-    assert_eq!(member.recorder.seen().introduced.len(), 1);
+    assert_eq!(member.recorder.seen().contact_requests.len(), 1);
 }
 
 #[test]
@@ -136,18 +136,18 @@ fn a_request_that_arrives_too_slowly_times_out() {
 #[test]
 fn a_disconnected_caller_releases_its_slot() {
     let [_, second] = pair();
-    second.recorder.seen().introductions_stalled = true;
+    second.recorder.seen().contacts_stalled = true;
     for count in 1..=8 {
         let mut stream = stranger(&second);
         stream.write_all(&frame(7, b"never mind")).expect("the socket takes a few bytes");
-        second.recorder.wait("the request", |seen| seen.introduced.len() == count);
+        second.recorder.wait("the request", |seen| seen.contact_requests.len() == count);
     }
     second.recorder.open_gate();
     wait_until("their places to be free", || gets_reply(&second));
-    second.recorder.seen().introductions_stalled = true;
+    second.recorder.seen().contacts_stalled = true;
     let mut stream = stranger(&second);
     stream.write_all(&frame(7, b"stay")).expect("the socket takes a few bytes");
-    second.recorder.wait("the request", |seen| seen.introduced.iter().any(|r| r == "stay"));
+    second.recorder.wait("the request", |seen| seen.contact_requests.iter().any(|r| r == "stay"));
     second.transport.stop();
     assert_closed(&mut stream);
 }

@@ -1,7 +1,6 @@
 //! Tables that give field numbers to types. A field or variant that is not listed does not compile.
 
 /// Encodes structs as messages: `Point { 1: x, 2: y }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! proto_struct {
     ($($name:ty { $($number:literal: $field:ident),+ $(,)? })+) => {$(
@@ -21,7 +20,6 @@ macro_rules! proto_struct {
 
 /// Encodes enums as a `oneof` with a message for each variant:
 /// `Shape { 1 => Empty, 2 => Circle(1: radius), 3 => Square { 1: side } }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! proto_enum {
     ($($name:ty {
@@ -59,7 +57,6 @@ macro_rules! proto_enum {
 
 /// Encodes errors as an [`ErrorRecord`](super::ErrorRecord), from a table like that of an enum.
 /// The variant `Unrecognized` takes an unknown code, and data with an unknown cause.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! proto_error {
     ($($name:ty {
@@ -101,7 +98,6 @@ macro_rules! proto_error {
 }
 
 /// Encodes messages by their derive of `prost`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! proto_message {
     ($($name:ty),+ $(,)?) => {$(
@@ -118,7 +114,6 @@ macro_rules! proto_message {
 }
 
 /// Decodes the fields of a message into variables, or returns `None`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! proto_fields {
     ($input:ident => $($number:literal: $field:ident),+) => {

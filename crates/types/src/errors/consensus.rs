@@ -162,5 +162,5 @@ pub enum ProposeError {
     /// The command was applied, but this member received its effect in a snapshot, which does not
     /// contain the response.
     #[error("the request was applied, but its response is lost")]
-    AnswerLost,
+    ResponseLost,
 }

@@ -1,7 +1,6 @@
 //! Macros that implement [`Wire`](super::Wire).
 
 /// Encodes structs as their fields, in the listed order: `Point { x, y }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_struct {
     ($($name:ty { $($field:ident),+ $(,)? })+) => {$(
@@ -20,7 +19,6 @@ macro_rules! wire_struct {
 
 /// Encodes enums as a tag byte and the fields of the variant:
 /// `Shape { 0 => Empty, 1 => Circle(radius), 2 => Square { side } }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_enum {
     ($($name:ty {
@@ -52,7 +50,6 @@ macro_rules! wire_enum {
 }
 
 /// Encodes protobuf messages as their length and their bytes.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_message {
     ($($name:ty),+ $(,)?) => {$(

@@ -31,20 +31,11 @@ pub struct Probe {
     /// Voters and learners.
     pub membership: Arc<Membership>,
     /// The leader's latest health report.
-    pub survey: Option<Arc<HealthReport>>,
+    pub health_report: Option<Arc<HealthReport>>,
     /// The number of callers' commands without a response.
     pub commands_pending: usize,
     /// The start of the oldest log write that is not finished.
     pub writing_since: Option<Instant>,
     /// Events counted since the member was opened.
     pub counters: Counters,
-}
-
-impl Probe {
-    /// Returns [`Self::survey`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn health_report(&self) -> Option<&Arc<HealthReport>> {
-        self.survey.as_ref()
-    }
 }

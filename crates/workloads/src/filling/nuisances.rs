@@ -9,6 +9,7 @@ use super::{TurnPhase, lacks_room, phase, turn, until};
 use crate::caller::{Tried, unique};
 use crate::platform::{chance, ensure, millis, pick, secs};
 
+/// Work that must go on while the store is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Nuisance {
     /// Sessions with a lock, which end in order or expire.

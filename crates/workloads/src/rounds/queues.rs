@@ -187,7 +187,7 @@ async fn add_in_doubt(me: &Caller) -> Tried {
     stage.set_gaps(false);
     let mut adding = queue.add("late");
     let mut late = stage.catch("Txn", &mut adding).await?;
-    late.respond(Err(if chance(50) { Error::OutcomeUnknown } else { Error::AnswerLost }));
+    late.respond(Err(if chance(50) { Error::OutcomeUnknown } else { Error::ResponseLost }));
     let has_failed = is_refused(adding.await, |it| matches!(it, Error::TimedOut))?;
     sleep(up_to(secs(5))).await;
     late.apply().await?;

@@ -50,7 +50,7 @@ pub(crate) fn contents(node: &Node) -> Result<String, Error> {
 fn members(node: &Node, text: &mut String) -> Result<(), Error> {
     let started = Instant::now();
     let mut known = node.members().wait()?;
-    while known.version == 0 || known.members.iter().any(|member| member.incarnation() == 0) {
+    while known.version == 0 || known.members.iter().any(|member| member.incarnation == 0) {
         assert!(
             started.elapsed() < Duration::from_secs(60),
             "the members are not known: {known:?}"

@@ -151,7 +151,7 @@ fn a_returning_folder_serves_nothing_without_the_claim() {
         member.put("k", "v").wait().err(),
         member.get("k").wait().err(),
         member.range(Range::prefix("k")).wait().err(),
-        member.lease_keep_alive(lease.id).wait().err(),
+        member.lease_keep_alive(lease.id()).wait().err(),
     ] {
         assert!(matches!(refusal, Some(Error::Refused(KvError::Frozen))), "{refusal:?}");
     }

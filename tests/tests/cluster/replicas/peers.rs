@@ -89,7 +89,7 @@ fn reports_share_a_connection() {
     let leader = fleet.replica(0).operator().unwrap();
     let counts = || {
         (
-            leader.metrics().connections.unwrap().introductions as usize,
+            leader.metrics().connections.unwrap().contact_requests as usize,
             dials.load(Ordering::Relaxed),
         )
     };

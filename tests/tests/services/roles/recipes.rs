@@ -1,5 +1,7 @@
 //! One use of each recipe. It holds its handles and waits for something while the roles change.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, try_join, try_join_all};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -10,6 +12,7 @@ use quorate::recipes::{
 };
 use quorate::{Error, LazyRequest, Watch, add};
 use quorate_testkit::{millis, secs};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::Trial;
@@ -157,9 +160,9 @@ async fn assignment(trial: &Trial) -> Tried {
 async fn delivery(trial: &Trial) -> Tried {
     let delivery = Delivery::new(&trial.db, "delivery", "orders/");
     delivery.create().await?;
-    let own = delivery.clone();
-    let run = delivery.run(move |event| {
-        own.stop();
+    let delivered = Arc::new(Notify::new());
+    let run = delivery.runner().until(delivered.clone().notified_owned()).run(async |event| {
+        delivered.notify_one();
         (event.kv.key == "orders/1").then_some(()).ok_or("another key")
     });
     trial.across(run, async || trial.db.put("orders/1", "").await).await

@@ -34,7 +34,7 @@ fn two_versions_side_by_side_each_tick_at_their_times() {
         let ticks = RefCell::new(Vec::new());
         let [old, new] = ["0/20", "10/20"].map(|seconds| {
             let schedule = Schedule::cron(&db, "s", &format!("{seconds} * * * * *"), "UTC");
-            schedule.unwrap().run(async |tick| {
+            schedule.unwrap().runner().run(async |tick| {
                 tick.time().duration_since(UNIX_EPOCH).map(|it| ticks.borrow_mut().push(it))
             })
         });
@@ -55,7 +55,7 @@ fn a_failing_tick_backs_off_over_all_runners_and_is_reported() {
         let runs = Cell::new(0);
         let run = || {
             let schedule = Schedule::every(&db, "s", secs(86_400)).missed(MissedTicks::RunAll);
-            schedule.run(async |_| Err(runs.replace(runs.get() + 1).to_string()))
+            schedule.runner().run(async |_| Err(runs.replace(runs.get() + 1).to_string()))
         };
         let faults = beside(run(), beside(run(), faults_after(&db, 200))).await;
         assert!(runs.get() == 5 && matches!(faults[..], [WorkFault::Failing(5)]), "{faults:?}");
@@ -67,12 +67,13 @@ fn a_failing_tick_backs_off_over_all_runners_and_is_reported() {
 fn a_hung_task_and_a_last_tick_in_the_future_are_reported() {
     check(async |db| {
         let schedule = Schedule::every(&db, "s", secs(1));
-        let faults = beside(schedule.run(async |_| take(999).await), faults_after(&db, 20)).await;
+        let faults =
+            beside(schedule.runner().run(async |_| take(999).await), faults_after(&db, 20)).await;
         assert!(matches!(faults[..], [WorkFault::Hung(_)]), "{faults:?}");
         // The dropped call has given its tick back.
         timeout(secs(1), schedule.next()).await??.complete().await?;
         db.put("s/last", (UNIX_EPOCH.elapsed()? + secs(9_999)).as_millis().to_string()).await?;
-        beside(schedule.run(async |_| take(0).await), async {
+        beside(schedule.runner().run(async |_| take(0).await), async {
             assert!(matches!(faults_after(&db, 1).await[..], [WorkFault::Ahead(_)]));
             db.delete("s/last").await?;
             assert!(faults_after(&db, 40).await.is_empty());

@@ -215,21 +215,13 @@ pub struct Unique {
     pub member: u64,
     /// The incarnation of the member: drawn at random at each opening, so that names are not reused
     /// after a loss of data.
-    pub life: u64,
+    pub boot_id: u64,
     /// The number of the name within that incarnation.
     pub number: u64,
 }
 
-impl Unique {
-    /// Returns the boot id of the member's incarnation.
-    #[must_use]
-    pub fn boot_id(&self) -> u64 {
-        self.life
-    }
-}
-
 impl std::fmt::Display for Unique {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}-{:x}-{:x}", self.member, self.boot_id(), self.number)
+        write!(f, "{:016x}-{:x}-{:x}", self.member, self.boot_id, self.number)
     }
 }

@@ -22,7 +22,7 @@ impl Consensus {
             log_size: probe.log_size,
             members: probe.members,
             membership: probe.membership,
-            survey: probe.survey,
+            health_report: probe.health_report,
             requests_pending: probe.commands_pending,
             writing_for: probe.writing_since.map(|since| now - since),
             counters: probe.counters,
@@ -35,7 +35,7 @@ impl From<ProposeError> for Error {
         match cause {
             ProposeError::Overloaded => Self::Overloaded,
             ProposeError::TimedOut => Self::TimedOut,
-            ProposeError::AnswerLost => Self::AnswerLost,
+            ProposeError::ResponseLost => Self::ResponseLost,
             _ => Self::OutcomeUnknown,
         }
     }

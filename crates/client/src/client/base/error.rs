@@ -40,8 +40,8 @@ pub enum Error {
     /// then received a snapshot, which contains the state but no responses. The write is settled,
     /// so a read shows its outcome.
     #[error("the request was applied, but its response was lost; read to find its outcome")]
-    #[doc(alias = "ResponseLost")]
-    AnswerLost,
+    #[doc(alias = "AnswerLost")]
+    ResponseLost,
     /// The member has stopped. A pending write may have been carried out.
     #[error("the member has stopped: {0}")]
     Stopped(StopCause),
@@ -149,7 +149,7 @@ impl Error {
             Self::Overloaded
             | Self::TimedOut
             | Self::OutcomeUnknown
-            | Self::AnswerLost
+            | Self::ResponseLost
             | Self::NotTransferred { .. }
             | Self::NoLeader
             | Self::UnsafeChange { .. }
@@ -171,14 +171,14 @@ impl Error {
         matches!(self, Self::Store(StoreError::Repairing { .. }))
     }
 
-    /// Returns whether the write was applied and its response was lost: [`Self::AnswerLost`].
+    /// Returns whether the write was applied and its response was lost: [`Self::ResponseLost`].
     ///
     /// ```
     /// use quorate::Error;
-    /// assert!(Error::AnswerLost.is_response_lost() && !Error::TimedOut.is_response_lost());
+    /// assert!(Error::ResponseLost.is_response_lost() && !Error::TimedOut.is_response_lost());
     /// ```
     pub fn is_response_lost(&self) -> bool {
-        matches!(self, Self::AnswerLost)
+        matches!(self, Self::ResponseLost)
     }
 
     /// Returns whether the write may have been carried out, or may still be, although the request
@@ -191,7 +191,7 @@ impl Error {
     /// ```
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::OutcomeUnknown | Self::AnswerLost | Self::Stopped(_) => true,
+            Self::OutcomeUnknown | Self::ResponseLost | Self::Stopped(_) => true,
             Self::Refused(_)
             | Self::Overloaded
             | Self::TimedOut

@@ -33,7 +33,7 @@ impl Error {
             | Self::UnsafeChange { .. }
             | Self::NotCaughtUp { .. }
             | Self::Remote(RemoteError::Unreachable { .. }) => ErrorKind::Retry,
-            Self::OutcomeUnknown | Self::AnswerLost => ErrorKind::RetryIfIdempotent,
+            Self::OutcomeUnknown | Self::ResponseLost => ErrorKind::RetryIfIdempotent,
             Self::Stopped(_) => ErrorKind::Restart,
             Self::NoSuchMember { .. } => ErrorKind::ReadAgain,
             Self::Malformed { revision: 0, .. } => ErrorKind::FixRequest,
@@ -95,7 +95,7 @@ mod tests {
             (RecipeError::IndexNotReady { index: name(), reason: name() }.into(), Retry, 503),
             (RemoteError::Unreachable { causes: name() }.into(), Retry, 503),
             (Error::OutcomeUnknown, RetryIfIdempotent, 503),
-            (Error::AnswerLost, RetryIfIdempotent, 503),
+            (Error::ResponseLost, RetryIfIdempotent, 503),
             (KvError::EmptyKey.into(), FixRequest, 400),
             (KvError::IdempotencyKeyReused { key: Vec::new() }.into(), FixRequest, 422),
             (RecipeError::AlreadyExists { key: name() }.into(), ReadAgain, 409),

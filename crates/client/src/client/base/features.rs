@@ -7,16 +7,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_kv_api::extended::{EXPIRY_COMPARED_VERSION, ExtendedRequest};
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::group::GroupRequest;
-use quorate_kv_api::indexes::INDEXES_VERSION;
-use quorate_kv_api::jobs::{CLAIMS_VERSION, STEPS_VERSION};
-use quorate_kv_api::kept::OWNED_RESULTS_VERSION;
-use quorate_kv_api::queues::TAKE_VERSION;
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, CommandResponse, CommandRow as _, GUARDED_VERSION, KvError,
-    MembersResponse, Query, Response,
+    COMMANDS_VERSION, Command, CommandResponse, CommandRow as _, KvError, MembersResponse, Query,
+    Response,
 };
+use quorate_types::since;
 
 use crate::client::base::background::in_background;
 use crate::client::base::error::Error;
@@ -53,17 +50,17 @@ impl Feature {
     /// Returns the cluster version that has introduced the feature.
     fn since(self) -> u32 {
         match self {
-            Self::GuardedHistory => GUARDED_VERSION,
+            Self::GuardedHistory => since::GUARDED_RESTORES,
             Self::TxnOptions => ExtendedRequest::SINCE,
             Self::Groups => GroupRequest::SINCE,
-            Self::KeyCounts => INDEXES_VERSION,
+            Self::KeyCounts => since::INDEX_MARKS,
             #[cfg(feature = "serde")]
-            Self::IndexMarks => INDEXES_VERSION,
-            Self::OwnedResults => OWNED_RESULTS_VERSION,
-            Self::Claims => CLAIMS_VERSION,
-            Self::ExpiryComparison => EXPIRY_COMPARED_VERSION,
-            Self::JobSteps => STEPS_VERSION,
-            Self::QueueTakes => TAKE_VERSION,
+            Self::IndexMarks => since::INDEX_MARKS,
+            Self::OwnedResults => since::OWNED_RESULTS,
+            Self::Claims => since::JOB_CLAIMS,
+            Self::ExpiryComparison => since::COMPARED_EXPIRIES,
+            Self::JobSteps => since::JOB_STEPS,
+            Self::QueueTakes => since::QUEUE_TAKES,
         }
     }
 }

@@ -47,9 +47,9 @@ pub enum Progress {
     /// The member sends or receives a snapshot.
     Snapshot(SnapshotProgress),
     /// The member removes compacted data from its tables.
-    Sweeping {
+    Collecting {
         /// The revision up to which this is done.
-        swept: i64,
+        collected: i64,
         /// The revision up to which it has to be done.
         target: i64,
     },
@@ -86,7 +86,7 @@ pub struct Consensus {
     /// The voters and learners, as of the last membership change that this member has applied.
     pub membership: Arc<Membership>,
     /// The latest health report of the leader, which sends one every half second.
-    pub survey: Option<Arc<HealthReport>>,
+    pub health_report: Option<Arc<HealthReport>>,
     /// The number of pending requests of this member's callers.
     pub requests_pending: usize,
     /// The duration of the oldest unfinished write to its log; `None` if there is none. Once it

@@ -39,7 +39,7 @@ impl Client {
             let members = members.await?.members;
             let status = client.status().await?;
             let own = status.member_id;
-            let report = status.consensus.map_err(Error::Stopped)?.survey;
+            let report = status.consensus.map_err(Error::Stopped)?.health_report;
             let now = client.now();
             let verdict = |member: MemberRecord| {
                 let raised = alarms.iter().filter(|alarm| alarm.member_id == member.id);

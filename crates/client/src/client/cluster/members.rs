@@ -314,7 +314,7 @@ impl Client {
         loop {
             let consensus = self.status().await?.consensus.map_err(Error::Stopped)?;
             let now = self.now();
-            let health = consensus.survey.as_deref().map(|report| Liveness::of(report, now));
+            let health = consensus.health_report.as_deref().map(|report| Liveness::of(report, now));
             if let Some(health) = health.filter(Liveness::is_fresh) {
                 match health.check(&members, changes) {
                     // A learner that has nearly caught up is ready in a moment.
@@ -373,7 +373,7 @@ impl Client {
                 Err(StopCause::Core(CoreError::Removed)) => break,
                 Err(_) => return Err(Error::OutcomeUnknown),
             };
-            let is_known = consensus.survey.as_deref().is_some_and(is_known);
+            let is_known = consensus.health_report.as_deref().is_some_and(is_known);
             let is_late = self.now() >= deadline;
             if is_known && (is_late || counts(&consensus.membership)) {
                 break;

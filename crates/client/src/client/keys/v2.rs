@@ -63,7 +63,7 @@ impl Client {
 ///
 /// # Errors
 ///
-/// Requests fail with [`KvError::Tree`] and a [`V2ErrorKind`], which is etcd's error code, or
+/// Requests fail with [`KvError::V2`] and a [`V2ErrorKind`], which is etcd's error code, or
 /// with the [errors of every request](crate::Client#errors). The methods name the most important
 /// kinds.
 #[derive(Clone)]
@@ -363,7 +363,7 @@ impl V2Store {
     ///
     /// # Errors
     ///
-    /// [`KvError::Tree`] for a path that is not normalized, and [`KvError::TooManyWatches`].
+    /// [`KvError::V2`] for a path that is not normalized, and [`KvError::TooManyWatches`].
     pub fn watch_from(&self, wait: V2Wait) -> Result<V2Watcher, Error> {
         check_v2_path(&wait.path)?;
         let client = self.client.clone();

@@ -90,7 +90,7 @@ impl TxnAttempt {
         watch: Watch,
         is_trace: impl Fn(&Event) -> bool,
     ) -> Result<Option<i64>, Error> {
-        if !matches!(error, Error::OutcomeUnknown | Error::AnswerLost) {
+        if !matches!(error, Error::OutcomeUnknown | Error::ResponseLost) {
             return Err(error);
         }
         let end = self.persistently(|| self.prevent()).await?;

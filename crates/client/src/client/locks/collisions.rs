@@ -26,7 +26,7 @@ impl Collisions {
             return None;
         }
         let name = client.runtime().unique();
-        let mut random = SplitMix64::new(name.member ^ name.boot_id() ^ name.number);
+        let mut random = SplitMix64::new(name.member ^ name.boot_id ^ name.number);
         Some(Duration::from_nanos(random.below(longest.as_nanos() as u64)))
     }
 

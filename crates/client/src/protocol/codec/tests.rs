@@ -60,7 +60,7 @@ fn status_survives() {
         log_size: ByteSize::kib(1),
         members: vec![MEMBER],
         membership: Arc::new(Membership::of_voters([MEMBER])),
-        survey: Some(Arc::new(health)),
+        health_report: Some(Arc::new(health)),
         requests_pending: 9,
         writing_for: None,
         counters: Counters { last_refusal: Some("too old"), ..Counters::default() },
@@ -73,7 +73,7 @@ fn status_survives() {
         version: 3,
         damage: None,
         consensus: Ok(consensus),
-        progress: vec![Progress::Sweeping { swept: 1, target: 2 }],
+        progress: vec![Progress::Collecting { collected: 1, target: 2 }],
     }]);
 }
 

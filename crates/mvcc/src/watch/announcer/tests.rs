@@ -147,16 +147,16 @@ fn reached_milestones_wake_their_waiters() {
     let calls = Calls::default();
     assert!(announcer.wait_for(Milestone::Revision(1), calls.wake()).is_none());
     let tickets = [3, 2, 4].map(|r| announcer.wait_for(Milestone::Revision(r), calls.wake()));
-    let collected = [3, 0].map(|r| announcer.wait_for(Milestone::Swept(r), calls.wake()));
+    let collected = [3, 0].map(|r| announcer.wait_for(Milestone::Collected(r), calls.wake()));
     assert!(tickets.iter().chain(&collected).all(Option::is_some));
     publish(&announcer, &[(2, "a"), (3, "a")]);
     assert_eq!(calls.count(), 2);
     announcer.set_collected(2);
     assert_eq!(calls.count(), 3);
-    assert!(announcer.wait_for(Milestone::Swept(2), calls.wake()).is_none());
+    assert!(announcer.wait_for(Milestone::Collected(2), calls.wake()).is_none());
     announcer.reset(&head(9));
     assert_eq!(calls.count(), 5);
-    assert!(announcer.wait_for(Milestone::Swept(2), calls.wake()).is_some());
+    assert!(announcer.wait_for(Milestone::Collected(2), calls.wake()).is_some());
     assert!(announcer.state.lock().milestones.is_empty());
 }
 

@@ -189,9 +189,11 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
-    use quorate_kv_api::{AlarmMember, AlarmType, GUARDED_VERSION};
+    use quorate_kv_api::{AlarmMember, AlarmType};
     use quorate_raft_node::core::MemberReport;
     use quorate_storage::{Engine as _, Table, WriteBatch};
+
+    use quorate_types::since;
 
     use super::*;
     use crate::error::KvError;
@@ -220,7 +222,7 @@ mod tests {
             let mut all = Self { hub: Hub::new(), cluster, data, nodes: Vec::new(), interval };
             all.nodes = (0..count).map(|slot| all.open(slot)).collect();
             all.nodes[0].put("k", "v").wait().unwrap();
-            all.until(|node| node.members().wait().unwrap().version >= GUARDED_VERSION);
+            all.until(|node| node.members().wait().unwrap().version >= since::HASH_MAJORITY);
             all
         }
 

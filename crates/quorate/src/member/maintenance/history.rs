@@ -7,9 +7,9 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::delivery::ReleaseRequest;
-use quorate_kv_api::{Command, CompactionRequest, GUARDED_VERSION, NATIVE_VERSION, TimeMark};
+use quorate_kv_api::{Command, CompactionRequest, TimeMark};
 use quorate_mvcc::{Reader, StoreError};
-use quorate_types::{ByteSize, Instant};
+use quorate_types::{ByteSize, Instant, since};
 
 use super::auto_compaction::{Compactor, SLACK_PARTS};
 use crate::config::maintenance::KeptHistory;
@@ -135,7 +135,7 @@ impl HistoryMaintenance {
         self.next_look = now + LOOK_INTERVAL;
         self.size_seen = self.cost.of_changes(&self.reader);
         let revision = self.reader.revision();
-        if self.reader.members().version() < NATIVE_VERSION {
+        if self.reader.members().version() < since::HISTORY_COMMANDS {
             self.unknown_until = revision;
             return Ok(work);
         }
@@ -198,7 +198,7 @@ impl HistoryMaintenance {
         let space = |mark: &TimeMark| {
             mark.size.saturating_add(count_up_to(mark.revision).saturating_mul(overhead))
         };
-        if space(last) <= size || self.reader.members().version() < GUARDED_VERSION {
+        if space(last) <= size || self.reader.members().version() < since::DELIVERY_HOLDS {
             return Ok(None);
         }
         let Some(held) = self.reader.held_revision()? else { return Ok(None) };

@@ -23,7 +23,7 @@ pub struct MemberFacts {
     /// The data that it publishes: id, name, client URLs, data folder, incarnation, version.
     pub own: Member,
     /// The bootstrap members with ids, names and addresses; empty if this member joined later.
-    pub founders: Vec<Member>,
+    pub bootstrap_members: Vec<Member>,
 }
 
 /// Checks periodically whether the membership needs an update.
@@ -93,8 +93,8 @@ impl MembershipMaintenance {
         let version = self.facts.own.version.max(members.version());
         let own = &Member { version, ..self.facts.own.clone() };
         let known = members.get(own.id)?;
-        let is_known = (known.data_id, known.boot_id(), known.version)
-            == (own.data_id, own.boot_id(), own.version)
+        let is_known = (known.data_id, known.boot_id, known.version)
+            == (own.data_id, own.boot_id, own.version)
             && (&known.name, &known.client_urls) == (&own.name, &own.client_urls);
         (!is_known).then(|| MemberPublishRequest { member: Some(own.clone()) }.into())
     }
@@ -109,7 +109,7 @@ impl MembershipMaintenance {
                 _ => (running >= AWAY).then_some(COMMANDS_VERSION),
             }
         };
-        let members = &self.facts.founders;
+        let members = &self.facts.bootstrap_members;
         let versions = members.iter().map(known).collect::<Option<Vec<u32>>>()?;
         let version = versions.into_iter().min()?.min(COMMANDS_VERSION);
         (version > 0).then(|| MembersFoundRequest { members: members.clone(), version }.into())
@@ -130,9 +130,9 @@ pub(crate) fn registration(members: &[Member], reported: &[BootstrapMember]) -> 
             return member.clone();
         };
         let data_id = origin.data.get();
-        let incarnation = origin.incarnation();
-        let boot_id = origin.boot_id();
-        Member { data_id, life: incarnation, birth: boot_id, version: *known, ..member.clone() }
+        let incarnation = origin.incarnation;
+        let boot_id = origin.boot_id;
+        Member { data_id, incarnation, boot_id, version: *known, ..member.clone() }
     };
     let members: Vec<Member> = members.iter().map(register).collect();
     (version > 0 && !members.is_empty()).then(|| MembersFoundRequest { members, version }.into())

@@ -207,7 +207,7 @@ impl SpaceMaintenance {
 fn silent_members(member: &Member, has_led_for: Duration) -> Vec<MemberId> {
     let probe = member.driver.probe();
     let is_silent = |id: &MemberId| {
-        let report = probe.survey.as_ref().and_then(|health| health.get(*id));
+        let report = probe.health_report.as_ref().and_then(|health| health.get(*id));
         report.map_or(has_led_for, |report| report.silent) >= SILENCE_MIN
     };
     probe.membership.members().into_iter().filter(is_silent).collect()

@@ -121,7 +121,7 @@ impl Metrics {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn successes(&self, what: &str) -> u64 {
-        let counts = self.work.answered.iter().filter(|(kind, _)| *kind == what);
+        let counts = self.work.successes.iter().filter(|(kind, _)| *kind == what);
         counts.map(|(_, count)| count).sum()
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::protocol::{Hello, PROTOCOL_VERSION, Refusal, Welcome};
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{Constraint, Limits};
+use quorate_types::since;
 
 use super::{ClientHost, ClientIdentity};
 use crate::client::Client;
@@ -25,7 +25,7 @@ pub(super) async fn greet(
     let mut members = own.known_members().await.map_err(for_now)?;
     // The members of a new cluster announce their versions within moments.
     let until = own.now() + VERSION_WITHIN;
-    while own.backend().cluster_version() < RECEIPTS_VERSION {
+    while own.backend().cluster_version() < since::RECEIPTS {
         if own.now() >= until {
             return Err(for_now("not all members have started with a version for remote clients"));
         }

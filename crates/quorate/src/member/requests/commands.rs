@@ -6,8 +6,9 @@ use std::time::Duration;
 use quorate_client::protocol::shared_payload;
 use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::room::FullStore;
-use quorate_kv_api::{AUTH_VERSION, Command, KvError, Response};
+use quorate_kv_api::{Command, KvError, Response};
 use quorate_mvcc::{LimitedPrefixes, Operation, Reader};
+use quorate_types::since;
 
 use super::MemberBackend;
 use crate::client::base::backend::Backend as _;
@@ -94,7 +95,7 @@ impl MemberBackend {
             // The state machine decides, once all members support that. A caller without the
             // permission raises no alarm.
             let is_full = exceeds_quota || has_alarm;
-            if is_full || reader.members().version().max(command.since()) < AUTH_VERSION {
+            if is_full || reader.members().version().max(command.since()) < since::USERS {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
             let size = || member.size_for_quota();

@@ -58,7 +58,7 @@ impl Runtime for MemberBackend {
     fn unique(&self) -> Unique {
         Unique {
             member: self.member.member_id.get(),
-            life: self.member.boot_id,
+            boot_id: self.member.boot_id,
             number: self.member.uniques.fetch_add(1, Ordering::Relaxed),
         }
     }

@@ -153,7 +153,7 @@ impl MemberBackend {
         let backend = self.clone();
         let deadline = self.now() + timeout;
         let client = Self::client(&self.member, timeout);
-        let collected = self.reached(Milestone::Swept(revision), timeout);
+        let collected = self.reached(Milestone::Collected(revision), timeout);
         Pending::steps(client.runtime(), async move {
             backend.member.serve(|reader| guard.pass(reader, || Ok(Response::Done)))?;
             collected.await?;

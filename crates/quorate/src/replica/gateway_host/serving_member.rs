@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kv_api::receipts::RECEIPTS_VERSION;
 use quorate_kv_api::{KvError, Query, Response};
+use quorate_types::since;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -18,7 +18,7 @@ pub struct ServingMember<'a>(pub &'a Client);
 
 impl ServingMember<'_> {
     /// The cluster version from which it responds to another process.
-    pub const SINCE: u32 = RECEIPTS_VERSION + 1;
+    pub const SINCE: u32 = since::RECEIPTS + 1;
 
     /// Describes the member.
     ///

@@ -252,7 +252,7 @@ impl ReplicaHost for ProcessHost {
             last_write: reader.last_write().get(),
             written_size: reader.changes_size(),
             consensus: consensus_view(&consensus),
-            health: consensus.survey.map(|report| health_view(report, now)),
+            health: consensus.health_report.map(|report| health_view(report, now)),
             voters,
             is_detached: self.routes.has_left_member(),
             lacks_room: member.is_own_disk_full(),

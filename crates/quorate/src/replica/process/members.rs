@@ -63,7 +63,7 @@ pub(super) fn recorded_members(
     consensus: &Consensus,
     now: Instant,
 ) -> Vec<RecordedMember> {
-    let health = consensus.survey.as_deref().map(|report| Liveness::of(report, now));
+    let health = consensus.health_report.as_deref().map(|report| Liveness::of(report, now));
     let record = |member: &Member| RecordedMember {
         known: known_member(member),
         replaces: member.replaces,

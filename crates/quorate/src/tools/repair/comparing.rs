@@ -29,7 +29,7 @@ pub fn compare(data: impl IntoIterator<Item = impl Into<Data>>) -> Comparison {
     let look = |data: Data| {
         let path = data.path();
         let survivor = Survivor::look(&Config::with_data(data));
-        Found { place: path, holding: survivor.map(|survivor| Holding::of(&survivor)) }
+        Found { folder: path, holding: survivor.map(|survivor| Holding::of(&survivor)) }
     };
     Comparison { found: data.into_iter().map(Into::into).map(look).collect() }
 }
@@ -45,7 +45,7 @@ pub struct Comparison {
 #[derive(Clone, Debug)]
 pub struct Found {
     /// The folder.
-    pub place: PathBuf,
+    pub folder: PathBuf,
     /// Its content, or the reason why it cannot be read.
     pub holding: Result<Holding, RepairError>,
 }
@@ -144,7 +144,7 @@ impl Comparison {
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let newest = self.newest().and_then(|index| Some((index, self.holding(index)?)));
-        for (index, Found { place: folder, holding }) in self.found.iter().enumerate() {
+        for (index, Found { folder, holding }) in self.found.iter().enumerate() {
             let folder = folder.display();
             let holding = match holding {
                 Ok(holding) => holding,

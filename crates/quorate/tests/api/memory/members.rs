@@ -362,5 +362,5 @@ fn a_wait_for_the_cluster_is_notified_of_the_next_health_report() {
     let minute = std::time::Duration::from_secs(60);
     let mut changed = node.backend().status(Some((&seen, minute * 60)));
     assert!(changed.wait_timeout(minute).is_some());
-    assert_ne!(node.status().wait().unwrap().consensus.unwrap().survey, seen.survey);
+    assert_ne!(node.status().wait().unwrap().consensus.unwrap().health_report, seen.health_report);
 }

@@ -132,7 +132,7 @@ fn metrics_count_the_work_and_are_rendered_for_prometheus() {
     let metrics = nodes[0].metrics();
     assert_eq!((metrics.successes("Put"), metrics.successes("read")), (20, 1 + 1));
     // The member's own commands count, too: its publication, and time marks if it leads.
-    let own = metrics.work.answered.iter().filter(|(kind, _)| !["Put", "read"].contains(kind));
+    let own = metrics.work.successes.iter().filter(|(kind, _)| !["Put", "read"].contains(kind));
     let own: u64 = own.map(|(_, count)| count).sum();
     assert_eq!(metrics.work.commands.count(), 20 + own);
     assert!(metrics.work.log_written.bytes() > 20_000 && metrics.work.log_syncs.count() > 0);
@@ -238,7 +238,7 @@ fn long_running_work_reports_its_progress() {
         for _ in 0..5_000 {
             for progress in node.status().wait().expect("it runs").progress {
                 let (done, target) = match progress {
-                    Progress::Sweeping { swept: collected, target } => (collected, target),
+                    Progress::Collecting { collected, target } => (collected, target),
                     // This check began during the puts.
                     Progress::Hashing { hashed, target } if hashed <= target && target < newest => {
                         continue;
@@ -247,7 +247,7 @@ fn long_running_work_reports_its_progress() {
                     _ => continue,
                 };
                 assert!(done <= target && target == newest, "{progress:?}");
-                collects |= matches!(progress, Progress::Sweeping { .. });
+                collects |= matches!(progress, Progress::Collecting { .. });
                 hashes |= matches!(progress, Progress::Hashing { .. });
             }
             if collects && hashes {

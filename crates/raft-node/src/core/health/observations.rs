@@ -14,7 +14,6 @@ use crate::core::membership::rivals::RivalClaim;
 use crate::wire::{PeerBody, WireClock};
 
 /// What a member has seen of other members.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     /// The processes that claim the place of a member.
@@ -54,13 +53,11 @@ impl ClockSample {
 
 impl<T, R> Core<T, R> {
     /// Sets the time since 1970 that this member's clock has shown at `at`.
-    #[doc(hidden)]
     pub fn set_time_of_day(&mut self, time: Duration, at: Instant) {
         self.clocks.own = Some(ClockSample { time_us: micros(time), at });
     }
 
     /// Returns what this member has seen of the others.
-    #[doc(hidden)]
     pub fn observations(&self) -> Observations {
         Observations { conflicts: self.rivals.conflicts(), clocks: self.clocks.others.clone() }
     }

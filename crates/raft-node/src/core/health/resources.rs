@@ -30,7 +30,6 @@ pub struct MemberResources {
 }
 
 /// How much more a member can store. Not for applications.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DiskRoom {
     /// The bytes of commands for which it had room at `revision`.
@@ -66,7 +65,6 @@ impl<T, R> Core<T, R> {
 
     /// Sets the room on this member's disk, for later health reports. As a follower it accepts
     /// `log_bytes` of further entries. Not for applications.
-    #[doc(hidden)]
     pub fn set_room(&mut self, room: DiskRoom, log_bytes: u64) {
         self.resources.room = Some((room, log_bytes));
     }

@@ -95,7 +95,6 @@ impl<T, R> Core<T, R> {
     /// flushed with all entries. Those that are not in memory are purged, so followers that need
     /// them get a snapshot. A [`Fetch`](crate::core::Fetch) that has met the damage needs no
     /// response.
-    #[doc(hidden)]
     pub fn drop_damaged_log(&mut self) {
         let tail = self.raw.store();
         self.flushes.want(LogIndex::new(tail.last()));

@@ -115,7 +115,7 @@ impl<T, R> Core<T, R> {
         let request = request.encode_to_vec().into();
         // A transport that finds members by id would deliver it to this very process.
         let to = to.filter(|to| *to != self.member);
-        self.outputs.introductions.push(OutboundContact { to, address, request });
+        self.outputs.contact_requests.push(OutboundContact { to, address, request });
     }
 
     /// Returns the common part of requests and responses for `to`.
@@ -125,8 +125,8 @@ impl<T, R> Core<T, R> {
             from: self.member.get(),
             receiver: to.and_then(|to| self.peers.known_origin(to)).map(|origin| Sender {
                 data: origin.data.get(),
-                incarnation: origin.incarnation(),
-                boot_id: origin.boot_id(),
+                incarnation: origin.incarnation,
+                boot_id: origin.boot_id,
                 ..Sender::default()
             }),
             seniority: Some(self.seniority(self.contacting.now)),

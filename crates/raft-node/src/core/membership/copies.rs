@@ -23,7 +23,6 @@ use crate::core::{Core, CoreError};
 use crate::wire::{ContactMessage, MoveClaim, RemovalNotice, Sender};
 
 /// The addresses of a member itself, in the transport's format. Several are separated by commas.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct OwnAddress {
     /// Where it is configured to be reached; empty if that is unknown.
@@ -80,7 +79,6 @@ impl CopyDetector {
 impl<T, R> Core<T, R> {
     /// Sets the addresses of this member. Call this before the first poll, and only if the
     /// transport carries contact requests.
-    #[doc(hidden)]
     pub fn set_own_address(&mut self, own: OwnAddress, now: Instant) {
         self.copies.address = own.present;
         self.peers.direct = own.direct;

@@ -432,7 +432,7 @@ enum PeerVerdict {
 
 fn origin_of(sender: Sender) -> Option<Origin> {
     let Sender { data, incarnation, boot_id, .. } = sender;
-    Some(Origin { data: DataId::from_u64(data)?, life: incarnation, birth: boot_id })
+    Some(Origin { data: DataId::from_u64(data)?, incarnation, boot_id })
 }
 
 impl<T, R> Core<T, R> {

@@ -21,7 +21,6 @@ use crate::core::{Core, CoreError};
 use crate::wire::{ContactMessage, RemovalNotice, Sender, Seniority};
 
 /// A process that claims the place of a member.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RivalClaim {
     /// A member runs without the data that the cluster knows.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_storage::LogEntry;
-use quorate_types::{CommandId, Instant, LoggedCommand, MemberId};
+use quorate_types::{CommandId, Instant, LoggedCommand, MemberId, since};
 use raft::eraftpb::{Entry, EntryType};
 use raft::{GetEntriesContext, Storage as _};
 
@@ -44,14 +44,12 @@ impl<R> EarlyResponses<R> {
 
 impl<T, R> Core<T, R> {
     /// Lets commands be served early. Call this before the first input.
-    #[doc(hidden)]
     pub fn set_early_codec(&mut self, codec: EarlyCodec<R>) {
         self.early.codec = Some(codec);
     }
 
     /// Returns the committed entries for the lookahead, if the state machine is late. Call this
     /// after each poll.
-    #[doc(hidden)]
     pub fn take_late_entries(&mut self, now: Instant) -> Vec<LogEntry> {
         let Some((_, late)) = self.early.awaited else { return Vec::new() };
         let log = self.raw.store();
@@ -66,7 +64,6 @@ impl<T, R> Core<T, R> {
     }
 
     /// Handles the results of the lookahead. Call [`Self::poll`] afterwards, as for an input.
-    #[doc(hidden)]
     pub fn respond_early(&mut self, mut responses: Vec<(CommandId, Bytes)>, now: Instant) {
         let member = self.member;
         for (id, response) in responses.extract_if(.., |(id, _)| id.origin == member) {
@@ -93,7 +90,11 @@ impl<T, R> Core<T, R> {
             by_origin.entry(id.origin).or_default().push(response);
         }
         for (to, responses) in by_origin {
-            if self.peers.silence(to, now).is_some_and(|(_, version)| version >= VERSION_MIN) {
+            if self
+                .peers
+                .silence(to, now)
+                .is_some_and(|(_, version)| version >= since::EARLY_RESPONSES)
+            {
                 for batch in split(responses, self.tuning.message_size_max.bytes()) {
                     self.send(to, PeerBody::EarlyResponses(batch));
                 }
@@ -134,7 +135,7 @@ impl<T, R> Core<T, R> {
         let over: Vec<_> = self.early.received.extract_if(.., is_over).collect();
         for (id, (_, response)) in over {
             let ticket = self.proposals.finish(id);
-            self.outputs.answers.extend(ticket.map(|ticket| (ticket, Ok(response))));
+            self.outputs.responses.extend(ticket.map(|ticket| (ticket, Ok(response))));
         }
         let applied = self.applied.index.get();
         let committed = self.raw.raft.raft_log.committed;
@@ -167,9 +168,6 @@ impl<T, R> Core<T, R> {
         self.early.codec.is_some() && waiting <= limit && entries.iter().all(is_urgent)
     }
 }
-
-/// The first command version whose members know the message.
-const VERSION_MIN: u32 = 6;
 
 /// Room for about 200,000 renewals.
 const URGENT_BACKLOG_MAX: u64 = 16 << 20;

@@ -25,13 +25,11 @@ pub(super) struct StrandedState {
 impl<T, R> Core<T, R> {
     /// Allows the repair that has just begun to end without a snapshot. The state machine must keep
     /// the entries that it does not apply meanwhile.
-    #[doc(hidden)]
     pub fn allow_stranding(&mut self) {
         self.repairs.own.iter_mut().for_each(|repair| repair.may_strand = true);
     }
 
     /// Returns the order of the last poll. It precedes the outputs of that poll.
-    #[doc(hidden)]
     pub fn take_repair_order(&mut self) -> Option<RepairOrder> {
         self.repairs.stranding.order.take()
     }

@@ -48,7 +48,7 @@ fn a_write_in_the_step_in_which_the_core_fails_finds_the_cause() {
     check(|| {
         let driver = open();
         assert_eq!(driver.propose("test", "four".into(), TIMEOUT).wait(), Ok(Ok(4)));
-        let origin = Some(Origin { data: DataId::new(2), life: 9, birth: 99 });
+        let origin = Some(Origin { data: DataId::new(2), incarnation: 9, boot_id: 99 });
         let own =
             TargetMember { id: MemberId::new(1), address: String::new(), votes: true, origin };
         let with_other_data =
@@ -56,7 +56,7 @@ fn a_write_in_the_step_in_which_the_core_fails_finds_the_cause() {
         driver.mailbox.report(Input::Applied {
             position: driver.probe().applied,
             responses: Vec::new(),
-            roster: Some(Arc::new(with_other_data)),
+            target: Some(Arc::new(with_other_data)),
         });
         let cause = cause_at_end(&driver, driver.propose("test", "four".into(), TIMEOUT));
         assert!(matches!(cause, Some(StopCause::Core(CoreError::DataLost))), "{cause:?}");

@@ -23,7 +23,6 @@ impl RaftEngineLog {
     /// # Errors
     ///
     /// As [`Self::open`], but some bits may have been corrected.
-    #[doc(hidden)]
     pub fn open_repairing(
         path: &Path,
         options: &RaftEngineLogOptions,

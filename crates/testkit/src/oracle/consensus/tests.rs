@@ -39,7 +39,7 @@ fn probe(term: u64, role: Role, commit: u64, applied: u64) -> Probe {
         log_size: quorate_types::ByteSize::new(0),
         members: Vec::new(),
         membership: Membership::of_voters((1..=3).map(MemberId::new)).into(),
-        survey: None,
+        health_report: None,
         commands_pending: 0,
         writing_since: None,
         counters: Counters::default(),

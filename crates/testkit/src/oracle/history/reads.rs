@@ -60,7 +60,7 @@ pub(crate) fn find(record: &Record, moments: Moments, model: &Model) -> Option<M
         (Call::V2Wait(wait), Ok(ReadData::V2Update(V2Update { index, event, next }))) => {
             model.v2_reported_at(wait, (*index, event.as_ref(), *next), moments)
         }
-        (Call::V2Wait(wait), Err(KvError::Tree(refused))) => {
+        (Call::V2Wait(wait), Err(KvError::V2(refused))) => {
             model.v2_forgotten_at(wait, refused, moments)
         }
         (Call::Watch(_) | Call::WatchNow(_), Err(KvError::Compacted { compact_revision, .. })) => {

@@ -30,7 +30,7 @@ fn probe(positions: [u64; 4]) -> Probe {
         log_size: quorate_types::ByteSize::new(0),
         members: (1..=3).map(MemberId::new).collect(),
         membership: Membership::of_voters((1..=3).map(MemberId::new)).into(),
-        survey: None,
+        health_report: None,
         commands_pending: 4,
         writing_since: None,
         counters: Counters::default(),

@@ -3,17 +3,16 @@
 use bytes::Bytes;
 use quorate_kv_api::extended::SEQUENCE_SIZE;
 use quorate_kv_api::jobs::labels::JobLabel;
-use quorate_kv_api::jobs::{
-    self, CLAIMS_VERSION, JobRequest, JobStep, STEPS_VERSION, StateMark, decode_state, encode_state,
-};
+use quorate_kv_api::jobs::{self, JobRequest, JobStep, StateMark, decode_state, encode_state};
 use quorate_kv_api::{KeyValue, OpResponse, PutRequest, RangeResponse, TxnResponse};
+use quorate_types::since;
 
 use super::expiry::ModelTimer;
 use super::{Model, header};
 
 impl Model {
     pub(super) fn has_job_steps(&self) -> bool {
-        self.cluster().version >= STEPS_VERSION
+        self.cluster().version >= since::JOB_STEPS
     }
 
     pub(super) fn job(&mut self, request: &JobRequest) -> TxnResponse {
@@ -65,7 +64,7 @@ impl Model {
             }
             let reason = if self.has_job_steps() && !mark.is_expired() { &reason } else { "" };
             self.bury(request, &key("dead/"), encode_state(attempts, reason));
-            count += i64::from(self.cluster().version >= CLAIMS_VERSION);
+            count += i64::from(self.cluster().version >= since::JOB_CLAIMS);
         }
         RangeResponse { more: ready.len() == jobs::EXAMINED_MAX, count, ..RangeResponse::default() }
     }
@@ -134,7 +133,7 @@ impl Model {
             JobStep::Postpone(ttl_ms) => {
                 let reason = if request.reason.is_empty() { reason } else { &request.reason };
                 move_to("later/", encode_state(uncounted, reason));
-                let is_postponed = self.cluster().version >= CLAIMS_VERSION;
+                let is_postponed = self.cluster().version >= since::JOB_CLAIMS;
                 self.start_job_timer(&key("later/"), *ttl_ms).is_postponed = is_postponed;
             }
             JobStep::Retry(ttl_ms) => {

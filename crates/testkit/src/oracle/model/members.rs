@@ -177,9 +177,9 @@ impl Model {
         let position = cluster.find(published.id)?;
         let known = &mut cluster.members[position];
         let is_first = known.data_id == 0;
-        let is_same_boot = known.boot_id() == 0 || known.boot_id() == published.boot_id();
-        let is_same_run = published.incarnation() == known.incarnation() && is_same_boot;
-        let is_later_run = published.incarnation() > known.incarnation();
+        let is_same_boot = known.boot_id == 0 || known.boot_id == published.boot_id;
+        let is_same_run = published.incarnation == known.incarnation && is_same_boot;
+        let is_later_run = published.incarnation > known.incarnation;
         let goes_on = known.data_id == published.data_id && (is_later_run || is_same_run);
         if !is_first && !goes_on {
             return Err(KvError::MemberDataLost { member: published.id });
@@ -188,8 +188,8 @@ impl Model {
             name: published.name.clone(),
             client_urls: published.client_urls.clone(),
             data_id: published.data_id,
-            life: published.incarnation(),
-            birth: published.boot_id(),
+            incarnation: published.incarnation,
+            boot_id: published.boot_id,
             version: published.version,
             ..known.clone()
         };

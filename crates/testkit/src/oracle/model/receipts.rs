@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, RECEIPTS_VERSION, ReceiptFault, WriteTag};
+use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, ReceiptFault, WriteTag};
 use quorate_kv_api::{Command, CommandResponse, KvError, Proposal};
-use quorate_types::CommandId;
+use quorate_types::{CommandId, since};
 
 use super::{CommandEffect, Model};
 
@@ -72,7 +72,7 @@ impl Model {
 
     /// Executes a command, unless its tag shows that it is settled.
     pub(super) fn execute_once(&mut self, proposal: &Proposal, id: CommandId) -> CommandEffect {
-        let tag = proposal.tag.filter(|_| self.cluster().version >= RECEIPTS_VERSION);
+        let tag = proposal.tag.filter(|_| self.cluster().version >= since::RECEIPTS);
         if let Some(result) = tag.and_then(|tag| self.receipts.settled(&tag)) {
             return CommandEffect { result, changed: false };
         }

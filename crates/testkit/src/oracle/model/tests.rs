@@ -115,7 +115,7 @@ impl Pair {
                 self.refused[0] += u64::from(reported.is_err());
                 // Rejected requests are applied all the same, because members may have other
                 // limits; but no limits permit an empty key or a path that is not normalized.
-                if !matches!(reported, Err(KvError::EmptyKey | KvError::Tree(_))) {
+                if !matches!(reported, Err(KvError::EmptyKey | KvError::V2(_))) {
                     self.write(payload);
                 }
             }
@@ -310,7 +310,7 @@ fn v2_store_and_model_agree_on_thousands_of_sequences() {
         let found = MembersFoundRequest { members: vec![member], version };
         pair.check(&Call::write(found), &limits);
         for number in 0..100 {
-            let mut stream = Stream::new(seed, Purpose::Trees, 1, number);
+            let mut stream = Stream::new(seed, Purpose::V2, 1, number);
             let call = v2::v2(&mut stream).call(&pair.seen, number as usize);
             pair.check(&call, &limits);
             let end = stream.between(1, 100) as i64;

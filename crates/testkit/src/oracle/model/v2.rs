@@ -310,7 +310,7 @@ impl Model {
     ) -> Option<Moment> {
         let (index, reported) = match found {
             Ok(response) => (response.index, Ok(without_left(response.event.node.clone()))),
-            Err(KvError::Tree(refused)) => (refused.index, Err(refused.clone())),
+            Err(KvError::V2(refused)) => (refused.index, Err(refused.clone())),
             Err(_) => return None,
         };
         let mut indexes = self.v2_indexes_during(moments);

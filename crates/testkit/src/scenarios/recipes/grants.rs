@@ -231,10 +231,10 @@ impl SessionPair<'_> {
         let mut ends = other.watch(ends).wait()?;
         let lease = one.lease(secs(1)).wait()?;
         let granted = self.me.now();
-        one.txn().then(put("leased", "").lease(lease.id)).commit().wait()?;
+        one.txn().then(put("leased", "").lease(lease.id())).commit().wait()?;
         let ended = ends.next().transpose()?;
         let lived = self.me.now() - granted;
-        let time = Duration::from_secs(lease.ttl.unsigned_abs());
+        let time = lease.ttl();
         ensure!(ended.is_some() && lived < time + ENDED_WITHIN, "{lease:?} existed for {lived:?}");
         Ok(())
     }

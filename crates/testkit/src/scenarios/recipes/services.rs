@@ -139,8 +139,7 @@ fn give_up(me: &Actor, db: &Client) -> Outcome {
         1 if !job.is_interrupted() => job.retry_after(millis(50), "not yet").await,
         _ => job.interrupted().await,
     });
-    let error = async { running.await.err().unwrap_or(Error::TimedOut) };
-    until(me, error, async || Ok(db.get(Range::prefix("jobs/")).await?.is_none()))
+    until(me, running, async || Ok(db.get(Range::prefix("jobs/")).await?.is_none()))
 }
 
 /// Checks that a stop ends a task that hangs, and that nothing runs afterwards.
@@ -177,7 +176,7 @@ fn tick(me: &Actor, db: &Client) -> Outcome {
     ensure!(first.time() <= db.time_of_day().wait()?, "{first:?} is early");
     first.complete().wait()?;
     ensure!(!db.txn().when(first.held()).commit().wait()?.succeeded, "{first:?} is still claimed");
-    let task = schedule.run(async |tick| {
+    let task = schedule.runner().run(async |tick| {
         let is_later = tick.time() > first.time() && tick.token() > first.token();
         let counted = db.transact(async |tx| {
             tx.complete(tick);

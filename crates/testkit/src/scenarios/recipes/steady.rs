@@ -30,7 +30,7 @@ pub fn plan(seed: u64, options: &Options) -> Plan {
     let mut plan = sim.run_for(millis(1)).faults(Faults::none()).plan(seed);
     let conditions = Conditions::draw(seed);
     plan.limits = Limits::default();
-    plan.newcomers = 1;
+    plan.joining_members = 1;
     plan.network.bandwidth = conditions.bandwidth;
     plan.network.lost_ppm = conditions.lost_ppm;
     plan.network.queue_size = Conditions::QUEUE_SIZE;

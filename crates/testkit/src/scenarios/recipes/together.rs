@@ -131,7 +131,7 @@ fn simulation(quota: u64) -> Sim {
 fn run_trials(me: &Actor) -> Outcome {
     let all = || FEATURES.iter().try_for_each(|it| (it.trial)(me.through(|db| db)));
     match all() {
-        Err(ActorError::Request(Error::Overloaded | Error::AnswerLost)) => {
+        Err(ActorError::Request(Error::Overloaded | Error::ResponseLost)) => {
             me.sleep(secs(3));
             all()
         }

@@ -69,7 +69,7 @@ pub(super) fn write(me: &Actor) -> Result<(), Error> {
         2 => db
             .lease(secs(2))
             .wait()
-            .and_then(|lease| db.put_with(put(key(), value()).lease(lease.id)).wait().map(drop)),
+            .and_then(|lease| db.put_with(put(key(), value()).lease(lease.id())).wait().map(drop)),
         3 => {
             let txn = db.txn().then(put(key(), value())).then(delete_prefix("b"));
             txn.commit().wait().map(drop)

@@ -13,12 +13,16 @@ use crate::platform::{millis, now, pick, secs};
 use crate::rounds::number_in;
 use crate::unreliable::UnreliableBackend;
 
+/// The kind of runner that does the work.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub enum RelayKind {
+    /// The runner of a queue of jobs.
     Jobs,
+    /// The runner of a schedule.
     Ticks,
+    /// The runner of a delivery.
     Changes,
+    /// The owner of a shard.
     Shard,
 }
 
@@ -35,17 +39,21 @@ pub struct WorkRelay {
 }
 
 impl WorkRelay {
+    /// All kinds of runners.
     pub const KINDS: [RelayKind; 4] =
         [RelayKind::Jobs, RelayKind::Ticks, RelayKind::Changes, RelayKind::Shard];
 
+    /// Creates work whose handler runs for `need`.
     pub fn new(kind: RelayKind, need: Duration) -> Self {
         Self { kind, name: unique(), need, signalled: Arc::default(), calls: Arc::default() }
     }
 
+    /// Returns how often the handler has been called.
     pub fn call_count(&self) -> usize {
         self.calls.lock().len()
     }
 
+    /// Records that the process has now been told to stop.
     pub fn note_signal(&self) {
         *self.signalled.lock() = Some(now());
     }

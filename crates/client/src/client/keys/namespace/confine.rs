@@ -8,7 +8,7 @@ use quorate_kv_api::{
 /// Adds the prefix to every key of a command.
 pub(super) fn command(prefix: &Bytes, command: &mut Command) -> Result<(), KvError> {
     command.visit_keys(&mut |key, range_end| visited(prefix, key, range_end));
-    if matches!(command, Command::V2(_)) { Err(KvError::NoTreeInNamespace) } else { Ok(()) }
+    if matches!(command, Command::V2(_)) { Err(KvError::NoV2InNamespace) } else { Ok(()) }
 }
 
 /// Adds the prefix to every key of a query.
@@ -23,7 +23,7 @@ pub(super) fn query(prefix: &Bytes, query: &mut Query) -> Result<(), KvError> {
             *inner = key(prefix, inner)
         }
         Query::Known(inner) => self::query(prefix, inner)?,
-        Query::V2(_) | Query::V2Wait(_) => return Err(KvError::NoTreeInNamespace),
+        Query::V2(_) | Query::V2Wait(_) => return Err(KvError::NoV2InNamespace),
         // These have no keys, or are about the whole store.
         Query::Hash(_)
         | Query::LeaseTimeToLive(_)

@@ -148,7 +148,7 @@ impl OpenIndex {
         if state.created == 0 && !state.is_hidden {
             match Box::pin(self.begin_or_disown(&view, state.clone())).await {
                 Ok(begun) => state = begun,
-                Err(Error::OutcomeUnknown | Error::AnswerLost) => return Err(Error::TimedOut),
+                Err(Error::OutcomeUnknown | Error::ResponseLost) => return Err(Error::TimedOut),
                 Err(error) => return Err(error),
             }
         }

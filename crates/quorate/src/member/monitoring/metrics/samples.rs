@@ -182,7 +182,7 @@ impl Metrics {
         set.add_gauge(
             "quorate_swept_revision",
             "revision up to which compacted data was removed from disk",
-            store.swept,
+            store.collected,
         );
         set.add_gauge(
             "etcd_mvcc_db_total_size_in_bytes",
@@ -238,7 +238,7 @@ impl Metrics {
 
     /// Adds the counts of the operations on the v2 store, with etcd's names.
     fn add_v2(&self, set: &mut MetricSet) {
-        let Some(V2Counts { succeeded, refused, waiting }) = self.store.map(|store| store.tree)
+        let Some(V2Counts { succeeded, refused, waiting }) = self.store.map(|store| store.v2)
         else {
             return;
         };

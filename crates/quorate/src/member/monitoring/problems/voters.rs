@@ -73,7 +73,7 @@ impl Member {
     }
 
     fn count_voters(&self, now: Instant) -> Option<VoterCensus> {
-        let report = self.driver.probe().survey?;
+        let report = self.driver.probe().health_report?;
         let health = Some(Liveness::of(&report, now)).filter(Liveness::is_fresh)?;
         let members = self.reader().ok()?.members();
         let voters = || members.list().filter(|member| !member.is_learner);

@@ -9,7 +9,7 @@ fn a_member_detects_lost_data_from_its_state() {
     for (data, incarnation, is_lost) in [(7, 3, false), (7, 4, false), (7, 2, true), (8, 4, true)] {
         let sender =
             Sender { data, incarnation, boot_id: 33, version: 1, changed: 0, ..Sender::default() };
-        let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
+        let origin = Some(Origin { data: DataId::new(7), incarnation: 3, boot_id: 33 });
         let listed = TargetMember { id: own, address: String::new(), votes: true, origin };
         let members = vec![listed];
         let target = TargetMembership { changed: LogIndex::new(5), members, removed: Vec::new() };
@@ -25,7 +25,7 @@ fn a_member_detects_lost_data_from_its_state() {
 fn a_rejected_peer_does_not_count_as_heard() {
     let own = MemberId::new(1);
     let other = MemberId::new(2);
-    let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
+    let origin = Some(Origin { data: DataId::new(7), incarnation: 3, boot_id: 33 });
     let listed = TargetMember { id: other, address: String::new(), votes: true, origin };
     let target =
         TargetMembership { changed: LogIndex::new(5), members: vec![listed], removed: Vec::new() };
@@ -51,7 +51,7 @@ fn a_rejected_peer_does_not_count_as_heard() {
 fn a_member_without_its_data_is_rejected_even_after_its_removal() {
     let own = MemberId::new(1);
     let gone = MemberId::new(2);
-    let origin = Some(Origin { data: DataId::new(7), life: 3, birth: 33 });
+    let origin = Some(Origin { data: DataId::new(7), incarnation: 3, boot_id: 33 });
     let removed = vec![RemovedPeer { id: gone, address: None, origin }];
     let target = TargetMembership { changed: LogIndex::new(5), members: Vec::new(), removed };
     let peers = Peers::new(own, None, Some(Arc::new(target)), Vec::new(), false);

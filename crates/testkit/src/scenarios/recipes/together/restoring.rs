@@ -1,5 +1,7 @@
 //! Histories, restores, undos and compactions of the keys of all features.
 
+use std::time::Duration;
+
 use quorate::history::{At, Keys};
 use quorate::put;
 
@@ -49,7 +51,7 @@ fn restore_recipes(me: &Actor) -> Outcome {
 /// Lets the tenant ask for a key whose lease also has a key of another user.
 fn restore_into_foreign_lease(me: &Actor) -> Outcome {
     let db = me.db();
-    let lease = db.lease(secs(2)).wait()?.id();
+    let lease = db.lease(Duration::from_secs(2)).wait()?.id();
     let key = format!("cart/{lease}");
     let own = put(format!("{HOME}{key}"), "").lease(lease);
     let at = db.txn().then(own).then(put(key.clone(), "").lease(lease)).commit().wait()?;
