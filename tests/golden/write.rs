@@ -25,8 +25,6 @@ mod history;
 mod of_archives;
 #[path = "write/of_eras.rs"]
 mod of_eras;
-#[path = "write/of_old_versions.rs"]
-mod of_old_versions;
 #[path = "write/of_recipes.rs"]
 mod of_recipes;
 #[path = "write/of_steps.rs"]
@@ -71,8 +69,6 @@ pub(crate) fn main() -> Outcome {
     write_replicas(Path::new(&format!("{stem}-replicas")))?;
     of_recipes::write(Path::new(&format!("{stem}-recipes")))?;
     of_steps::write(Path::new(&format!("{stem}-steps")))?;
-    of_old_versions::write_results(&Path::new(&stem).with_file_name("format-9-results"))?;
-    of_old_versions::write_without_third(&Path::new(&stem).with_file_name("format-10-absent"))?;
     of_eras::write(&format!("{stem}-fork"))?;
     of_archives::write(&stem)?;
     write_backup(&stem)

@@ -37,7 +37,7 @@ use std::time::{Duration, SystemTime};
 
 use quorate_kv_api::{CommandRow, Query, Response, ViewQuery};
 use quorate_types::errors::StopCause;
-use quorate_types::{Instant, SplitMix64, since};
+use quorate_types::{Instant, SplitMix64};
 
 use crate::client::base::backend::{Backend, Runtime};
 use crate::client::base::error::Error;
@@ -75,6 +75,8 @@ use crate::client::keys::staleness::LastQuorumRead;
 /// - [`Error::Refused`]: the store rejected the request; its cause says why.
 ///   A request that breaks a [limit](crate::settings::Limits) of the member is rejected before it
 ///   is sent. A [restricted handle](crate::auth) may lack a permission.
+///   A write gets [`KvError::MemberNotUpdated`](crate::error::KvError::MemberNotUpdated) after its
+///   timeout while a member runs a release before 0.1.4.
 /// - [`Error::Overloaded`]: too many requests are pending on this member.
 /// - [`Error::TimedOut`]: no quorum responded within [`Self::timeout`]. If
 ///   the request was a write, it was not applied and never will be.
@@ -261,11 +263,7 @@ impl Client {
             return Pending::ready(Err(refused.into()));
         }
         self.local.owner.check();
-        let pending = match R::SINCE >= since::V2_STORE {
-            true => self.once_supported(command),
-            false => self.backend.submit(command, self.timeout),
-        };
-        pending.pick(|response| response.into_command().expect(IN_KIND))
+        self.submit(command).pick(|response| response.into_command().expect(IN_KIND))
     }
 
     /// Reads from one view of the member's own state.

@@ -32,10 +32,13 @@ seed! { in take:
     self.undelivered.push_back((response.header, event.kv));
 }
 
+// client/base/version_gate.rs
+seed! { in has_writable_version: >= mutant!(M519, COMMANDS_VERSION_MIN, COMMANDS_VERSION_MIN - 1) }
+
 // client/locks/items.rs
 seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
 seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
-seed! { in take_or_revision: !mutant!(M89, features.has(Feature::QueueTakes), false) }
+seed! { in take_or_revision: let mut names_item = mutant!(M89, false, true) }
 seed! { in request: mutant!(M89, txn.when(untaken), txn) }
 
 // client/locks/ownership.rs

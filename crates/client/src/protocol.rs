@@ -6,7 +6,6 @@ mod frames;
 mod long_message;
 mod messages;
 mod payload;
-mod positional;
 
 pub use self::codec::Message;
 pub use self::frames::{BACKLOG_SIZE_MAX, FrameError, FrameQueue, Lane, MessageReader};

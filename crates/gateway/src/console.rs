@@ -170,7 +170,6 @@ impl Console {
             "put" => keys::put(client, parse(body)?).await,
             "delete" => keys::delete(client, parse(body)?).await,
             "undo" => operations.run(call, visitor, body).await,
-            "restore" => undo::restore(client, parse(body)?).await,
             "members" => members::change(&self.gateway, client, parse(body)?).await,
             "repair" => repairs::repair(client, parse(body)?).await,
             "retry" => recipes::retry(client, parse(body)?).await,

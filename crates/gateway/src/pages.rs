@@ -185,6 +185,9 @@ async fn unhealthy(operator: &Operator, query: &str, is_local: bool) -> Result<(
     if !is_local && !has_leader {
         return Err("RAFT NO LEADER".to_owned());
     }
+    if !is_local && let Some(cause) = old_version(operator) {
+        return Err(format!("OLD VERSION {cause}"));
+    }
     if !is_local && !operator.is_published() {
         return Err("NOT PUBLISHED".to_owned());
     }
@@ -299,7 +302,10 @@ async fn check(host: &GatewayHost, name: &str) -> Result<(), String> {
 async fn check_member(operator: &Operator, name: &str) -> Result<(), String> {
     match name {
         DATA_CORRUPTION => check_corruption(&alarms(operator)),
-        LINEARIZABLE_READ => read(operator, false).await,
+        LINEARIZABLE_READ => match old_version(operator) {
+            Some(cause) => Err(cause),
+            None => read(operator, false).await,
+        },
         NON_LEARNER if operator.is_of_replica() => Ok(()),
         NON_LEARNER => {
             let status = operator.status().await.map_err(|error| error.to_string())?;
@@ -324,6 +330,12 @@ fn alarms(operator: &Operator) -> Vec<AlarmMember> {
         _ => None,
     });
     alarms.collect()
+}
+
+/// Returns why the member takes no writes, if its cluster has an old version.
+pub(crate) fn old_version(operator: &Operator) -> Option<String> {
+    let is_old = |problem: &Problem| matches!(problem, Problem::OldVersion { .. });
+    operator.problems().into_iter().find(is_old).map(|problem| problem.to_string())
 }
 
 /// Returns why the member serves nothing until it has a snapshot, if that is so.

@@ -9,9 +9,11 @@ use tonic::{Code, Status};
 pub(crate) fn status(error: Error) -> Status {
     match error {
         // etcd has no such error, so no client compares its text.
-        Error::Refused(cause @ KvError::HistoryHeld { .. }) => {
-            Status::new(code(&cause), format!("{}: {cause}", cause.etcd_message()))
-        }
+        Error::Refused(
+            cause @ (KvError::HistoryHeld { .. }
+            | KvError::MemberNotUpdated { .. }
+            | KvError::MemberNotStarted { .. }),
+        ) => Status::new(code(&cause), format!("{}: {cause}", cause.etcd_message())),
         Error::Refused(cause) => Status::new(code(&cause), cause.etcd_message()),
         // etcd defines a code for this error but sends it without one.
         Error::Overloaded => Status::unknown("etcdserver: too many requests"),

@@ -30,7 +30,8 @@ use crate::{
 ///
 /// Top numbers up to 1,999 are those of etcd's `InternalRaftRequest`, so that the size of a
 /// command, which [`Limits`] bounds, equals its size in etcd. A new command takes the next nested
-/// number. All members refuse a command until the cluster has its version.
+/// number. All members refuse a command until the cluster has its version. A row that is *only
+/// replayed* stays for the logs and archives of old releases, and no client may send it.
 #[macro_export]
 macro_rules! with_commands {
     ($define:ident) => {
@@ -71,13 +72,13 @@ macro_rules! with_commands {
             V2(V2Request) -> V2Response: Top(2008), 2, Ordinary;
             /// Changes users and roles.
             Auth(AuthChange) -> ResponseHeader: Top(2009), 3, Urgent;
-            /// Puts keys back to an earlier revision.
+            /// Only replayed. Puts keys back to an earlier revision.
             Restore(RestoreRequest) -> RestoreResponse: Nested(1), 5, Ordinary;
             /// Records the time of a revision.
             MarkTime(TimeMark) -> ResponseHeader: Nested(2), 5, Ordinary;
             /// Sets or removes the limits of a prefix.
             SetLimits(SetLimitsRequest) -> ResponseHeader: Nested(3), 5, Ordinary;
-            /// Keeps compactions behind the position of a consumer.
+            /// Only replayed. Keeps compactions behind the position of a consumer.
             HoldHistory(HoldRequest) -> ResponseHeader: Nested(4), 5, Ordinary;
             /// Puts keys back to an earlier revision, with options.
             GuardedRestore(GuardedRestoreRequest) -> RestoreResponse: Nested(5), 6, Ordinary;
@@ -282,6 +283,23 @@ impl Command {
     /// that write data. Urgent commands keep their order among each other.
     pub fn is_urgent(payload: &[u8]) -> bool {
         first_field(payload).is_some_and(|field| field.urgency() == Urgency::Urgent)
+    }
+
+    /// Returns whether it changes nothing that a restore keeps. Such a command passes while the
+    /// cluster is frozen, and while it is below [`COMMANDS_VERSION_MIN`](crate::COMMANDS_VERSION_MIN).
+    pub fn leaves_data_unchanged(&self) -> bool {
+        matches!(
+            self,
+            Self::Generation(_)
+                | Self::MembersFound(_)
+                | Self::MembersChange(_)
+                | Self::MemberPublish(_)
+                | Self::Version(_)
+                | Self::Alarm(_)
+                | Self::HashMark(_)
+                | Self::HashReport(_)
+                | Self::Withdraw(_)
+        )
     }
 
     /// Returns whether it only renews a lease or a claim. It may then be repeated, and pass others.

@@ -213,6 +213,18 @@ pub enum KvError {
         /// Its name, if that is known.
         name: String,
     },
+    /// A member runs a release before 0.1.4, or holds the version of one, or did so when it last
+    /// ran. Until it is updated or removed, this release takes no writes.
+    #[error(
+        "member {name:?} ({member:x}) keeps the cluster at the version of a release before 0.1.4: \
+         update all members to 0.1.4 first, or remove this one if it is gone for good"
+    )]
+    MemberNotUpdated {
+        /// Its id.
+        member: u64,
+        /// Its name.
+        name: String,
+    },
     /// A copy of a remote client's write has no response. Callers never see this.
     #[doc(hidden)]
     #[error(transparent)]
@@ -344,8 +356,9 @@ pub enum KvError {
 
 impl KvError {
     /// Returns whether sending the same request again may succeed. Only the limits of watches and
-    /// of writes per second, [`Self::MemberNotStarted`] and [`Self::Frozen`] are temporary; in all
-    /// other cases the request itself is refused or an alarm must be cleared first.
+    /// of writes per second, [`Self::MemberNotStarted`], [`Self::MemberNotUpdated`] and
+    /// [`Self::Frozen`] are temporary; in all other cases the request itself is refused or an alarm
+    /// must be cleared first.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::LimitExceeded { kind, limit, .. } => kind.is_of_load() && *limit > 0,
@@ -354,7 +367,10 @@ impl KvError {
             Self::Unrecognized(record) => record.flags.is_retryable,
             other => matches!(
                 other,
-                Self::TooManyWatches { .. } | Self::MemberNotStarted { .. } | Self::Frozen
+                Self::TooManyWatches { .. }
+                    | Self::MemberNotStarted { .. }
+                    | Self::MemberNotUpdated { .. }
+                    | Self::Frozen
             ),
         }
     }
@@ -411,9 +427,10 @@ impl KvError {
             Self::MalformedCommand => "malformed command",
             Self::Frozen => "etcdserver: server stopped",
             Self::NotReadOnly => "transaction is not read-only",
-            Self::NotKnownToAll | Self::MemberNotStarted { .. } | Self::Receipt(_) => {
-                "etcdserver: not capable"
-            }
+            Self::NotKnownToAll
+            | Self::MemberNotStarted { .. }
+            | Self::MemberNotUpdated { .. }
+            | Self::Receipt(_) => "etcdserver: not capable",
             Self::Auth(cause) => cause.etcd_status().1,
             Self::V2(cause) => cause.kind.message(),
             Self::NoV2InNamespace => "v2 store is not available within a namespace",
@@ -457,6 +474,7 @@ impl KvError {
             Self::LeaseNotFound { .. } | Self::MemberNotFound { .. } => NOT_FOUND,
             Self::NotKnownToAll
             | Self::MemberNotStarted { .. }
+            | Self::MemberNotUpdated { .. }
             | Self::Receipt(_)
             | Self::V2(_)
             | Self::NoV2InNamespace => FAILED_PRECONDITION,

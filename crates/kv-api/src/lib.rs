@@ -78,8 +78,8 @@ pub use limits::Limits;
 pub use maintenance::StoreHash;
 pub use maintenance::{HashKvRequest, HashKvResponse, HashMarkRequest, HashReportRequest};
 pub use members::{
-    COMMANDS_VERSION, MemberChange, MemberChangeKind, MemberPublishRequest, MembersChangeRequest,
-    MembersFoundRequest, VersionRequest,
+    COMMANDS_VERSION, COMMANDS_VERSION_MIN, MemberChange, MemberChangeKind, MemberPublishRequest,
+    MembersChangeRequest, MembersFoundRequest, VersionRequest,
 };
 pub use members::{Member, MembersResponse};
 pub use pages::{DiffPage, DiffQuery, HistoryCursor, HistoryPage, HistoryQuery};

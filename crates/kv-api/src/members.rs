@@ -9,6 +9,10 @@ use crate::{CommandRequest, CommandRow as _, KvError, Limits, ResponseHeader};
 /// that it can join. [`since`](quorate_types::since) has the rules of each version.
 pub const COMMANDS_VERSION: u32 = 8;
 
+/// The lowest cluster version at which this build writes data: that of the release before it. Below
+/// it, a member still applies the log and serves reads, and the members can change.
+pub const COMMANDS_VERSION_MIN: u32 = 8;
+
 /// A member of a cluster: etcd's `Member` with additional fields.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub struct Member {
@@ -49,6 +53,22 @@ pub struct Member {
     /// copies of one data folder that have the same incarnation number.
     #[prost(fixed64, tag = "106")]
     pub boot_id: u64,
+}
+
+impl KvError {
+    /// Returns the refusal that names a member below [`COMMANDS_VERSION_MIN`], if there is one.
+    #[doc(hidden)]
+    pub fn of_old_member(members: &[Member]) -> Option<Self> {
+        let Member { id, name, version, .. } =
+            members.iter().min_by_key(|member| member.version)?;
+        match *version {
+            0 => Some(Self::MemberNotStarted { member: *id, name: name.clone() }),
+            ..COMMANDS_VERSION_MIN => {
+                Some(Self::MemberNotUpdated { member: *id, name: name.clone() })
+            }
+            _ => None,
+        }
+    }
 }
 
 /// Records the bootstrap members, once. The leader proposes it while the replicated state has no

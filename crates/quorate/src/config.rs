@@ -28,13 +28,13 @@ use std::time::Duration;
 
 #[cfg(feature = "discovery-no-provider")]
 use quorate_discovery::Discovery;
-use quorate_kv_api::{COMMANDS_VERSION, Limits};
+use quorate_kv_api::{COMMANDS_VERSION, COMMANDS_VERSION_MIN, Limits};
 use quorate_mvcc::V2History;
 use quorate_streams::Dialer;
 use quorate_transport::hub::Hub;
 use quorate_transport::tcp::{Security, TcpTuning};
 use quorate_transport::{MESSAGE_SIZE_MAX, Transport};
-use quorate_types::{ByteSize, ClusterId, MemberId, since};
+use quorate_types::{ByteSize, ClusterId, MemberId};
 
 use crate::config::cluster::Cluster;
 pub use crate::config::data::Data;
@@ -80,6 +80,8 @@ pub struct Config {
     pub(crate) request_timeout: Duration,
     pub(crate) slow_request: Duration,
     pub(crate) cluster_version_max: u32,
+    /// What the member announces instead, in a test of old clusters.
+    pub(crate) pretended_version: Option<u32>,
     pub(crate) consensus_on_callers: Option<bool>,
     pub(crate) limits: Limits,
     pub(crate) requests_pending_max: usize,
@@ -186,6 +188,7 @@ impl Config {
             request_timeout: Duration::from_secs(7),
             slow_request: Duration::from_millis(300),
             cluster_version_max: COMMANDS_VERSION,
+            pretended_version: None,
             consensus_on_callers: None,
             limits: Limits::default(),
             requests_pending_max: 65_536,
@@ -475,7 +478,7 @@ impl Config {
         within(
             "hold_cluster_version",
             self.cluster_version_max,
-            since::GUARDED_RESTORES,
+            COMMANDS_VERSION_MIN,
             COMMANDS_VERSION,
         )?;
         within("slow_request", self.slow_request, millisecond, second * 3600)?;

@@ -19,6 +19,7 @@ pub(crate) mod memory;
 pub(crate) mod monitoring;
 pub(crate) mod no_network;
 pub(crate) mod node;
+mod old_version;
 pub(crate) mod open_store;
 pub(crate) mod operator;
 pub(crate) mod parked;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_archive::{BackupName, Catalog, Claim, RestorePlan, SegmentHead};
-use quorate_kv_api::Command;
 use quorate_kv_api::generation::Generation;
+use quorate_kv_api::{COMMANDS_VERSION_MIN, Command};
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
-use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term, since};
+use quorate_types::{ClusterId, LogIndex, LogPosition, MemberId, Term};
 
 use crate::archive::inheritance::Inheritance;
 use crate::archive::lease::Renewal;
@@ -56,6 +56,10 @@ pub trait ReplicaHost {
     /// Returns whether the remote client reaches a member with a leader; `None` if there is no such
     /// client.
     fn check_remote(&self) -> Option<RemotePath>;
+
+    /// Returns the cause and its remedy if the cluster has a version at which this release takes no
+    /// writes.
+    fn old_version(&self) -> Option<String>;
 
     /// Closes the open member.
     fn close(&mut self);
@@ -303,8 +307,6 @@ pub enum BackupKind {
     Periodic,
     /// A stop or a lease waits for it as the base of a chain.
     Awaited,
-    /// It ends a generation of a cluster version without segments.
-    Final,
 }
 
 /// The result of a task, and of the listing after it.
@@ -349,9 +351,9 @@ impl MemberView {
         self.member(id).is_some()
     }
 
-    /// Returns whether all members know segments.
-    pub(crate) fn ships_log(&self) -> bool {
-        self.version >= since::SEGMENTS
+    /// Returns whether the cluster has a version at which this release writes data.
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.version >= COMMANDS_VERSION_MIN
     }
 
     /// Returns whether it has applied an entry of the present term, and so all that are committed.

@@ -90,6 +90,12 @@ pub enum WaitCause {
         /// The cause, for people.
         cause: String,
     },
+    /// The cluster has the version of a release before 0.1.4, so the replica takes no writes.
+    #[non_exhaustive]
+    OldVersion {
+        /// The cause and its remedy, for people.
+        cause: String,
+    },
     /// It reaches no replica with data, and the archive may lack the last writes.
     #[non_exhaustive]
     NoFinalBackup {
@@ -131,9 +137,10 @@ impl fmt::Display for Readiness {
 impl fmt::Display for WaitCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Source { cause } | Self::Unreachable { cause } | Self::Archive { cause } => {
-                f.write_str(cause)
-            }
+            Self::Source { cause }
+            | Self::Unreachable { cause }
+            | Self::Archive { cause }
+            | Self::OldVersion { cause } => f.write_str(cause),
             Self::NoFinalBackup { loss, order } => {
                 f.write_str("no replica has data, and the archive may lack the last writes; ")?;
                 write!(f, "only if the former replicas are gone for good, give up {loss}")?;

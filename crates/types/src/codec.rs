@@ -20,9 +20,8 @@ use prost::encoding::{
 };
 
 pub use self::errors::{ErrorFlags, ErrorRecord};
-pub(crate) use self::errors::{io_error, io_kind_number};
-pub(crate) use self::fields::{literal, nested};
-pub use self::samples::check_samples;
+pub(crate) use self::fields::literal;
+pub use self::samples::{check_positional_samples, check_samples};
 use crate::positional::{self, Wire};
 pub use crate::{proto_enum, proto_error, proto_message, proto_struct};
 
@@ -86,8 +85,8 @@ pub fn encode(record: &impl Record) -> Bytes {
     bytes.into()
 }
 
-/// Decodes a value in this encoding, or in that of release 0.1.2. A field begins with a byte of at
-/// least 8, and each message or result of that release with a lower one.
+/// Decodes a kept result, which is in this encoding or in the [`positional`] one. A field begins
+/// with a byte of at least 8, and a positional result with a lower one.
 pub fn decode<T: Record + Wire>(input: Bytes) -> Option<T> {
     match input.first() {
         Some(..8) => positional::decode(input),

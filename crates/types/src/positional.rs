@@ -1,17 +1,14 @@
-//! The encoding of release 0.1.2: version 1 of the client protocol, and the results that cluster
-//! version 6 keeps. It never changes.
+//! The encoding of the results that cluster version 6 keeps. A member that replays a log of that
+//! version must write the same bytes as the others did, so it never changes. The handshake of remote
+//! clients has it, too.
 //!
 //! The fields of a struct follow each other without names, and an enum begins with the tag of its
 //! variant. A later variant gets a tag that no reader accepts.
 //!
 //! For the crates of this workspace; applications must not use this module.
 
-mod errors;
 mod macros;
-mod status;
-mod text;
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Buf as _;
@@ -19,7 +16,7 @@ pub use bytes::Bytes;
 
 pub use crate::{wire_enum, wire_message, wire_struct};
 
-/// A value that travels between a member and a remote client. It takes at least one byte.
+/// A value with a positional encoding. It takes at least one byte.
 pub trait Wire: Sized {
     /// Appends the encoded value.
     fn put(&self, out: &mut Vec<u8>);
@@ -55,11 +52,6 @@ pub fn put_message(message: &impl prost::Message, out: &mut Vec<u8>) {
 /// Removes what [`put_message`] has appended.
 pub fn take_message<T: crate::codec::Record>(input: &mut Bytes) -> Option<T> {
     T::read_fields(<Bytes as Wire>::take(input)?)
-}
-
-/// Returns whether release 0.1.2 knows all variants in a value.
-pub fn is_known<T: Wire>(value: &T) -> bool {
-    decode::<T>(encode(value)).is_some()
 }
 
 impl Wire for u8 {
@@ -109,7 +101,7 @@ macro_rules! narrow {
     )*};
 }
 
-narrow!(u16 as u64, u32 as u64, usize as u64, i32 as i64);
+narrow!(u32 as u64, usize as u64, i32 as i64);
 
 /// The varint of the two's complement, as protobuf's `int64`.
 impl Wire for i64 {
@@ -124,17 +116,6 @@ impl Wire for i64 {
     }
 }
 
-/// 16 bytes, little-endian: such numbers are random.
-impl Wire for u128 {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.to_le_bytes());
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        input.try_get_u128_le().ok()
-    }
-}
-
 impl Wire for bool {
     #[inline]
     fn put(&self, out: &mut Vec<u8>) {
@@ -144,16 +125,6 @@ impl Wire for bool {
     #[inline]
     fn take(input: &mut Bytes) -> Option<Self> {
         u8::take(input).filter(|byte| *byte <= 1).map(|byte| byte == 1)
-    }
-}
-
-impl Wire for () {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(0);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        (u8::take(input)? == 0).then_some(())
     }
 }
 
@@ -170,25 +141,40 @@ impl Wire for Bytes {
     }
 }
 
-impl Wire for Duration {
+/// The seconds and nanoseconds since 1970. Members know no earlier times.
+impl Wire for SystemTime {
     fn put(&self, out: &mut Vec<u8>) {
-        (self.as_secs(), self.subsec_nanos()).put(out);
+        let time = self.duration_since(Self::UNIX_EPOCH).unwrap_or_default();
+        (time.as_secs(), time.subsec_nanos()).put(out);
     }
 
     fn take(input: &mut Bytes) -> Option<Self> {
         let (seconds, nanos) = Wire::take(input)?;
-        (nanos < 1_000_000_000).then(|| Self::new(seconds, nanos))
+        if nanos >= 1_000_000_000 {
+            return None;
+        }
+        Self::UNIX_EPOCH.checked_add(Duration::new(seconds, nanos))
     }
 }
 
-/// The time since 1970. Members know no earlier times.
-impl Wire for SystemTime {
+impl Wire for String {
     fn put(&self, out: &mut Vec<u8>) {
-        self.duration_since(Self::UNIX_EPOCH).unwrap_or_default().put(out);
+        put_slice(self.as_bytes(), out);
     }
 
     fn take(input: &mut Bytes) -> Option<Self> {
-        Self::UNIX_EPOCH.checked_add(Wire::take(input)?)
+        str::from_utf8(&<Bytes as Wire>::take(input)?).ok().map(str::to_owned)
+    }
+}
+
+/// A literal of the program that has written it.
+impl Wire for &'static str {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_slice(self.as_bytes(), out);
+    }
+
+    fn take(input: &mut Bytes) -> Option<Self> {
+        String::take(input).map(crate::codec::literal)
     }
 }
 
@@ -238,17 +224,7 @@ impl<T: Wire> Wire for Box<T> {
     }
 
     fn take(input: &mut Bytes) -> Option<Self> {
-        take_nested(input).map(Self::new)
-    }
-}
-
-impl<T: Wire> Wire for Arc<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        T::put(self, out);
-    }
-
-    fn take(input: &mut Bytes) -> Option<Self> {
-        take_nested(input).map(Self::new)
+        <T as Wire>::take(input).map(Self::new)
     }
 }
 
@@ -266,9 +242,4 @@ macro_rules! tuples {
     )*};
 }
 
-tuples!((A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3));
-
-/// Removes a value behind a pointer, through which a type can contain itself.
-fn take_nested<T: Wire>(input: &mut Bytes) -> Option<T> {
-    crate::codec::nested(|| T::take(input))
-}
+tuples!((A 0, B 1) (A 0, B 1, C 2, D 3));

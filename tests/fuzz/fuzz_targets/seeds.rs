@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, io, process};
 
+use quorate_types::codec::Record;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
@@ -21,7 +22,7 @@ use quorate_kv_api::{
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };
 use quorate_mvcc::TABLES;
-use quorate_types::positional::{decode, encode};
+use quorate_types::positional::encode;
 use quorate_types::{ClusterId, MemberId, codec};
 
 #[path = "../../../crates/raft-node/tests/core/cluster.rs"]
@@ -129,25 +130,25 @@ fn peer_messages() -> Vec<Vec<u8>> {
     inputs
 }
 
-/// Returns the pinned bytes of queries, responses and refusals within their messages, each in both
-/// versions, in one frame and in two parts.
+/// Returns the pinned bytes of queries, responses and refusals within their messages, in one
+/// frame and in two parts.
 fn client_messages() -> Vec<Vec<u8>> {
     let head = RequestHead { id: 1, timeout: Duration::from_secs(1), caller: None };
     let payload = Command::from(PutRequest::new("a", "1")).to_payload();
     let write = WriteBody { tag: Some((1, 1, 1)), payload };
     let mut requests = vec![ClientMessage::Ping, ClientMessage::Write(head.clone(), write)];
     let mut replies = vec![MemberMessage::Heartbeat(Default::default())];
-    let golden = include_str!("../../../crates/kv-api/src/codec/golden_1.txt");
+    let golden = include_str!("../../../crates/kv-api/src/codec/fields.txt");
     for line in golden.lines() {
         let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("it is hexadecimal");
         let bytes: Bytes = (0..line.len()).step_by(2).map(byte).collect();
-        requests.extend(decode(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it)));
-        let results = [decode(bytes.clone()).map(Ok), decode(bytes).map(Error::Refused).map(Err)];
+        requests.extend(Record::read_fields(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it)));
+        let results = [Record::read_fields(bytes.clone()).map(Ok), Record::read_fields(bytes).map(Error::Refused).map(Err)];
         replies.extend(results.into_iter().flatten().map(|it| MemberMessage::Reply(1, it)));
     }
     let mut messages: Vec<Bytes> = Vec::new();
-    messages.extend(requests.iter().flat_map(|it| [encode(it), codec::encode(it)]));
-    messages.extend(replies.iter().flat_map(|it| [encode(it), codec::encode(it)]));
+    messages.extend(requests.iter().map(codec::encode));
+    messages.extend(replies.iter().map(codec::encode));
     let input = |pieces: &[Vec<u8>]| [vec![16], join(pieces.iter().map(Vec::as_slice))].concat();
     let inputs = |message: &Bytes| {
         let (first, last) = message.split_at(message.len() / 2);

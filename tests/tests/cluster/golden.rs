@@ -43,6 +43,7 @@ mod eras;
 pub(crate) mod folders;
 mod history;
 mod of_archives;
+mod of_old_clusters;
 mod of_recipes;
 mod of_replicas;
 mod of_steps;

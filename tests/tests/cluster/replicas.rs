@@ -9,10 +9,9 @@ mod peers;
 mod problems;
 mod shipping;
 
-use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use quorate::auth::Access;
 use quorate::error::RemoteError;
@@ -275,8 +274,7 @@ fn unsuitable_settings_are_refused() {
     let archive = || quorate::Archive::folder("archive");
     check(tcp(), dns().archive(archive().keep(0)), "archive (keep)");
     check(tcp(), dns().archive(archive().key("no key")), "archive");
-    check(tcp().hold_cluster_version(6), dns().archive(archive()), "hold_cluster_version");
-    check(tcp().hold_cluster_version(5), dns(), "hold_cluster_version");
+    check(tcp().hold_cluster_version(7), dns(), "hold_cluster_version");
     check(tcp(), dns().forget_after(Duration::from_secs(1)), "forget_after");
     check(tcp(), Replicas::dns("localhost"), "replicas");
     check(tcp(), Replicas::list(["localhost:1", "localhost:1", "localhost:2"]), "replicas");

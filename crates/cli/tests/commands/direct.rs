@@ -93,11 +93,9 @@ fn a_replica_without_data_is_passed_over_and_named_if_it_is_alone() {
 }
 
 #[test]
-fn status_of_a_cluster_with_an_earlier_version_names_the_way() {
-    let service = Service::with(1, |_, config, replicas| {
-        (config.hold_cluster_version(6), replicas.voters(1))
-    });
-    let site = &service.site;
-    site.text(&format!("put {} key value", service.access()));
-    site.refuses(&format!("status {}", service.access()), 1, &["version 6", "Update all members"]);
+fn a_write_to_a_cluster_with_an_old_version_names_the_member_and_the_way() {
+    let service =
+        Service::with(1, |_, config, replicas| (config.pretend_version(7), replicas.voters(1)));
+    let put = format!("put {} key value", service.access());
+    service.site.refuses(&put, 1, &["keeps the cluster", "0.1.4"]);
 }

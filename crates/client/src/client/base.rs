@@ -7,7 +7,6 @@ pub(crate) mod claim_endings;
 pub(crate) mod conversions;
 pub mod error;
 mod error_kind;
-pub(crate) mod features;
 pub(crate) mod http_status;
 #[cfg(feature = "serde")]
 pub(crate) mod json;
@@ -26,5 +25,6 @@ pub(crate) mod request_counts;
 pub mod status;
 pub mod streamed;
 pub(crate) mod time_of_day;
+pub(crate) mod version_gate;
 pub(crate) mod wait_line;
 pub mod work_report;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_kv_api::{Caller, Command, Constraint, KeySpan, KvError, Limits, Query, Response};
-use quorate_types::{codec, since};
+use quorate_types::codec;
 
 use super::Dispatcher;
 use super::requests::{Body, Request, StatusSlot};
@@ -54,21 +54,13 @@ impl RemoteBackend {
         if fits { Ok(()) } else { Err(KvError::RequestTooLarge { size: size as u64, limit }) }
     }
 
-    /// Adds a request that needs the cluster version `since`, and is sent after `delay`. Returns
-    /// its id too.
-    fn add(
-        &self,
-        body: Body,
-        since: u32,
-        delay: Duration,
-        timeout: Duration,
-    ) -> (u64, Pending<Response>) {
+    /// Adds a request that is sent after `delay`. Returns its id too.
+    fn add(&self, body: Body, delay: Duration, timeout: Duration) -> (u64, Pending<Response>) {
         let dispatcher = self.handle.dispatcher();
         let (promise, pending) = dispatcher.runtime.promise();
         let start = dispatcher.runtime.now() + delay;
         let may_wait = body.is_limited();
-        let mut request = Request::new(body, self.caller.clone(), start + timeout, promise);
-        request.since = since;
+        let request = Request::new(body, self.caller.clone(), start + timeout, promise);
         let (id, must_notify) = dispatcher.with_session(|session, _| {
             let id = session.requests.add(request, (!delay.is_zero()).then_some(start));
             (id, session.gathering.add(may_wait))
@@ -80,15 +72,9 @@ impl RemoteBackend {
     }
 
     /// Adds a request. A long poll ends when its handle is dropped.
-    fn start(
-        &self,
-        body: Body,
-        since: u32,
-        delay: Duration,
-        timeout: Duration,
-    ) -> Pending<Response> {
+    fn start(&self, body: Body, delay: Duration, timeout: Duration) -> Pending<Response> {
         let is_cancellable = body.is_long_poll();
-        let (id, pending) = self.add(body, since, delay, timeout);
+        let (id, pending) = self.add(body, delay, timeout);
         if !is_cancellable {
             return pending;
         }
@@ -106,11 +92,10 @@ impl Backend for RemoteBackend {
             true => Body::Renewal(command.to_payload()),
             false => Body::write(shared_payload(&command, Caller::application(), None)),
         };
-        self.start(body, command.since(), Duration::ZERO, timeout)
+        self.start(body, Duration::ZERO, timeout)
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        let since = if matches!(query, Query::Gateway(_)) { since::RECEIPTS + 1 } else { 0 };
         let size = match &query {
             Query::Range(read) => read.range.key.len() + read.range.range_end.len(),
             other => codec::encode(other).len(),
@@ -118,7 +103,7 @@ impl Backend for RemoteBackend {
         if let Err(refused) = self.check_size(size) {
             return Pending::ready(Err(refused.into()));
         }
-        self.start(Body::Query(query), since, Duration::ZERO, timeout)
+        self.start(Body::Query(query), Duration::ZERO, timeout)
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
@@ -130,7 +115,7 @@ impl Backend for RemoteBackend {
         let Some(span) = span else { return Ok(WatchPermit::new(slot)) };
         self.check_size(codec::encode(span).len())?;
         let (id, confirmation) =
-            self.add(Body::Reservation(span.clone()), 0, Duration::ZERO, slot.0.timeout);
+            self.add(Body::Reservation(span.clone()), Duration::ZERO, slot.0.timeout);
         let guard = CancelGuard { dispatcher: slot.0.clone(), id };
         Ok(WatchPermit::new((slot, guard)).awaiting(confirmation))
     }
@@ -139,7 +124,7 @@ impl Backend for RemoteBackend {
         let delay = seen.map_or(Duration::ZERO, |(_, wait)| wait.min(STATUS_INTERVAL));
         let slot: StatusSlot = Arc::new(Mutex::new(None));
         let timeout = self.handle.dispatcher().timeout;
-        let pending = self.start(Body::Status(slot.clone()), 0, delay, timeout);
+        let pending = self.start(Body::Status(slot.clone()), delay, timeout);
         pending.then(move |_| Ok(slot.lock().take().expect("it is filled before the reply")))
     }
 
@@ -157,7 +142,7 @@ impl Backend for RemoteBackend {
     }
 
     fn cluster_version(&self) -> u32 {
-        self.handle.dispatcher().session.lock().requests.cluster_version()
+        self.handle.dispatcher().session.lock().requests.cluster_version
     }
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::receipts::{RECEIPTS_PER_CLIENT_MAX, WithdrawRequest};
-use quorate_kv_api::{Caller, Command, KeySpan, KvError, Query, Response};
-use quorate_types::{Instant, SequenceMap, since};
+use quorate_kv_api::{Caller, Command, KeySpan, Query, Response};
+use quorate_types::{Instant, SequenceMap};
 
 use super::LinkId;
 use super::router::Router;
@@ -29,9 +29,6 @@ pub(super) struct Request {
     pub(super) deadline: Instant,
     /// The highest revision that the client had seen before this request.
     pub(super) revision_before: i64,
-    /// The cluster version that it needs. An older member would drop the fields that it does not
-    /// know, or close the connection.
-    pub(super) since: u32,
     promise: ResponsePromise,
     /// The link that owes a reply.
     pub(super) link: Option<LinkId>,
@@ -109,7 +106,6 @@ impl Request {
             caller,
             deadline,
             revision_before: 0,
-            since: 0,
             promise,
             link: None,
             copies: 0,
@@ -164,8 +160,8 @@ pub(super) struct RequestTable {
     pub(super) revision_seen: i64,
     /// The highest log index that a member has applied.
     pub(super) index_seen: u64,
-    /// `None` until the first welcome. No request is sent before that.
-    cluster_version: Option<u32>,
+    /// The highest cluster version that a member has stated; 0 until the first welcome.
+    pub(super) cluster_version: u32,
     unsent_writes: BTreeSet<u64>,
     /// The writes between two copies. Later ones wait for them.
     paused_writes: BTreeSet<u64>,
@@ -193,7 +189,7 @@ impl RequestTable {
             size_max: REQUESTS_SIZE_MAX as usize,
             revision_seen: 0,
             index_seen: 0,
-            cluster_version: None,
+            cluster_version: 0,
             unsent_writes: BTreeSet::new(),
             paused_writes: BTreeSet::new(),
             succeeded_last: 0,
@@ -230,26 +226,7 @@ impl RequestTable {
     }
 
     fn refusal(&self, request: &Request) -> Option<Error> {
-        if self.cluster_version.is_some_and(|version| version < request.since) {
-            return Some(KvError::NotKnownToAll.into());
-        }
         (!self.has_room_for(&request.body)).then_some(Error::Overloaded)
-    }
-
-    /// Returns a version that the cluster has for certain.
-    pub(super) fn cluster_version(&self) -> u32 {
-        self.cluster_version.unwrap_or(since::RECEIPTS)
-    }
-
-    /// Takes the version that a member states, and refuses waiting requests that need a later one.
-    pub(super) fn note_cluster_version(&mut self, stated: u32) {
-        let version = self.cluster_version().max(stated);
-        if self.cluster_version.replace(version).is_none() {
-            let refused = self.open.iter().filter(|it| version < it.1.since).map(|it| it.0);
-            for id in Vec::from_iter(refused) {
-                self.end(id, Err(KvError::NotKnownToAll.into()));
-            }
-        }
     }
 
     fn has_room_for(&self, body: &Body) -> bool {

@@ -230,8 +230,7 @@ impl Session {
         self.note(id, welcome.heartbeat);
         let link = self.router.links.get_mut(&id).expect("it has delivered the welcome");
         self.router.addresses.welcomed(&link.address, welcome.member, welcome.zone.as_ref());
-        link.queue.set_version(welcome.version);
-        if let Some(tip) = tip.filter(|_| welcome.version > 1) {
+        if let Some(tip) = tip {
             link.queue.push(Lane::Quick, &ClientMessage::Seen(tip));
         }
         link.member = Some(welcome.member);
@@ -248,7 +247,7 @@ impl Session {
         welcome: &Welcome,
         seen: i64,
     ) -> Result<(), LinkFailure> {
-        if !(1..=PROTOCOL_VERSION).contains(&welcome.version) {
+        if welcome.version != PROTOCOL_VERSION {
             let found = welcome.version;
             return Err(LinkFailure::Refused(format!("unknown protocol version {found}")));
         }
@@ -291,7 +290,8 @@ impl Session {
 
     fn note(&mut self, id: LinkId, mut heartbeat: Heartbeat) {
         self.requests.index_seen = self.requests.index_seen.max(heartbeat.applied);
-        self.requests.note_cluster_version(heartbeat.cluster_version);
+        self.requests.cluster_version =
+            self.requests.cluster_version.max(heartbeat.cluster_version);
         // A member without a leader may have an old list.
         let is_wanted = heartbeat.leader.is_some() || self.data_ids.is_empty();
         if let Some(members) = heartbeat.members.take().filter(|_| is_wanted) {

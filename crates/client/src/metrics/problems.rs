@@ -75,6 +75,10 @@ problems! {
     VoterReplaced: "voter_replaced", Notice after 0,
         "A voter does not respond, and a learner is about to replace it",
         "start it before that if it should stay";
+    OldVersion: "old_version", Critical after 5,
+        "The cluster has the version of a release before 0.1.4, so this release takes no writes",
+        "go back, and update all members to 0.1.4 first, without hold_cluster_version; or stop all \
+         members, and start all with this release; remove a member that is gone for good";
     Stopped: "stopped", Critical after 10,
         "The member has stopped, and serves nothing",
         "remove the cause that its log names, and restart the process";

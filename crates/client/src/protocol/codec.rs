@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_types::codec::{
     self, FieldValue, Output, Record, proto_enum, proto_error, proto_struct,
 };
-use quorate_types::positional::Wire;
+use quorate_types::positional::{self, Wire, wire_struct};
 use quorate_types::proto_fields;
 
 use super::messages::{
@@ -20,19 +20,64 @@ use crate::client::base::remote_error::RemoteError;
 use crate::client::base::status::{Consensus, Progress, Status};
 
 /// What one side of a connection sends.
-pub trait Message: Record + Wire {
-    /// Returns what stands for a message of a later release.
-    fn unrecognized(id: u64) -> Self;
+pub trait Message: Record {
+    /// Appends the message as it is sent.
+    fn put(&self, out: &mut Vec<u8>);
 
-    /// Appends the message in version 1 of the protocol.
-    fn put_version_1(&self, out: &mut Vec<u8>) {
-        self.put(out);
+    /// Decodes a message; `None` if it is malformed.
+    fn decode(bytes: Bytes) -> Option<Self>;
+}
+
+impl Message for ClientMessage {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Hello(hello) => put_handshake(hello, out),
+            other => other.write_fields(&mut Output::sent(out)),
+        }
     }
 
-    /// Decodes a message of any version; `None` if it is malformed.
     fn decode(bytes: Bytes) -> Option<Self> {
-        codec::decode(bytes.clone()).or_else(|| request_id(bytes).map(Self::unrecognized))
+        decode_with(bytes, Self::Hello, Self::Unrecognized)
     }
+}
+
+impl Message for MemberMessage {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Refusal(refusal) => put_handshake(refusal, out),
+            other => other.write_fields(&mut Output::sent(out)),
+        }
+    }
+
+    fn decode(bytes: Bytes) -> Option<Self> {
+        decode_with(bytes, Self::Refusal, Self::Unrecognized)
+    }
+}
+
+/// The first byte of a hello and of a refusal. Their fields are positional, so that two releases
+/// with different versions of the protocol can say that. No protobuf field begins with it.
+const HANDSHAKE: u8 = 0;
+
+wire_struct! {
+    Hello { version, client, login }
+    Refusal { is_final, reason }
+}
+
+fn put_handshake(message: &impl Wire, out: &mut Vec<u8>) {
+    out.push(HANDSHAKE);
+    message.put(out);
+}
+
+/// Decodes a handshake, another known message, or the request id in one of a later release.
+fn decode_with<M: Record, H: Wire>(
+    bytes: Bytes,
+    handshake: fn(H) -> M,
+    unrecognized: fn(u64) -> M,
+) -> Option<M> {
+    if bytes.first() == Some(&HANDSHAKE) {
+        return positional::decode(bytes.slice(1..)).map(handshake);
+    }
+    M::read_fields(bytes.clone()).or_else(|| request_id(bytes).map(unrecognized))
 }
 
 /// Returns the request id of any message. That is field 1, or field 1 of the head in that field.

@@ -46,8 +46,6 @@ pub enum Lane {
 /// The messages that wait to be sent.
 #[derive(Debug, Default)]
 pub struct FrameQueue {
-    /// The version that both sides have agreed on. Until then it is 0, and messages have version 1.
-    version: u32,
     quick: VecDeque<Vec<u8>>,
     ordered: VecDeque<Queued>,
     size: usize,
@@ -70,18 +68,10 @@ enum Queued {
 }
 
 impl FrameQueue {
-    /// Sets the version of all further messages.
-    pub fn set_version(&mut self, version: u32) {
-        self.version = version;
-    }
-
     /// Adds a message.
     pub fn push(&mut self, lane: Lane, message: &impl Message) {
         self.scratch.clear();
-        match self.version {
-            ..=1 => message.put_version_1(&mut self.scratch),
-            _ => message.write_fields(&mut Output::sent(&mut self.scratch)),
-        }
+        message.put(&mut self.scratch);
         self.push_scratch(lane);
     }
 
@@ -89,7 +79,7 @@ impl FrameQueue {
     pub fn push_reply(&mut self, mut reply: MemberMessage) {
         let kvs = match &mut reply {
             MemberMessage::Reply(_, Ok(Response::Range(range)))
-                if self.version > 1 && encoded_size(&range.kvs) > FRAME_SIZE_MAX =>
+                if encoded_size(&range.kvs) > FRAME_SIZE_MAX =>
             {
                 std::mem::take(&mut range.kvs)
             }

@@ -75,7 +75,6 @@ mod tests {
             let kvs = (0..count).map(kv).collect();
             let range = RangeResponse { header: ResponseHeader::at(5), kvs, more: true, count };
             let mut queue = FrameQueue::default();
-            queue.set_version(2);
             queue.push_reply(MemberMessage::Reply(9, Ok(Response::Range(range.clone()))));
             let before = queue.memory();
             let mut bytes = Vec::new();

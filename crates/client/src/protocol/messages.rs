@@ -9,7 +9,7 @@ use quorate_types::lineage::Era;
 use crate::client::base::error::Error;
 use crate::client::base::status::Status;
 
-/// The newest version of the protocol. All earlier ones are spoken, too.
+/// The version of the protocol. Release 0.1.3 has introduced it.
 pub const PROTOCOL_VERSION: u32 = 2;
 
 /// What a client sends.

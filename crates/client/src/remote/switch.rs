@@ -124,7 +124,7 @@ impl Switch {
     }
 
     /// Notes the cluster version of the route, and returns the highest one that is known.
-    fn update_version(&self) -> u32 {
+    pub fn update_version(&self) -> u32 {
         let state = self.state.lock();
         let seen = self.version_seen.load(Ordering::Relaxed);
         let Some(route) = state.route.clone() else { return seen };

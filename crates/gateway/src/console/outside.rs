@@ -1,7 +1,6 @@
 //! Runs the calls of the program `quorate` in that program, for a cluster without a gateway.
 
 use quorate::Client;
-use quorate::gateway::ServingMember;
 use serde_json::Value;
 use tonic::Status;
 
@@ -18,12 +17,6 @@ use super::{operations, recipes};
 /// The status with which a gateway would respond.
 #[doc(hidden)]
 pub async fn operate(client: &Client, call: &str, request: &Value) -> Result<Value, Status> {
-    let version = client.backend().cluster_version();
-    if call == "cluster" && (1..ServingMember::SINCE).contains(&version) {
-        let since = ServingMember::SINCE;
-        let text = format!("the cluster has version {version}, and this call needs {since}");
-        return Err(Status::unimplemented(text));
-    }
     let body = request.to_string().into_bytes();
     let visitor = Visitor::of(client.clone());
     let vantage = Vantage::Outside(client.clone());

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::failure::Failure;
-use super::selection::{ChangeReader, Point, Selection, Subject, Tally};
+use super::selection::{ChangeReader, Point, Selection, Tally};
 use super::visitor::Visitor;
 use super::wire::{self, Binary};
 
@@ -164,26 +164,6 @@ pub(super) async fn undo(client: &Client, request: UndoRequest) -> Result<Value,
         None => undo,
     };
     Ok(describe(undo.commit().await.map_err(explained)?))
-}
-
-#[derive(Deserialize)]
-pub(super) struct RestoreRequest {
-    #[serde(flatten)]
-    subject: Subject,
-    at: i64,
-    /// The revision up to which the user has seen the changes.
-    seen: i64,
-}
-
-/// Serves the undo of pages of version 0.1.1, which may stay open during an update.
-pub(super) async fn restore(client: &Client, request: RestoreRequest) -> Result<Value, Failure> {
-    let keys = request.subject.spans(&Visitor::of(client.clone()))[0].keys();
-    Ok(describe(
-        with_undo_timeout(client)
-            .await?
-            .restore_if_unchanged(keys, request.at, request.seen)
-            .await?,
-    ))
 }
 
 /// Returns a handle with time for millions of keys. Without a quorum it fails as soon as any read.

@@ -1,10 +1,10 @@
 //! The service `Auth`.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate::Client;
 use quorate::auth::{PasswordError, PasswordHash};
-use quorate::{Client, Error};
 use quorate_kv_api::{
-    Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep, KvError, Permission,
+    Api, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, AuthStep, Permission,
     ResponseHeader,
 };
 use tonic::{Request, Response, Status};
@@ -212,13 +212,7 @@ impl MemberAccess {
 }
 
 async fn change(client: &Client, step: AuthStep) -> Result<Option<ResponseHeader>, Status> {
-    match client.auth().change(AuthChange::new(Api::V3, [step])).await {
-        // etcd's text alone does not say what to do.
-        Err(Error::Refused(cause @ KvError::NotKnownToAll)) => {
-            Err(Status::failed_precondition(format!("{}: {cause}", cause.etcd_message())))
-        }
-        changed => changed.map(Some).map_err(refusal::status),
-    }
+    client.auth().change(AuthChange::new(Api::V3, [step])).await.map(Some).map_err(refusal::status)
 }
 
 async fn query(

@@ -7,6 +7,7 @@ use futures_util::stream::{self, BoxStream};
 use quorate::gateway::GatewayHost;
 use tonic::{Request, Response, Status};
 
+use crate::pages::old_version;
 use crate::proto::health::health_check_response::ServingStatus;
 use crate::proto::health::health_server::Health;
 use crate::proto::health::{HealthCheckRequest, HealthCheckResponse};
@@ -62,7 +63,12 @@ impl HealthService {
 }
 
 fn status(host: &GatewayHost) -> HealthCheckResponse {
-    if host.is_published() && host.unreadiness().is_none() { SERVING } else { NOT_SERVING }
+    let is_old = || host.member().is_some_and(|member| old_version(&member).is_some());
+    if host.is_published() && host.unreadiness().is_none() && !is_old() {
+        SERVING
+    } else {
+        NOT_SERVING
+    }
 }
 
 const SERVING: HealthCheckResponse = HealthCheckResponse { status: ServingStatus::Serving as i32 };

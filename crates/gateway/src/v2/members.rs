@@ -211,7 +211,9 @@ pub(super) fn refused(error: Error, id: &str) -> HttpError {
             (StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
         }
         Error::Refused(
-            cause @ (KvError::Auth(_) | KvError::NotKnownToAll | KvError::RequestTooLarge { .. }),
+            cause @ (KvError::Auth(_)
+            | KvError::MemberNotUpdated { .. }
+            | KvError::RequestTooLarge { .. }),
         ) => (StatusCode::CONFLICT, format!("auth: {cause}")),
         _ => failed(),
     }

@@ -106,7 +106,7 @@ fn the_console_is_read_only_by_default() {
     let served = served(ConsoleSettings::default());
     served.node.put("k", "v").wait().expect(DONE);
     let edit = json!({ "key": binary("k"), "seen": 2, "at": 1, "isPrefix": false });
-    for name in ["put", "delete", "restore", "members", "undo", "repair", "retry"] {
+    for name in ["put", "delete", "members", "undo", "repair", "retry"] {
         let response = call(&served, OWN, name, edit.clone());
         assert_eq!(response.body["message"], "this console is read-only", "{name}");
     }
@@ -171,8 +171,7 @@ fn a_session_has_the_rights_of_its_user() {
             assert_eq!(call(&served, &app, name, secret.clone()).status, 403, "{name}");
         }
         let history = json!({ "key": key, "isPrefix": false, "at": 1, "seen": 5 });
-        assert_eq!(call(&served, &app, "history", history.clone()).status, 403);
-        assert_eq!(call(&served, &app, "restore", history).status, 403);
+        assert_eq!(call(&served, &app, "history", history).status, 403);
         let compared = json!({ "key": key, "isPrefix": true, "from": 1, "ranges": [[3, 3]] });
         for name in ["diff", "revisions", "totals", "plan"] {
             assert_eq!(call(&served, &app, name, compared.clone()).status, 403, "{name}");

@@ -62,6 +62,7 @@ proto_error! {
         53 => UndoConflict { 1: key, 2: count },
         54 => MemberNotStarted { 1: member, 2: name },
         55 => Frozen,
+        56 => MemberNotUpdated { 1: member, 2: name },
     }
 }
 

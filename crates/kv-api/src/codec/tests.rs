@@ -1,6 +1,6 @@
 use std::time::{Duration, SystemTime};
 
-use quorate_types::codec::check_samples;
+use quorate_types::codec::{check_positional_samples, check_samples};
 use quorate_types::positional::{decode, encode};
 
 use super::*;
@@ -87,6 +87,10 @@ fn responses() -> Vec<Response> {
     ]
 }
 
+fn command_responses() -> Vec<CommandResponse> {
+    responses().into_iter().filter_map(Response::into_command).collect()
+}
+
 fn refusals() -> Vec<KvError> {
     let missing = Box::new(Permission::key("k", Access::Read));
     vec![
@@ -109,6 +113,8 @@ fn values_survive_and_mutated_bytes_do_no_harm() {
     check_samples(&queries());
     check_samples(&responses());
     check_samples(&refusals());
+    check_positional_samples(&command_responses());
+    check_positional_samples(&refusals());
     check_samples(&[Limits::default()]);
     let constraints = [
         Constraint::Keys(Permission::prefix("p", Access::ReadWrite)),
@@ -130,13 +136,12 @@ fn bytes_are_stable() {
     fn lines<T>(values: &[T], encode: fn(&T) -> Bytes) -> String {
         values.iter().map(|value| format!("{:x}\n", encode(value))).collect()
     }
-    let first =
-        [lines(&queries(), encode), lines(&responses(), encode), lines(&refusals(), encode)];
-    assert_eq!(first.join("\n"), include_str!("golden_1.txt"));
+    let positional = [lines(&command_responses(), encode), lines(&refusals(), encode)];
+    assert_eq!(positional.join("\n"), include_str!("positional.txt"));
     let found =
         [lines(&queries(), stored), lines(&responses(), stored), lines(&refusals(), stored)];
     let found = found.join("\n");
-    assert!(found == include_str!("golden_2.txt"), "the protocol has changed:\n{found}");
+    assert!(found == include_str!("fields.txt"), "the protocol has changed:\n{found}");
 }
 
 #[test]
@@ -163,23 +168,21 @@ fn deepest_directory_travels_and_deeper_one_is_refused() {
 
 #[test]
 fn short_input_takes_little_stack_and_memory() {
-    assert_eq!(decode::<Query>(vec![15; 1 << 20].into()), None);
-    assert_eq!(decode::<Response>(vec![13; 1 << 20].into()), None);
     let known = (0..100).fold(Query::Members, |query, _| Query::Known(Box::new(query)));
     assert_eq!(Query::read_fields(stored(&known)), None);
-    let empty_parts = encode(&Bytes::from([0x12, 0].repeat(1000)));
-    assert_eq!(decode::<TxnRequest>(empty_parts), None);
-    let padded_part = encode(&Bytes::from_static(b"\x12\x06\xba\x01\x03abc"));
-    assert_eq!(decode::<TxnRequest>(padded_part), None);
+    let empty_parts = Bytes::from([0x12, 0].repeat(1000));
+    assert_eq!(TxnRequest::read_fields(empty_parts), None);
+    let padded_part = Bytes::from_static(b"\x12\x06\xba\x01\x03abc");
+    assert_eq!(TxnRequest::read_fields(padded_part), None);
     let outer =
         |inner: TxnRequest, _| TxnRequest { success: vec![inner.into()], ..Default::default() };
     let deep = (0..Limits::TXN_DEPTH_MAX).fold(TxnRequest::default(), outer);
-    assert_eq!(decode::<TxnRequest>(encode(&deep)), None);
+    assert_eq!(TxnRequest::read_fields(stored(&deep)), None);
 }
 
 #[test]
 fn caller_with_unknown_constraint_is_refused() {
-    assert_eq!(decode::<Caller>(Bytes::from_static(b"\x04\x0a\x02\x22\x00")), None);
+    assert_eq!(Caller::read_fields(Bytes::from_static(b"\x0a\x02\x22\x00")), None);
 }
 
 #[test]

@@ -39,9 +39,10 @@ impl KvError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             _ if self.is_retryable() => ErrorKind::Retry,
-            Self::TooManyWatches { .. } | Self::MemberNotStarted { .. } | Self::Frozen => {
-                ErrorKind::Retry
-            }
+            Self::TooManyWatches { .. }
+            | Self::MemberNotStarted { .. }
+            | Self::MemberNotUpdated { .. }
+            | Self::Frozen => ErrorKind::Retry,
             Self::EmptyKey
             | Self::ValueProvided
             | Self::LeaseProvided

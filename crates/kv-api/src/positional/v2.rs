@@ -1,15 +1,12 @@
-//! The encoding of the v2 store's messages. Its trees are deeper than `prost` decodes.
+//! The encoding of the v2 store's results. Its trees are deeper than `prost` decodes.
 
 use bytes::Bytes;
 use quorate_types::positional::{Wire, wire_message, wire_struct};
 
-use crate::{Limits, V2Event, V2Node, V2Read, V2Response, V2Ttl, V2Update, V2Wait};
+use crate::{Limits, V2Event, V2Node, V2Response, V2Ttl};
 
 wire_struct! {
-    V2Read { path, recursive, serializable }
-    V2Wait { path, recursive, index }
     V2Response { header, index, event }
-    V2Update { index, event, next }
     V2Event { action, node, prev_node, is_refresh }
 }
 

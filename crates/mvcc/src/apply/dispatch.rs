@@ -142,24 +142,11 @@ impl Execution<'_, '_> {
         execute(command, self)
     }
 
-    /// Refuses a command unless the generation of the cluster is open. The commands that pass in
-    /// any phase change nothing that a restore keeps.
+    /// Refuses a command unless the generation of the cluster is open, or it changes no data.
     fn check_generation(&self, command: &Command) -> Result<(), KvError> {
-        let passes_in_any_phase = matches!(
-            command,
-            Command::Generation(_)
-                | Command::MembersFound(_)
-                | Command::MembersChange(_)
-                | Command::MemberPublish(_)
-                | Command::Version(_)
-                | Command::Alarm(_)
-                | Command::HashMark(_)
-                | Command::HashReport(_)
-                | Command::Withdraw(_)
-        );
         let has_replayed = self.cluster.replay_end.is_some_and(|end| self.head.revision >= end);
         let is_open = self.cluster.members().generation.is_open() && !has_replayed;
-        if is_open || passes_in_any_phase { Ok(()) } else { Err(KvError::Frozen) }
+        if is_open || command.leaves_data_unchanged() { Ok(()) } else { Err(KvError::Frozen) }
     }
 
     pub(super) fn authorize(

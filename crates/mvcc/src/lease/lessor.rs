@@ -93,8 +93,8 @@ impl Lessor {
     }
 
     /// Returns the commands that a member proposes before it closes. Applications must not use it.
-    pub fn commands_at_close(&self, now: Instant, cluster_version: u32) -> Vec<Command> {
-        self.timing.lock().at_close(now, cluster_version)
+    pub fn commands_at_close(&self, now: Instant) -> Vec<Command> {
+        self.timing.lock().at_close(now)
     }
 
     /// Returns the earliest time at which a tick of the leader has something to do;

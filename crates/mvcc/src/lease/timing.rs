@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_kv_api::{Command, LeaseCheckpoint, LeaseCheckpointRequest, LeaseExpireRequest};
-use quorate_types::{Instant, LogIndex, Term, since};
+use quorate_types::{Instant, LogIndex, Term};
 
 use crate::lease::record::Lease;
 
@@ -195,7 +195,7 @@ impl ExpirySchedule {
 
     /// Returns the commands that record this member's time as leader for the leases that were not
     /// renewed in it. Each start extends those, so a series of short runs would never end them.
-    pub(crate) fn at_close(&self, now: Instant, cluster_version: u32) -> Vec<Command> {
+    pub(crate) fn at_close(&self, now: Instant) -> Vec<Command> {
         let of_nodes = self.subject == TtlKind::Nodes;
         let mut commands = Vec::new();
         let mut checkpoints = Vec::new();
@@ -203,10 +203,7 @@ impl ExpirySchedule {
             let Some(expiry) = self.led_term.and(*plain_expiry) else { continue };
             let renewed_at = lease.renewed_at.get();
             let left = expiry.saturating_since(now);
-            let remaining_ttl = match cluster_version {
-                ..since::CHECKPOINT_MILLISECONDS => seconds_up(left).max(1),
-                _ => -1 - left.as_millis() as i64,
-            };
+            let remaining_ttl = -1 - left.as_millis() as i64;
             let recorded = Lease { remaining_ttl: Some(remaining_ttl), ..*lease };
             if left.is_zero() && commands.len() < self.settings.expiries_max {
                 commands.push(LeaseExpireRequest { id, renewed_at, of_node: of_nodes }.into());

@@ -85,18 +85,32 @@ impl Config {
     }
 
     /// Keeps the cluster version from rising above `version`, so that the application can be rolled
-    /// back to a release of Quorate with that version. Default: none. The range is from 6, which is
-    /// that of 0.1.2, to the version of this release.
+    /// back to a release of Quorate with that version. Default: none. The range is from 8, which is
+    /// that of 0.1.4, to the version of this release.
     ///
     /// The version rises once no member has the setting. It never falls.
     ///
     /// ```
-    /// let config = quorate::Config::new("data").hold_cluster_version(6);
+    /// let config = quorate::Config::new("data").hold_cluster_version(8);
     /// ```
     #[must_use]
     pub fn hold_cluster_version(mut self, version: u32) -> Self {
         self.cluster_version_max = version;
         self
+    }
+
+    /// Lets the member announce the version of an old release, so that it holds its cluster there.
+    /// For the tests of this workspace; applications must not use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pretend_version(mut self, version: u32) -> Self {
+        self.pretended_version = Some(version);
+        self
+    }
+
+    /// Returns the newest cluster version that the member says it supports.
+    pub(crate) fn announced_version(&self) -> u32 {
+        self.pretended_version.unwrap_or(self.cluster_version_max)
     }
 
     /// Sets whether the thread that makes a write or a linearizable read may run the step of

@@ -66,7 +66,6 @@ impl<'a> Rates<'a> {
     ) -> Self {
         let mut repeated = Vec::new();
         match (command, result) {
-            (_, Err(KvError::NotKnownToAll)) => return Self::of(prefixes, command),
             (Command::Extended(request), Err(cause)) => {
                 repeated.extend(request.has_halted(cause).then_some(request));
             }

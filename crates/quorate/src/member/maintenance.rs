@@ -23,11 +23,11 @@ mod yielding;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::{Command, CompactionRequest};
+use quorate_kv_api::{COMMANDS_VERSION_MIN, Command, CompactionRequest};
 use quorate_mvcc::{GarbageCollector, Lessor, LessorTiming, Reader, Store, StoreError};
 use quorate_raft_node::core::HealthReport;
 use quorate_raft_node::driver::{Leadership, StopCause};
-use quorate_types::{Instant, MemberId, since};
+use quorate_types::{Instant, MemberId};
 
 use crate::config::Config;
 use crate::config::maintenance::AutoCompaction;
@@ -48,6 +48,7 @@ use crate::member::memory::sharing::{BudgetShare, SHARING_MEMBERS};
 use crate::member::monitoring::cluster_log::ClusterLog;
 use crate::member::monitoring::problems::log::ProblemLog;
 use crate::member::monitoring::resources::ResourceMeter;
+use crate::member::old_version::LeadershipReturn;
 use crate::member::repairs::NotedBackup;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
@@ -230,7 +231,7 @@ impl Maintenance {
     pub fn advance(
         &mut self,
         now: Instant,
-        leadership: Leadership,
+        mut leadership: Leadership,
         report: Option<&HealthReport>,
     ) -> Result<MaintenanceOutput, StoreError> {
         if self.reader.check_intact().is_err() {
@@ -238,6 +239,10 @@ impl Maintenance {
             return Ok(MaintenanceOutput::none_until(now + LEASE_TICK_INTERVAL));
         }
         let mut commands = Vec::new();
+        // Below that version its clients cannot renew leases and claims, so none may expire.
+        let takes_writes = self.reader.members().version() >= COMMANDS_VERSION_MIN;
+        let leads_members = leadership.leads;
+        leadership.leads &= takes_writes;
         // The run of the member may be shorter than the interval.
         let begins_to_lead = leadership.leads && !std::mem::replace(&mut self.has_led, true);
         let has_looked_at_leases = now >= self.next_lease_tick || begins_to_lead;
@@ -255,7 +260,7 @@ impl Maintenance {
         commands.extend(compaction_up_to(&self.reader, target)?.map(Command::from));
         if let Some(replacement) = self.replacement.as_mut().filter(|_| has_looked_at_leases) {
             let members = self.reader.members();
-            commands.extend(replacement.step(now, leadership.leads, &members, report));
+            commands.extend(replacement.step(now, leads_members, &members, report));
         }
         commands.extend(self.damage_alarm.step(now));
         commands.extend(self.idle_clients.step(now, leadership.leads, &self.reader));
@@ -272,14 +277,14 @@ impl Maintenance {
             None => self.comparer.step(now, leadership.leads, &mut commands)?,
         };
         let mut next = self.next_lease_tick.min(self.compactor.next()).min(next_comparison);
-        self.expiry.lock().gives_grace = self.reader.members().version() >= since::JOB_CLAIMS;
         let (tick, next_tick) =
             self.expiry.lock().step(now, leadership.leads, self.reader.expiry_clock());
         commands.extend(tick.map(Command::from));
         next = next.min(next_tick);
         if let Some(keeper) = &mut self.membership {
-            next = next.min(keeper.step(now, leadership.leads, report, &mut commands));
+            next = next.min(keeper.step(now, leads_members, report, &mut commands));
         }
+        commands.retain(|command| takes_writes || command.leaves_data_unchanged());
         let before = self.collector.collected();
         let is_collecting = self.paused_until.is_none()
             && !is_damaged
@@ -311,7 +316,7 @@ fn keep_history(
 ) -> Result<Vec<Command>, StoreError> {
     history.quota = member.memory.steady_quota();
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
-    let leads = member.driver.leadership().leads;
+    let leads = member.driver.leadership().leads && member.takes_writes();
     let work = history.step(member.now(), leads, || member.time_of_day())?;
     let mut commands = Vec::new();
     for command in work.other_commands() {
@@ -340,6 +345,7 @@ pub(crate) fn run(
     let mut certificate = certificate::ExpiryWatch::default();
     let mut resources = ResourceMeter::default();
     let mut repair = state_repair::StateRepair::default();
+    let mut leadership_return = LeadershipReturn::default();
     let mut backup = NotedBackup::open(&member.repairs, folder);
     let mut share = BudgetShare::take(&member.memory, &SHARING_MEMBERS);
     while driver.stop_cause().is_none() {
@@ -352,6 +358,7 @@ pub(crate) fn run(
             return Err(StopCause::DataLost { known, own });
         }
         member.watch_voters(now);
+        leadership_return.look(member, now);
         cluster_log.look(member);
         // A replica logs them together with its own.
         if !member.is_of_replica {

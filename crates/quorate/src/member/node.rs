@@ -116,7 +116,7 @@ impl Node {
             devices.note_election_timeout(config.election_timeout);
         }
         if config.test_clock.is_some() {
-            let version = config.cluster_version_max;
+            let version = config.announced_version();
             let node = Self::start(config)?;
             node.member().await_cluster_version(version);
             return Ok(node);
@@ -513,7 +513,7 @@ fn driver_config(
         cluster: identity.cluster_id,
         member: identity.member_id,
         data,
-        version: config.cluster_version_max,
+        version: config.announced_version(),
         initial_membership: identity.membership(),
         contacts: Vec::new(),
         via: config.join.as_ref().map(|join| address::for_tcp(&join.via)),
@@ -548,7 +548,7 @@ fn facts(
         data_id: data.get(),
         incarnation,
         boot_id,
-        version: config.cluster_version_max,
+        version: config.announced_version(),
         ..MemberRecord::default()
     };
     MemberFacts { own, bootstrap_members: identity.bootstrap_members() }

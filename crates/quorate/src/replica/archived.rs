@@ -39,8 +39,7 @@ impl Replica {
     /// [`ConfigError`] if the replica has no archive. The future has these errors, after which the
     /// write may still get there:
     ///
-    /// - [`Error::TimedOut`] after the [request timeout](crate::Config::request_timeout). While the
-    ///   [cluster version is held](crate::Config::hold_cluster_version), only backups save writes.
+    /// - [`Error::TimedOut`] after the [request timeout](crate::Config::request_timeout).
     /// - [`KvError::Compacted`](crate::error::KvError::Compacted) if the revision was lost before
     ///   the cluster continued from the archive.
     /// - Those of a [read](crate::Client::range).

@@ -18,7 +18,7 @@ use prost::Message;
 use quorate_kv_api::{Caller, Command, Credentials, KvError, Login, Secret};
 use quorate_mvcc::AuthState;
 use quorate_supervisor::{Readiness, WaitCause};
-use quorate_types::{ClusterId, MemberId, since};
+use quorate_types::{ClusterId, MemberId};
 
 use self::remote_read::RemoteReadTurn;
 use self::serving_member::ServingMember;
@@ -92,11 +92,9 @@ impl GatewayHost {
 
     /// Returns that member, unless one with newer users can be asked.
     fn member_with_users(&self) -> Option<Operator> {
-        let can_ask =
-            || self.unreadiness().is_none() && self.backend().cluster_version() > since::RECEIPTS;
-        self.replica()
-            .and_then(Shared::serving_member)
-            .or_else(|| self.member().filter(|_| self.replica().is_none() || !can_ask()))
+        self.replica().and_then(Shared::serving_member).or_else(|| {
+            self.member().filter(|_| self.replica().is_none() || self.unreadiness().is_some())
+        })
     }
 
     /// Returns a number that no other member or replica of this machine has.

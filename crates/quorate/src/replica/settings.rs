@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use quorate_archive::{Archive, ArchiveError};
 use quorate_client::ClientCredentials;
-use quorate_kv_api::generation::GenerationRequest;
-use quorate_kv_api::{CommandRow as _, Limits};
+use quorate_kv_api::Limits;
 use quorate_supervisor::Listing;
 use quorate_supervisor::internal::{ArchiveSettings, Wish};
 use quorate_transport::tcp::Security;
-use quorate_types::{ByteSize, since};
+use quorate_types::ByteSize;
 
 use crate::config::first_start::MEMBERS_MAX;
 use crate::config::maintenance::AutoCompaction;
@@ -281,7 +280,7 @@ impl Replicas {
             within("backups (interval)", interval, second, day * 365)?;
             within("backups (count)", count, 1, 10_000)?;
         }
-        self.archive.iter().try_for_each(|archive| validate_archive(archive, config))?;
+        self.archive.iter().try_for_each(|archive| validate_archive(archive))?;
         #[cfg(feature = "discovery-no-provider")]
         let has_discovery = config.discovery.is_some();
         #[cfg(not(feature = "discovery-no-provider"))]
@@ -370,29 +369,18 @@ impl Replicas {
     }
 }
 
-fn validate_archive(archive: &Archive, config: &Config) -> Result<(), ConfigError> {
+fn validate_archive(archive: &Archive) -> Result<(), ConfigError> {
     let second = Duration::from_secs(1);
     let day = second * 86_400;
     let (interval, count) = archive.schedule();
     within("archive (interval)", interval, second, day * 365)?;
     within("archive (keep)", count, 1, 10_000)?;
-    let mut needed = (GenerationRequest::SINCE, "an archive");
     if let Some(lease) = archive.lease() {
         // A shorter lease would end between a put and the report that shows it.
         within("archive (loss_max)", lease, second * 5, day)?;
         if lease.subsec_nanos() > 0 {
             return Err(wrong("archive (loss_max)", format!("{lease:?}"), "whole seconds".into()));
         }
-        needed = (since::SEGMENTS, "loss_max");
-    }
-    let (version, setting) = needed;
-    if config.cluster_version_max < version {
-        let found = config.cluster_version_max.to_string();
-        return Err(wrong(
-            "hold_cluster_version",
-            found,
-            format!("at least {version} with {setting}"),
-        ));
     }
     Ok(())
 }

@@ -276,8 +276,6 @@ fn claiming(standing: Standing, catalog: &Catalog, has_outwaited_chain: bool) ->
         standing,
         service: "shop",
         revision: 100,
-        can_freeze: true,
-        ships_log: true,
         knows_of_fork: false,
         catalog,
         relation: ChainRelation::Prefix,

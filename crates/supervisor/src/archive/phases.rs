@@ -42,10 +42,6 @@ pub(crate) struct PhaseFacts<'a> {
     /// The name of the service.
     pub(crate) service: &'a str,
     pub(crate) revision: i64,
-    /// Whether all members know the command that changes the generation.
-    pub(crate) can_freeze: bool,
-    /// Whether all members know segments. Otherwise a final backup ends a generation.
-    pub(crate) ships_log: bool,
     /// Whether a replica has committed entries that the leader lacks.
     pub(crate) knows_of_fork: bool,
 
@@ -108,10 +104,8 @@ impl PhaseFacts<'_> {
             Enter(next) if *next == own => true,
             Enter(next) if next.is_open() => self.own_archive_claim(next.number).is_some(),
             Enter(next) => next.number == own.number && next.phase() as i32 > own.phase() as i32,
-            Run(ArchiveTask::Backup { generation, kind }) => {
-                let may_be_final = !own.is_open() && !self.ships_log;
+            Run(ArchiveTask::Backup { generation, .. }) => {
                 self.own_archive_claim(*generation).is_some()
-                    && (*kind == BackupKind::Final) == may_be_final
             }
             Run(ArchiveTask::Seal(seal)) => seal.generation == own.given_up,
             Run(ArchiveTask::Claim(claim)) if claim.generation > own.number.max(1) => {
@@ -145,10 +139,7 @@ impl PhaseFacts<'_> {
             // This leader is deposed, or an idle original. One more entry shows which.
             return Some(Enter(own));
         }
-        if self.ships_log {
-            return Some(Enter(own.in_phase(Phase::Forked)));
-        }
-        own.is_open().then(|| Enter(own.in_phase(Phase::Frozen)))
+        Some(Enter(own.in_phase(Phase::Forked)))
     }
 
     fn step_while_open(&self) -> Option<PhaseStep> {
@@ -158,7 +149,7 @@ impl PhaseFacts<'_> {
         let Some(claim) = self.own_archive_claim(number) else {
             return Some(Run(self.claim_task(number)));
         };
-        if own.number == 0 && self.can_freeze {
+        if own.number == 0 {
             return Some(Enter(opened_by(claim)));
         }
         // For a stopping leader the end of the generation is more urgent.
@@ -171,7 +162,7 @@ impl PhaseFacts<'_> {
         if self.knows_of_fork {
             return None;
         }
-        if self.can_freeze && self.is_last_stop(Milestone::Freeze) {
+        if self.is_last_stop(Milestone::Freeze) {
             // A frozen cluster takes no writes, so jobs can be given back only before.
             return Some(if self.is_work_finishing {
                 EndWork
@@ -179,7 +170,7 @@ impl PhaseFacts<'_> {
                 Enter(own.in_phase(Phase::Frozen))
             });
         }
-        if let Some(next) = self.lease.next_change(own).filter(|_| self.ships_log) {
+        if let Some(next) = self.lease.next_change(own) {
             return Some(Enter(next));
         }
         // A copy of the volumes lacks this entry, and so finds a fork instead of an equal tip.
@@ -192,9 +183,6 @@ impl PhaseFacts<'_> {
 
     fn backup_while_open(&self) -> Option<BackupKind> {
         let periodic = self.is_backup_due.then_some(BackupKind::Periodic);
-        if !self.ships_log {
-            return periodic;
-        }
         // A base must be newer than the start of its chain.
         let head = self.own_head().filter(|_| !self.has_new_backup)?;
         if head.is_whole() {
@@ -226,8 +214,7 @@ impl PhaseFacts<'_> {
         if self.own_archive_claim(own.number).is_none() || is_closed {
             return Some(claiming);
         }
-        backup_while_frozen(own.number, self.own_head(), self.ships_log, self.has_new_backup)
-            .map(Run)
+        backup_while_frozen(own.number, self.own_head(), self.has_new_backup).map(Run)
     }
 
     fn step_after_end(&self) -> Option<PhaseStep> {
@@ -251,7 +238,7 @@ impl PhaseFacts<'_> {
         let own = self.standing.generation;
         let next = own.number + 1;
         let Some(claim) = self.own_archive_claim(next) else {
-            let lease_seconds = self.lease.wanted.filter(|_| self.ships_log).unwrap_or(0);
+            let lease_seconds = self.lease.wanted.unwrap_or(0);
             return Some(Run(ArchiveTask::Claim(Claim { lease_seconds, ..self.new_claim(next) })));
         };
         // The cluster that was given up may still run. The seal stops it at its next put.
@@ -317,12 +304,8 @@ impl PhaseFacts<'_> {
 pub(crate) fn backup_while_frozen(
     generation: u64,
     head: Option<&SegmentHead>,
-    ships_log: bool,
     has_new_backup: bool,
 ) -> Option<ArchiveTask> {
-    if !ships_log {
-        return Some(ArchiveTask::Backup { generation, kind: BackupKind::Final });
-    }
     let lacks_base = head.is_some_and(|head| !head.is_whole()) && !has_new_backup;
     lacks_base.then_some(ArchiveTask::Backup { generation, kind: BackupKind::Awaited })
 }
@@ -335,8 +318,7 @@ mod tests {
     use super::super::start::ArchiveEnd;
     use super::*;
 
-    /// Returns the step in generation `number`, in words. Without `words`, all replicas stay, and
-    /// the cluster version is held unless the archive has a chain.
+    /// Returns the step in generation `number`, in words. Without `words`, all replicas stay.
     fn step(number: u64, phase: Phase, archive: &str, words: &str) -> String {
         let catalog = catalog(archive);
         let has = |word: &str| words.split(", ").any(|given| given == word);
@@ -352,7 +334,6 @@ mod tests {
         let wanted = has("wants lease").then_some(10);
         let facts = PhaseFacts {
             standing: Standing { cluster: OWN, generation },
-            ships_log: archive.contains("log=") || has("ships"),
             relation: if has("chain forked") { ChainRelation::Forked } else { relation },
             coverage: if has("own writes") { Coverage::Contradicted } else { Coverage::Whole },
             has_new_backup: has("new backup"),
@@ -361,7 +342,6 @@ mod tests {
             has_outwaited_chain: has("waited"),
             service: "shop",
             revision: 100,
-            can_freeze: !has("old members"),
             knows_of_fork: has("fork"),
             catalog: &catalog,
             is_archive_complete: !has("own writes")
@@ -404,21 +384,18 @@ mod tests {
         for (number, archive, words, expected) in [
             (0, "", "", "claim 1"),
             (0, "own 1", "", "Open 1"),
-            (0, "own 1", "old members, backup due", "backup"),
             (3, "", "", "claim 3"),
             (3, "own 3", "", "wait"),
-            (3, "own 3", "backup due", "backup"),
-            (3, "own 3", "backup due, fork", "wait"),
+            (3, "own 3 log=a", "backup due, fork", "wait"),
             (3, "renamed 3", "backup due", "claim 3"),
             (3, "other 4", "", "Superseded 3"),
-            (3, "own 3", "ships, backup due", "wait"),
+            (3, "own 3", "backup due", "wait"),
             (3, "own 3 log=a broken", "", "backup"),
             (3, "own 3 log=a broken", "new backup", "wait"),
             (3, "own 3 log=a", "", "wait"),
             (3, "own 3 log=a", "backup due", "backup"),
             (3, "own 3 log=a", "idle", "an entry"),
             (3, "own 3 log=a", "wants lease", "lease"),
-            (3, "own 3", "wants lease", "wait"),
         ] {
             assert_eq!(step(number, Open, archive, words), expected, "{archive}; {words}");
         }
@@ -444,11 +421,11 @@ mod tests {
     #[test]
     fn a_frozen_cluster_goes_on_or_saves_its_data() {
         for (archive, words, expected) in [
-            ("own 3", "all stop", "final backup"),
+            ("own 3", "all stop", "wait"),
             ("own 3 final", "all stop", "ReleaseAll"),
             ("own 3 final", "all stop, proposed", "Claiming 3"),
-            ("own 3", "voters stop", "final backup"),
-            ("own 3", "voters stop, a holder stays", "wait"),
+            ("own 3 log=a broken", "voters stop", "awaited backup"),
+            ("own 3 log=a broken", "voters stop, a holder stays", "wait"),
             ("own 3 final", "voters stop", "wait"),
             ("own 3 final", "voters stop, late", "ReleaseAll"),
             ("renamed 3 final", "all stop", "claim 3"),
@@ -463,7 +440,6 @@ mod tests {
             ("own 3 log=a", "all stop", "wait"),
             ("own 3 log=a broken", "all stop", "awaited backup"),
             ("own 3 log=a closed", "all stop", "ReleaseAll"),
-            ("own 3 final", "all stop, own writes", "final backup"),
         ] {
             assert_eq!(step(3, Frozen, archive, words), expected, "{archive}; {words}");
         }
@@ -507,10 +483,10 @@ mod tests {
             (Open, "own 3 log=a closed other 4", "chain forked, own writes", "Forked 3"),
             (Frozen, "own 3 log=a closed", "chain forked", "Superseded 3"),
             (Open, "own 3 log=a sealed", "", "Superseded 3"),
-            // With a held cluster version, the original goes on in the next generation.
-            (Open, "own 3 final", "own writes", "Frozen 3"),
+            // A copy has ended the generation with the final backup of an old release.
+            (Open, "own 3 final", "own writes", "Forked 3"),
             (Frozen, "own 3 final", "own writes", "Claiming 3"),
-            (Frozen, "own 3 final other 4", "own writes", "wait"),
+            (Frozen, "own 3 final other 4", "own writes", "Forked 3"),
         ] {
             assert_eq!(step(3, phase, archive, words), expected, "{archive}; {words}");
         }

@@ -394,11 +394,11 @@ fn interrupts(task: &ArchiveTask, running: &ArchiveTask) -> bool {
     use ArchiveTask::{Backup, Claim, List, Probe};
     match running {
         List | Probe => {
-            matches!(task, Claim(_) | Backup { kind: BackupKind::Awaited | BackupKind::Final, .. })
+            matches!(task, Claim(_) | Backup { kind: BackupKind::Awaited, .. })
         }
         // It is as good a base as a new one.
         Backup { kind: BackupKind::Periodic, .. } => {
-            matches!(task, Claim(_) | Backup { kind: BackupKind::Final, .. })
+            matches!(task, Claim(_))
         }
         _ => false,
     }

@@ -10,14 +10,14 @@ use super::archiving::standing_of;
 use crate::archive::comparison::ChainRelation;
 use crate::archive::inheritance::PARTS_MAX;
 use crate::archive::shipping::IDLE_INTERVAL;
-use crate::host::{ArchiveTask, MemberView};
+use crate::host::ArchiveTask;
 use crate::report::ArchiveAbility;
 use crate::report::verdict::ArchiveHealth;
 use crate::timing::FRESH;
 
 impl Supervisor {
     /// Returns what the leader reports about the archive.
-    pub(super) fn archive_health(&self, view: &MemberView, now: Instant) -> Option<ArchiveHealth> {
+    pub(super) fn archive_health(&self, now: Instant) -> Option<ArchiveHealth> {
         let interval = self.settings.archive?.interval;
         let age = self.archive_age(now);
         let fault = self
@@ -30,7 +30,7 @@ impl Supervisor {
             .or_else(|| self.long_inheritance_fault())
             .or_else(|| self.second_archive_fault(now))
             .or_else(|| self.overdue_fault(age, interval, now))
-            .or_else(|| self.slow_stop_fault(view, now));
+            .or_else(|| self.slow_stop_fault(now));
         Some(ArchiveHealth {
             age_seconds: age.map(|age| age.as_secs()),
             fault,
@@ -130,8 +130,8 @@ impl Supervisor {
     }
 
     /// Describes what a last stop would have to write now, if that takes much of the grace period.
-    fn slow_stop_fault(&self, view: &MemberView, now: Instant) -> Option<String> {
-        let is_whole = view.ships_log() && self.own_head().is_some_and(|head| head.is_whole());
+    fn slow_stop_fault(&self, now: Instant) -> Option<String> {
+        let is_whole = self.own_head().is_some_and(|head| head.is_whole());
         let (what, took) = if is_whole {
             ("a segment", self.archive.shipping.took)
         } else {

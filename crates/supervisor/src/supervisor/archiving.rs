@@ -73,8 +73,12 @@ impl Supervisor {
         let leads_since = self.state.leadership().map(|leadership| leadership.since);
         match view {
             Some(view) if leads_since.is_some_and(|since| since <= self.archive.listed_from) => {
-                self.ship_as_leader(view, step);
-                self.lead_generation(view, settings.interval, step);
+                if view.takes_writes() {
+                    self.ship_as_leader(view, step);
+                    self.lead_generation(view, settings.interval, step);
+                } else {
+                    self.save_without_leader(view, step);
+                }
             }
             Some(view) if !self.own.hears_leader() || self.saves_for_leader(now) => {
                 self.save_without_leader(view, step);

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_archive::{BackupName, Catalog, Encryption};
-use quorate_kv_api::Command;
+use quorate_archive::{Catalog, Encryption};
 use quorate_kv_api::generation::{Generation, LogPoint, Phase};
+use quorate_kv_api::{COMMANDS_VERSION_MIN, Command};
 use quorate_types::lineage::{Era, Lineage};
 use quorate_types::status::{HealthReport, Membership};
-use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term, since};
+use quorate_types::{ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
 
 use super::{ArchiveSettings, StepOutput, Supervisor, SupervisorSettings};
 use crate::archive::cases::{OWN, backup, catalog, generation, lineage};
@@ -21,8 +21,8 @@ use crate::archive::shipping::{Shipment, ShipmentResult};
 use crate::archive::start::Continuation;
 use crate::deadlines::StopDeadlines;
 use crate::host::{
-    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, ConsensusView, DataFault, HealthView,
-    MemberView, MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
+    ArchiveFault, ArchiveOutcome, ArchiveTask, ConsensusView, DataFault, HealthView, MemberView,
+    MovedMembers, NewMember, RecordedMember, RemotePath, ReplicaHost, StoredMember,
 };
 use crate::listing::Listing;
 use crate::mailbox::{Arrivals, AskFailure, Mailbox, Publication};
@@ -52,7 +52,7 @@ pub(super) struct TestHost {
     /// `None` if no request to the archive ever ends.
     archive: Option<Result<Catalog, String>>,
     is_read_only: bool,
-    is_held: bool,
+    is_old: bool,
     task: Option<ArchiveTask>,
     shipped: Option<ShipmentResult>,
     mailbox: Mailbox,
@@ -111,9 +111,9 @@ impl TestReplica {
         self
     }
 
-    /// Holds its cluster at a version without segments.
-    pub(super) fn held(mut self) -> Self {
-        self.host.is_held = true;
+    /// Gives its cluster a version at which this release takes no writes.
+    pub(super) fn in_old_cluster(mut self) -> Self {
+        self.host.is_old = true;
         self
     }
 
@@ -231,7 +231,7 @@ impl ReplicaHost for TestHost {
             removed: Vec::new(),
             bootstrap_ids: vec![1, 2, 3],
             changed: 1,
-            version: since::SEGMENTS - u32::from(self.is_held),
+            version: COMMANDS_VERSION_MIN - u32::from(self.is_old),
             generation: self.generation,
             revision: 100,
             written_size: 0,
@@ -259,6 +259,10 @@ impl ReplicaHost for TestHost {
 
     fn check_remote(&self) -> Option<RemotePath> {
         self.has_leader.then_some(RemotePath::Works)
+    }
+
+    fn old_version(&self) -> Option<String> {
+        self.is_old.then(|| "an old member".to_owned())
     }
 
     fn close(&mut self) {}
@@ -294,10 +298,9 @@ impl ReplicaHost for TestHost {
                 catalog.note_head(&seal);
                 "seal".to_owned()
             }
-            ArchiveTask::Backup { generation, kind } => {
-                let is_final = kind == BackupKind::Final;
-                catalog.backups.push(BackupName { is_final, ..backup(generation, OWN) });
-                if is_final { "final backup" } else { "backup" }.to_owned()
+            ArchiveTask::Backup { generation, .. } => {
+                catalog.backups.push(backup(generation, OWN));
+                "backup".to_owned()
             }
             ArchiveTask::Verify(_) => "verify".to_owned(),
             ArchiveTask::Restore(Some(_), _) => "restore".to_owned(),

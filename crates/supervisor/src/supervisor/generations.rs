@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::CommandRow as _;
 use quorate_kv_api::generation::{Generation, GenerationRequest, Phase};
 use quorate_types::Instant;
 use tracing::{error, info};
@@ -47,7 +46,7 @@ impl Supervisor {
         let timeout = self.settings.election_timeout;
         let is_in_flight =
             self.archive.proposed.is_some_and(|(last, at)| last == to && step.now < at + timeout);
-        if is_in_flight || view.version < GenerationRequest::SINCE {
+        if is_in_flight {
             return;
         }
         let from = view.generation;
@@ -92,8 +91,6 @@ impl Supervisor {
             standing,
             service: self.service(),
             revision: self.archive.revision,
-            can_freeze: view.version >= GenerationRequest::SINCE,
-            ships_log: view.ships_log(),
             knows_of_fork: self.knows_of_fork(now),
             catalog,
             relation: self.own_history().relation_to(catalog),
@@ -101,7 +98,7 @@ impl Supervisor {
             is_archive_complete: self.archive.is_complete() && coverage != Coverage::Contradicted,
             is_backup_due: self.is_backup_due(view, interval, now),
             has_new_backup: self.new_backup().is_some(),
-            is_idle: view.ships_log() && leadership.shipping.is_idle(now),
+            is_idle: leadership.shipping.is_idle(now),
             lease: self.lease_facts(view, now),
             has_outwaited_chain: chain.is_some_and(|head| self.archive.has_outwaited(head, now)),
             is_claim_backing_off: self.archive.is_claim_backing_off(now),
@@ -255,6 +252,9 @@ impl Supervisor {
     ///
     /// Any member with the frozen state has all writes, so it ends the generation. In an open one,
     /// a stopping member saves what the archive lacks, and only the newest writes a backup.
+    ///
+    /// Below the version of segments, only the old release can end a generation. A member of this
+    /// one saves its data in an ordinary backup, also as the leader.
     pub(super) fn save_without_leader(&mut self, view: &MemberView, step: &mut Step<'_>) {
         let now = step.now;
         let own = view.generation;
@@ -271,19 +271,21 @@ impl Supervisor {
         let may_save = !self.archive.is_complete()
             && standing.own_archive_claim(catalog, own.number).is_some()
             && self.archive_conflict(standing).is_none()
-            && (!view.ships_log() || self.may_ship(view, now));
+            && (!view.takes_writes() || self.may_ship(view, now));
         if (is_early && !self.own.hears_leader()) || !is_needed || !may_save {
             return;
         }
         let has_new_backup = self.new_backup().is_some();
-        let backup = if own.is_open() {
-            let is_newest = self.survivor(now).is_some_and(|best| best.address == self.own.address);
-            let lacks_base = !view.ships_log() || self.own_head().is_some_and(|it| !it.is_whole());
+        let backup = if own.is_open() || !view.takes_writes() {
+            let is_newest = self.own.leads()
+                || self.survivor(now).is_some_and(|best| best.address == self.own.address);
+            let lacks_base =
+                !view.takes_writes() || self.own_head().is_some_and(|it| !it.is_whole());
             let is_saved = self.archive.plan().is_some_and(|plan| plan.revision >= view.revision);
             let backup = ArchiveTask::Backup { generation: own.number, kind: BackupKind::Awaited };
             (is_newest && lacks_base && !is_saved && !has_new_backup).then_some(backup)
         } else {
-            backup_while_frozen(own.number, self.own_head(), view.ships_log(), has_new_backup)
+            backup_while_frozen(own.number, self.own_head(), has_new_backup)
         };
         if let Some(backup) = backup {
             self.offer_task(backup, step);
@@ -307,17 +309,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frozen_member_of_the_cluster_with_the_claim_writes_the_final_backup() {
+    fn a_frozen_member_of_an_old_cluster_with_the_claim_writes_an_ordinary_backup() {
         for (phase, archive, actions) in [
-            (Frozen, "own 3", "final backup"),
-            (Claiming, "own 3 backup", "final backup"),
+            (Frozen, "own 3", "backup"),
+            (Claiming, "own 3", "backup"),
             (Frozen, "own 3 final", ""),
             // Only the cluster of the claim writes backups.
             (Frozen, "other 3 backup", ""),
             (Open, "own 3", ""),
             (Superseded, "own 3", "keep aside"),
         ] {
-            let mut replica = TestReplica::voter(phase).held().archive(archive);
+            let mut replica = TestReplica::voter(phase).in_old_cluster().archive(archive);
             replica.run_for(3);
             assert_eq!(replica.actions(), actions, "{phase:?}, {archive}");
         }

@@ -52,6 +52,11 @@ impl Supervisor {
             RouteChoice::Local | RouteChoice::Nowhere => None,
         };
         let is_early = now < last_served.unwrap_or(self.awake_since) + self.election_time();
+        if matches!(path, Some(RemotePath::Works))
+            && let Some(cause) = step.host.old_version()
+        {
+            return Readiness::Waiting(WaitCause::OldVersion { cause });
+        }
         match path {
             Some(RemotePath::Works) => {
                 self.stage = Stage::Serving(now);

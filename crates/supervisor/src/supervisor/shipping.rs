@@ -133,7 +133,7 @@ impl Supervisor {
         let Some(catalog) = &self.archive.last_catalog else { return false };
         let standing = Standing { cluster: self.own.cluster, generation: view.generation };
         let has_ended = matches!(view.generation.phase(), Phase::Superseded | Phase::Forked);
-        view.ships_log()
+        view.takes_writes()
             && !has_ended
             && standing.own_archive_claim(catalog, view.generation.number).is_some()
             && standing.conflict_with(catalog, &self.settings.services).is_none()
@@ -190,7 +190,6 @@ impl Supervisor {
     fn is_about_to_inherit(&self, view: &MemberView) -> bool {
         let next = (self.own.cluster, view.generation.number + 1);
         self.archive.restored.as_ref().is_some_and(|way| (way.cluster, way.generation) == next)
-            && view.ships_log()
             && !self.own.is_stopping()
             && self.archive.failed_at().is_none()
             && self.own.ability != ArchiveAbility::Unable

@@ -177,11 +177,11 @@ mod tests {
             // The other voters are down, so it could elect no leader.
             (voter(Open).with_volume(), "0 s", ""),
             (voter(Frozen).archive("own 3 final"), "0 s", ""),
-            (voter(Frozen).held().archive("own 3"), "1 s", "final backup"),
+            (voter(Frozen).in_old_cluster().archive("own 3"), no_leader, "backup"),
             (voter(Frozen).archive("own 3 log=aaa"), "1 s", "final segment"),
             (voter(Frozen).archive("fails"), no_leader, ""),
             // These are not final, because the leader may have had more.
-            (voter(Open).held().archive("own 3"), no_leader, "backup"),
+            (voter(Open).in_old_cluster().archive("own 3"), no_leader, "backup"),
             (voter(Open).archive("own 3 log=aaa"), no_leader, "segment"),
             (TestReplica::empty().led(), "0 s", ""),
         ] {

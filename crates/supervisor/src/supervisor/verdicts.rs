@@ -34,7 +34,7 @@ impl Supervisor {
         let crowd_pause = PAUSE_PER_REPLICA * reports.len() as u32;
         let diverged = self.diverged_replica(now);
         let common = Verdict {
-            archive: self.archive_health(view, now),
+            archive: self.archive_health(now),
             is_needed: situation.is_rebuilding(),
             rival: self.rival(now).unwrap_or_default(),
             diverged: diverged.map(|other| other.name.clone()).unwrap_or_default(),

@@ -135,6 +135,7 @@ pub(crate) enum Episode {
     DamageAVolume,
     MixFaults,
     LoseDisksEarly,
+    SkipARelease,
     DeployWithoutVolumes,
     RecoverWithoutVolumes,
     FillTheStore,

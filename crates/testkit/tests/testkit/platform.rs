@@ -159,6 +159,11 @@ fn acknowledgements_after_lost_disks_hold() {
 }
 
 #[test]
+fn an_update_that_skips_a_release_harms_nothing() {
+    check_episode("skip a release", 0..40);
+}
+
+#[test]
 fn deployments_without_volumes_lose_nothing() {
     check_episode("deploy without volumes", 0..200);
 }

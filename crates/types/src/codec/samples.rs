@@ -6,24 +6,34 @@ use super::{Bytes, Record, encode};
 use crate::SplitMix64;
 use crate::positional::{self, Wire};
 
-/// Tests both encodings of a type: the samples survive, also beside unknown fields, and what is
-/// decoded from mutated bytes survives too.
+/// Tests the fields of a type: the samples survive, also beside unknown fields, and what is decoded
+/// from mutated bytes survives too.
 ///
 /// # Panics
 ///
 /// If an implementation fails the test.
-pub fn check_samples<T: Record + Wire + Debug>(samples: &[T]) {
+pub fn check_samples<T: Record + Debug>(samples: &[T]) {
     for sample in samples {
-        let old = positional::encode(sample);
-        let is_refused = |size| positional::decode::<T>(old.slice(..size)).is_none();
-        assert!((0..old.len()).all(is_refused), "a prefix of {sample:?} is accepted");
         let grown = [UNKNOWN_FIELDS, &encode(sample), UNKNOWN_FIELDS].concat().into();
-        for read in [positional::decode(old), T::read_fields(encode(sample)), T::read_fields(grown)]
-        {
+        for read in [T::read_fields(encode(sample)), T::read_fields(grown)] {
             assert_eq!(format!("{read:?}"), format!("{:?}", Some(sample)));
         }
     }
     check_mutations(samples, encode, T::read_fields);
+}
+
+/// Tests the positional encoding of a type in the same way. It must also refuse each prefix.
+///
+/// # Panics
+///
+/// If an implementation fails the test.
+pub fn check_positional_samples<T: Wire + Debug>(samples: &[T]) {
+    for sample in samples {
+        let bytes = positional::encode(sample);
+        let is_refused = |size| positional::decode::<T>(bytes.slice(..size)).is_none();
+        assert!((0..bytes.len()).all(is_refused), "a prefix of {sample:?} is accepted");
+        assert_eq!(format!("{:?}", positional::decode::<T>(bytes)), format!("{:?}", Some(sample)));
+    }
     check_mutations(samples, positional::encode, |mut bytes| T::take(&mut bytes));
 }
 

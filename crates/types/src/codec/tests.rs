@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 
-use super::{Bytes, ErrorRecord, Output, Record, check_samples};
+use super::{Bytes, ErrorRecord, Output, Record, check_positional_samples, check_samples};
 use crate::errors::{CoreError, MachineError, StopCause, StorageError, StoreError};
 use crate::positional::{decode, encode};
 use crate::{LogIndex, MemberId};
@@ -21,26 +21,20 @@ fn plain_values_survive() {
 }
 
 #[test]
-fn plain_values_have_stable_bytes() {
-    let value = (300_u32, Some("k".to_owned()), vec![true, false], Duration::new(2, 5));
+fn positional_values_survive_and_have_stable_bytes() {
+    check_positional_samples(&[(0_u64, i64::MIN), (u64::MAX, 128)]);
+    check_positional_samples(&[Ok(vec!["ä".repeat(100), String::new()]), Err(Some(-1_i32))]);
+    let value = (300_u32, Some("k".to_owned()), vec![true, false], (2_u64, 5_u32));
     assert_eq!(encode(&value), b"\xac\x02\x01\x01k\x02\x01\x00\x02\x05"[..]);
 }
 
 #[test]
 fn invalid_values_are_refused() {
-    assert_eq!(decode::<MemberId>(encode(&0_u64)), None);
     assert_eq!(decode::<u32>(encode(&u64::MAX)), None);
     assert_eq!(decode::<bool>(encode(&2_u8)), None);
     assert_eq!(decode::<String>(encode(&vec![0xff_u8])), None);
-    assert_eq!(decode::<Duration>(encode(&(u64::MAX, u32::MAX))), None);
-    assert_eq!(decode::<Vec<u128>>(encode(&u64::MAX)), None);
+    assert_eq!(decode::<Vec<u64>>(encode(&u64::MAX)), None);
     assert_eq!(decode::<Bytes>(encode(&u64::MAX)), None);
-}
-
-#[test]
-fn endless_causes_are_refused() {
-    assert!(decode::<StoreError>(vec![7; 1 << 20].into()).is_none());
-    assert!(decode::<StoreError>(vec![7, 7, 8].into()).is_some());
 }
 
 #[test]
@@ -58,7 +52,6 @@ fn failures_keep_their_text_and_kind() {
     ];
     for cause in [StopCause::Flush(system), StopCause::Machine(MachineError::new(std::fmt::Error))]
     {
-        assert_eq!(decode::<StopCause>(encode(&cause)).unwrap().to_string(), cause.to_string());
         let read = StopCause::read_fields(super::encode(&cause));
         assert_eq!(read.unwrap().to_string(), cause.to_string());
     }

@@ -6,8 +6,13 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 use quorate::{Replicas, STATE_FORMAT};
+use quorate_client::protocol::{
+    ClientMessage, FrameQueue, Hello, Lane, PROTOCOL_VERSION, RequestHead, WriteBody,
+};
+use quorate_types::positional::Wire;
 
 use super::{copy_of, replicas, services};
 use crate::cluster::replicas::fleet::eventually;
@@ -30,7 +35,7 @@ fn replicas_keep_their_roles_receipts_jobs_and_results() {
         for part in services::PARTS {
             let workers = folder.path().join("workers").join(part);
             for (write, result) in [("put", replicas::REPLACED), ("refusal", "stock")] {
-                let reply = repeat(&addresses[1], &workers.join(write)).unwrap();
+                let reply = repeat(&addresses[1], &workers.join(write), format).unwrap();
                 assert!(reply.contains(result), "{part}{write}: {reply}");
             }
             let db = all[3].client().namespaced(part);
@@ -65,16 +70,47 @@ fn the_note_of_a_replica_without_data_prevents_a_second_cluster() {
 }
 
 /// Sends the recorded bytes of a worker's write again, and returns the reply as text.
-fn repeat(address: &str, stem: &Path) -> io::Result<String> {
-    const WELCOME: u8 = 1;
-    const REPLY: u8 = 3;
+fn repeat(address: &str, stem: &Path, format: u32) -> io::Result<String> {
+    const WELCOME: u8 = 2;
+    const REPLY: u8 = 4;
+    let mut hello = fs::read(stem.with_extension("hello"))?;
+    let mut write = fs::read(stem.with_extension("write"))?;
+    if format == 9 {
+        (hello, write) = in_present_protocol(&hello, &write).expect("they are of version 1");
+    }
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(90)))?;
-    stream.write_all(&fs::read(stem.with_extension("hello"))?)?;
+    stream.write_all(&hello)?;
     stream.read_exact(&mut [0])?;
     receive(&mut stream, WELCOME)?;
-    stream.write_all(&fs::read(stem.with_extension("write"))?)?;
+    stream.write_all(&write)?;
     Ok(receive(&mut stream, REPLY)?.escape_ascii().to_string())
+}
+
+/// Returns the hello and the write of a worker of release 0.1.2 with the same client id and tag, as
+/// this release sends them. So they find the receipt that the old release has stored.
+fn in_present_protocol(hello: &[u8], write: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    // The head of a frame, the length of its only message, and the kind of that.
+    const BEFORE_FIELDS: usize = 14;
+    let (preamble, hello) = hello.split_at(8);
+    let mut fields = Bytes::copy_from_slice(&hello[BEFORE_FIELDS..]);
+    let (_version, client): (u32, _) = Wire::take(&mut fields)?;
+    let hello = ClientMessage::Hello(Hello { version: PROTOCOL_VERSION, client, login: None });
+
+    let mut fields = Bytes::copy_from_slice(&write[BEFORE_FIELDS..]);
+    let (id, seconds, _nanos, _has_caller): (u64, u64, u32, bool) = Wire::take(&mut fields)?;
+    let (_has_tag, sequence, floor, after_index): (bool, _, _, _) = Wire::take(&mut fields)?;
+    let head = RequestHead { id, timeout: Duration::from_secs(seconds), caller: None };
+    let tag = Some((sequence, floor, after_index));
+    let write = ClientMessage::Write(head, WriteBody { tag, payload: Wire::take(&mut fields)? });
+
+    let frame = |message: &ClientMessage, mut bytes: Vec<u8>| {
+        let mut queue = FrameQueue::default();
+        queue.push(Lane::Quick, message);
+        queue.drain(&mut bytes, usize::MAX);
+        bytes
+    };
+    Some((frame(&hello, preamble.to_vec()), frame(&write, Vec::new())))
 }
 
 /// Returns the next short message of a kind. It follows `docs/client_protocol.md`, not the code.
@@ -87,8 +123,7 @@ fn receive(stream: &mut TcpStream, kind: u8) -> io::Result<Vec<u8>> {
         let mut rest = &payload[..];
         while !rest.is_empty() {
             let size = prost::decode_length_delimiter(&mut rest)?;
-            // Version 2 begins with the key of a field, whose number is one more.
-            if [kind, (kind + 1) << 3 | 2].contains(&rest[0]) {
+            if rest[0] == kind << 3 | 2 {
                 return Ok(rest[..size].to_vec());
             }
             rest = &rest[size..];

@@ -331,11 +331,11 @@ fn the_last_replica_reports_the_loss_and_the_next_one_its_empty_start() {
 }
 
 #[test]
-fn the_cluster_version_is_held_until_the_setting_goes() {
+fn the_cluster_version_follows_what_the_members_announce_and_never_falls() {
     const PRESENT: u32 = quorate::COMMANDS_VERSION;
     let mut fleet = Fleet::with(|replicas| replicas.voters(1));
     for (held, expected) in [(6, 6), (7, 7), (6, 7), (PRESENT, PRESENT), (7, PRESENT)] {
-        fleet.start_with(0, |config, replicas| (config.hold_cluster_version(held), replicas));
+        fleet.start_with(0, |config, replicas| (config.pretend_version(held), replicas));
         eventually(
             || fleet.client(0).members().wait().unwrap(),
             |it| it.version == expected && it.members[0].version == expected,

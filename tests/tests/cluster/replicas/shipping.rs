@@ -187,17 +187,6 @@ fn a_missing_base_of_an_inherited_way_is_named() {
 }
 
 #[test]
-fn a_held_cluster_version_gets_a_final_backup_and_no_segment() {
-    let archive = tempdir().unwrap();
-    let mut fleet = fleet_at(archive.path(), 1);
-    fleet.start_with(0, |config, it| (config.hold_cluster_version(7), it));
-    fleet.client(0).put("k", "v").wait().unwrap();
-    fleet.stop(0);
-    let counts = [".final.backup", ".segment"].map(|it| files(archive.path(), it).len());
-    assert_eq!(counts, [1, 0]);
-}
-
-#[test]
 fn an_update_that_drops_the_archive_stalls_unless_it_says_so() {
     let archive = tempdir().unwrap();
     let mut fleet = Fleet::with(|it| it.voters(1).without_volumes());

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -10,15 +9,13 @@ use parking_lot::Mutex;
 use prost::Message as _;
 
 use crate::client::Client;
+use crate::client::base::version_gate::VersionGate;
 
 /// The state of all handles that are derived from one.
 #[derive(Default)]
 pub(crate) struct LocalState {
     pub(crate) owner: quorate_runtime::threads::HandleOwner,
-    /// The highest cluster version of a successful command.
-    pub(crate) version_accepted: AtomicU32,
-    /// The cluster version that a quorum has confirmed when it was not rising; 0 before that.
-    pub(crate) version_confirmed: AtomicU32,
+    pub(crate) gate: VersionGate,
     first: PartList,
 }
 

@@ -86,7 +86,6 @@ impl Client {
 ///
 /// - [`AuthError::NotRoot`] if the handle is restricted, or its user lacks the role `root`. A user
 ///   may read its own roles and their permissions.
-/// - [`KvError::NotKnownToAll`] for a change while a member runs a version without users.
 /// - [`AuthError::LimitReached`], and the [errors of every request](Client#errors).
 #[derive(Clone, Debug)]
 pub struct Auth {

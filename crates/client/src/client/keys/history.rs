@@ -4,7 +4,6 @@ mod changes;
 mod paged;
 mod selection;
 mod undo;
-mod version_5;
 
 use quorate_kv_api::{
     DiffQuery, Difference, GuardedRestoreRequest, KvError, Response, RestoreRequest, Restored,
@@ -17,7 +16,6 @@ pub use self::paged::Paged;
 pub use self::selection::{At, Keys};
 pub use self::undo::{Revisions, Undo, UndoPlan};
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::keys::request::Range;
@@ -167,16 +165,10 @@ impl Client {
                 return Err(KvError::EmptyKey.into());
             }
             let revision = client.revision_at(at).await?;
-            let Keys { key, range_end, includes_leased } = keys.clone();
+            let Keys { key, range_end, includes_leased } = keys;
             let restore = RestoreRequest { key, range_end, revision, unchanged_since: since };
-            let response = if !client.features().await?.has(Feature::GuardedHistory) {
-                version_5::restore(&client, keys, restore).await?
-            } else {
-                client
-                    .write(GuardedRestoreRequest { restore, includes_leased, ..Default::default() })
-                    .await?
-            };
-            Ok(response.restored)
+            let request = GuardedRestoreRequest { restore, includes_leased, ..Default::default() };
+            Ok(client.write(request).await?.restored)
         })
     }
 

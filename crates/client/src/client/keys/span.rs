@@ -130,7 +130,6 @@ impl ReadSpan {
         let Some((start, end)) = self.bounds() else { return Range::header_only() };
         let range = Range::between(start, end).without_count();
         match order {
-            // Members of release 0.1.3 read all keys if the order is stated.
             KeyOrder::Ascending => range,
             KeyOrder::Descending => range.sort(SortTarget::Key, SortOrder::Descend),
         }

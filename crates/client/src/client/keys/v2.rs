@@ -286,9 +286,7 @@ impl V2Store {
     ///
     /// # Errors
     ///
-    /// [`KvError::NotKnownToAll`] if it is not certain within five seconds that all members of the
-    /// cluster support the v2 store, which can happen right after bootstrap, and the [errors of the
-    /// v2 store](V2Store#errors).
+    /// The [errors of the v2 store](V2Store#errors).
     pub fn change(&self, request: V2Request) -> Pending<V2Response> {
         self.client.write(request)
     }

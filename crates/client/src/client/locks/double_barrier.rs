@@ -12,7 +12,6 @@ use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
@@ -202,11 +201,7 @@ impl DoubleBarrier {
     async fn begin(&self, entry: &QueueEntry, seen: i64) -> Result<(), Error> {
         let is_over = create_revision(self.round_key()).equals(0);
         let nobody_left = mod_revision(self.left_key()).less(seen + 1);
-        let last = entry.revision().to_string();
-        // Members of cluster version 5 cannot read a marked value.
-        let may_mark = self.client().features().await?.has(Feature::GuardedHistory);
-        let last = if may_mark { marked(last) } else { last.into() };
-        let last = put(self.round_key(), last);
+        let last = put(self.round_key(), marked(entry.revision().to_string()));
         let txn = self.client().txn().when(entry.held()).when(is_over).when(nobody_left);
         txn.then(last).commit().await?;
         Ok(())

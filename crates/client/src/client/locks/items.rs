@@ -16,7 +16,6 @@ use super::taking::{PendingTake, TakeOutcome};
 use crate::client::Client;
 use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::local::ScopedKey;
 use crate::client::keys::request::{Range, create_revision, put};
 use crate::client::keys::watch::Watch;
@@ -57,11 +56,10 @@ impl QueueItems {
     async fn create(&self, attempt: TxnAttempt, key: String, value: Bytes) -> Result<(), Error> {
         let name = key.get(self.prefix().len() + self.rank_size + STAMP_SIZE..);
         let name = name.filter(|name| !name.is_empty());
-        let has_takes = self.client.features().await?.has(Feature::QueueTakes);
         // An item that is put back exists already if a restore has brought it back.
         let txn = self.client.txn().when(attempt.may_happen());
         let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
-        let (sent, watch) = match name.filter(|_| has_takes) {
+        let (sent, watch) = match name {
             Some(name) => {
                 let queue_name_size = Some(name.len() as u32);
                 let details = Some(Box::new(TxnDetails { queue_name_size, ..Default::default() }));
@@ -98,8 +96,7 @@ impl QueueItems {
     /// Takes the first item, or returns a revision at which there was none.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
     async fn take_or_revision(&self) -> Result<Result<Bytes, i64>, Error> {
-        let features = self.client.features().await?;
-        let mut names_item = !features.has(Feature::QueueTakes);
+        let mut names_item = false;
         let mut has_paused = false;
         loop {
             // A taker that finds no item writes nothing to the log.

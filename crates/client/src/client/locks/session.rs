@@ -98,10 +98,7 @@ impl Session {
             return ordinary;
         }
         let ttl = ttl_seconds.max(client.backend().limits().lease_ttl_min);
-        match Self::granted(client, client.write(SessionGrantRequest { ttl })).await {
-            Err(Error::Refused(KvError::NotKnownToAll)) => ordinary,
-            reserved => reserved,
-        }
+        Self::granted(client, client.write(SessionGrantRequest { ttl })).await
     }
 
     /// Waits for a grant. If this is dropped halfway, the lease is revoked in the background.

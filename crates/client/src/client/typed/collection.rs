@@ -98,7 +98,7 @@ impl AsyncTransaction {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`]. With indexes, [`KvError::NotKnownToAll`] below cluster version 7.
+    /// As [`Self::put`].
     pub async fn put_with_ttl<C: Collection>(
         &mut self,
         collection: &C,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use quorate_kv_api::PutRequest;
 use quorate_kv_api::extended::PutOptions;
-use quorate_kv_api::{KvError, PutRequest};
 
 use super::fields::catch_panic;
 use super::index::ValueTerms;
@@ -14,7 +14,6 @@ use super::index::writing::TermChange;
 use super::untyped::UntypedCollection;
 use super::{Malformed, malformed};
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::keys::computed::put_with_ttl;
 use crate::client::keys::request::{TxnOp, delete, put};
@@ -53,13 +52,6 @@ impl AsyncTransaction {
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             self.client.check_same_namespace(collection.client())?;
-            // Without marks, a value that a later put makes permanent would lose its entries.
-            if ttl.is_some()
-                && collection.index_count() > 0
-                && !self.client.gains(Feature::IndexMarks).await?
-            {
-                return Err(KvError::NotKnownToAll.into());
-            }
             let value = collection.fields().merged(self, &request).await?;
             self.replace(collection, request.key, Some(value), ttl).await
         })
@@ -137,14 +129,10 @@ fn make_permanent(draft: &mut TxnDraft, entry: &Bytes, name: &Bytes) -> bool {
         return false;
     }
     // A read does not show a time to live, so the state machine decides.
-    if draft.features.has(Feature::ExpiryComparison) {
-        let options = PutOptions { unless_equal: true, ..PutOptions::default() };
-        let refresh = TxnOp::put_with(put(entry.clone(), name.clone()), options);
-        draft.refreshes.insert(entry.clone(), refresh);
-        return true;
-    }
-    // Without marks, no entry has an expiry.
-    !draft.features.has(Feature::IndexMarks)
+    let options = PutOptions { unless_equal: true, ..PutOptions::default() };
+    let refresh = TxnOp::put_with(put(entry.clone(), name.clone()), options);
+    draft.refreshes.insert(entry.clone(), refresh);
+    true
 }
 
 /// Returns the terms of an encoded value in each index; nothing without a value.

@@ -6,7 +6,6 @@ mod monitor;
 mod records;
 mod runner;
 mod turn;
-mod version_5;
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -24,7 +23,6 @@ pub use self::records::{FailedChange, Lag};
 pub use self::runner::DeliveryRunner;
 use crate::client::Client;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
@@ -146,14 +144,7 @@ impl Delivery {
     /// share of a restricted caller, [`KvError::KeyTooLarge`] for a name or prefix beyond 1 KiB,
     /// and the [errors of every request](crate::Client#errors).
     pub fn create(&self) -> Pending<()> {
-        let delivery = self.clone();
-        let created = self.client.with_features(move |_, features| {
-            match features.has(Feature::GuardedHistory) {
-                true => delivery.send(None),
-                false => version_5::create(&delivery),
-            }
-        });
-        created.then(|_| Ok(()))
+        self.send(None).then(|_| Ok(()))
     }
 
     /// Moves the position, so that the next changes are those after `revision`. Use it to start in
@@ -190,10 +181,7 @@ impl Delivery {
                 }
                 read => read?,
             };
-            match delivery.client.features().await?.has(Feature::GuardedHistory) {
-                true => delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop),
-                false => version_5::seek(&delivery, next).await,
-            }
+            delivery.send(Some(DeliveryStep::Seek(next))).await.map(drop)
         })
     }
 

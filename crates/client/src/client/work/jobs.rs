@@ -41,7 +41,6 @@ pub use self::listing::ListedJob;
 pub use self::results::JobResult;
 pub use self::status::{JobState, JobStatus};
 use crate::client::Client;
-use crate::client::base::features::Feature;
 use crate::client::base::local::ScopedKey;
 use crate::client::base::pending::Pending;
 use crate::client::keys::computed::whole_millis;
@@ -162,7 +161,7 @@ impl<T> Jobs<T> {
     }
 
     /// Sets the time after which a job that dies at this handle is removed, from 1 ms to 285 years.
-    /// By default it stays, and so it does while a member runs release 0.1.2.
+    /// By default it stays.
     #[must_use]
     pub fn keep_dead(mut self, time: Duration) -> Self {
         self.queue.keep_dead = Some(time);
@@ -238,20 +237,6 @@ impl JobQueue {
     fn name(&self) -> String {
         String::from_utf8_lossy(&self.folder[..self.folder.len() - 1]).into_owned()
     }
-}
-
-/// Sends the request of a step, without the fields that some member does not know.
-fn send_step(client: &Client, request: JobRequest) -> Pending<TxnResponse> {
-    client.with_features(|client, features| match features.has(Feature::Claims) {
-        true => client.write(request),
-        false => client.write(JobRequest {
-            reason: String::new(),
-            dead_ttl_ms: None,
-            prefers_postponed: false,
-            resumes_after: String::new(),
-            ..request
-        }),
-    })
 }
 
 fn id_in(key: &[u8]) -> String {

@@ -1,4 +1,4 @@
-//! The tables against the bytes of release 0.1.2, and against messages of a later release.
+//! The tables against the handshake of release 0.1.4, and against messages of a later release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,6 @@ use prost::Message as _;
 use quorate_kv_api::KvError;
 use quorate_types::codec::{ErrorFlags, ErrorRecord, check_samples};
 use quorate_types::errors::{StopCause, StoreError};
-use quorate_types::positional::{decode, encode};
 use quorate_types::status::{Counters, HealthReport, MemberReport, Membership, Role};
 use quorate_types::{ByteSize, ClusterId, Instant, LogIndex, LogPosition, MemberId, Term};
 
@@ -16,25 +15,39 @@ use super::*;
 const MEMBER: MemberId = MemberId::new(7);
 
 #[test]
-fn errors_keep_their_bytes_text_and_kind() {
+fn hello_and_refusal_keep_their_bytes() {
+    fn sent(message: &impl Message) -> Bytes {
+        let mut bytes = Vec::new();
+        message.put(&mut bytes);
+        bytes.into()
+    }
+    let login = Some(("u".to_owned(), "p".to_owned()));
+    let hello = ClientMessage::Hello(Hello { version: 2, client: (3, 4), login });
+    assert_eq!(sent(&hello), b"\x00\x02\x03\x04\x01\x01u\x01p"[..]);
+    assert_eq!(ClientMessage::decode(sent(&hello)), Some(hello));
+    let refusal = sent(&MemberMessage::Refusal(Refusal { is_final: true, reason: "no".into() }));
+    assert_eq!(refusal, b"\x00\x01\x02no"[..]);
+    assert!(
+        matches!(MemberMessage::decode(refusal), Some(MemberMessage::Refusal(it)) if it.is_final)
+    );
+}
+
+#[test]
+fn errors_keep_their_text_and_kind() {
     let cause = Arc::new(StoreError::Diverged { revision: 3 });
     let malformed = Arc::new(std::io::Error::other("no"));
-    let table: [(Error, &[u8]); 6] = [
-        (KvError::TooManyWatches { limit: 5 }.into(), &[0, 17, 5]),
-        (Error::OutcomeUnknown, &[3]),
-        (Error::Stopped(StopCause::Closed), &[5, 0]),
-        (Error::Store(StoreError::Repairing { cause }), &[6, 11, 10, 3]),
-        (Error::UnsafeChange { missing: vec![MEMBER] }, &[10, 1, 7]),
-        (
-            Error::Malformed { key: "k".into(), revision: 2, cause: malformed },
-            b"\x0c\x01k\x02\x02no",
-        ),
+    let errors = [
+        KvError::TooManyWatches { limit: 5 }.into(),
+        KvError::MemberNotUpdated { member: 7, name: "a".into() }.into(),
+        Error::OutcomeUnknown,
+        Error::Stopped(StopCause::Closed),
+        Error::Store(StoreError::Repairing { cause }),
+        Error::UnsafeChange { missing: vec![MEMBER] },
+        Error::Malformed { key: "k".into(), revision: 2, cause: malformed },
     ];
     let seen = |it: Error| (it.to_string(), it.is_retryable(), it.is_outcome_unknown());
-    for (error, bytes) in table {
-        assert_eq!(encode(&error), bytes);
-        assert_eq!(Error::read_fields(codec::encode(&error)).map(seen), Some(seen(error.clone())));
-        assert_eq!(decode(encode(&error)).map(seen), Some(seen(error)));
+    for error in errors {
+        assert_eq!(Error::read_fields(codec::encode(&error)).map(seen), Some(seen(error)));
     }
 }
 
@@ -135,16 +148,11 @@ fn a_derive_reads_what_a_table_has_written() {
 }
 
 #[test]
-fn an_unknown_error_keeps_its_flags_and_text_in_both_versions() {
+fn an_unknown_error_keeps_its_flags_and_text() {
     for flags in [(false, false), (true, false), (true, true)] {
         let error = received(later_error(flags.0, flags.1));
         assert_eq!(error.to_string(), "too warm");
-        let mut old = Vec::new();
-        MemberMessage::Reply(7, Err(error.clone())).put_version_1(&mut old);
-        for error in [error, error_in(old)] {
-            assert_eq!((error.is_retryable(), error.is_outcome_unknown()), flags);
-            assert!(flags.1 || error.to_string().ends_with("too warm"), "{error}");
-        }
+        assert_eq!((error.is_retryable(), error.is_outcome_unknown()), flags);
     }
 }
 

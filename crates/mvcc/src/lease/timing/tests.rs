@@ -410,13 +410,11 @@ fn closing_records_the_run_for_leases_that_were_not_renewed_in_it() {
     let leases = [(1, lease(30, 1)), (2, lease(30, 2)), (3, last_second)];
     let mut timing = ExpirySchedule::new(TtlKind::Leases, leases.into_iter());
     timing.tick(at(0), TERM, false);
-    assert_eq!(timing.at_close(at(50), 7), [], "without a leader, nobody could renew");
+    assert_eq!(timing.at_close(at(50)), [], "without a leader, nobody could renew");
     timing.tick(at(50), Term::new(2), true);
     timing.set(2, lease(30, 9));
-    for (version, left) in [(6, 28), (7, -28_001)] {
-        let commands = timing.at_close(at(52), version);
-        assert_eq!((checkpointed(&commands), expired(&commands)), (vec![(1, left)], vec![3]));
-    }
+    let commands = timing.at_close(at(52));
+    assert_eq!((checkpointed(&commands), expired(&commands)), (vec![(1, -28_001)], vec![3]));
     timing.tick(at(53), Term::new(2), false);
-    assert_eq!(timing.at_close(at(54), 7), []);
+    assert_eq!(timing.at_close(at(54)), []);
 }

@@ -36,13 +36,15 @@ impl Maintenance {
 impl LastCommands {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M456))]
     pub(crate) fn propose(member: &Member) -> Self {
-        let state = member.reader().ok().map(|it| (it.expiry_clock(), it.members().version()));
+        let clock = member.reader().ok().map(|reader| reader.expiry_clock());
         let now = member.now();
         let mut commands = Vec::new();
-        if let Some((clock, version)) = state.filter(|_| member.driver.probe().leader.is_some()) {
+        if let Some(clock) = clock
+            && member.driver.probe().leader.is_some()
+            && member.takes_writes()
+        {
             let TtlClocks { ticker, lessors } = &member.ttl_clocks;
-            commands
-                .extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now, version)));
+            commands.extend(lessors.iter().flat_map(|lessor| lessor.commands_at_close(now)));
             commands.extend(ticker.lock().last_tick(now, clock).map(Into::into));
         }
         let timeout = TIMEOUT_MAX.min(TIMEOUT_MIN + member.driver.last_sync() * SYNCS);

@@ -23,8 +23,6 @@ pub(super) struct ExpiryTicker {
     due: Option<Instant>,
     /// Until when claims do not end, because their workers could not renew them either.
     grace_until: Instant,
-    /// Whether all members know that grace.
-    pub(super) gives_grace: bool,
 }
 
 impl ExpiryTicker {
@@ -36,7 +34,6 @@ impl ExpiryTicker {
             proposed: None,
             due: None,
             grace_until: Instant::ZERO,
-            gives_grace: false,
         }
     }
 
@@ -120,7 +117,7 @@ impl ExpiryTicker {
 
     fn tick(&self, now: Instant, clock: ExpiryClock, time_ms: u64) -> TickRequest {
         let grace = self.grace_end(now).saturating_since(now);
-        let grace_ms = if self.gives_grace { grace.as_millis() as u64 } else { 0 };
+        let grace_ms = grace.as_millis() as u64;
         TickRequest {
             previous_ms: clock.time_ms,
             time_ms,

@@ -198,7 +198,7 @@ impl HistoryMaintenance {
         let space = |mark: &TimeMark| {
             mark.size.saturating_add(count_up_to(mark.revision).saturating_mul(overhead))
         };
-        if space(last) <= size || self.reader.members().version() < since::DELIVERY_HOLDS {
+        if space(last) <= size {
             return Ok(None);
         }
         let Some(held) = self.reader.held_revision()? else { return Ok(None) };

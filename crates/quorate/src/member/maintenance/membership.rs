@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv_api::{
-    COMMANDS_VERSION, Command, Member, MemberChangeKind, MemberPublishRequest,
-    MembersChangeRequest, MembersFoundRequest, VersionRequest,
+    COMMANDS_VERSION, COMMANDS_VERSION_MIN, Command, Member, MemberChangeKind,
+    MemberPublishRequest, MembersChangeRequest, MembersFoundRequest, VersionRequest,
 };
 use quorate_mvcc::{Members, Reader};
 use quorate_raft_node::BootstrapMember;
@@ -106,7 +106,7 @@ impl MembershipMaintenance {
             let received = MemberId::from_u64(member.id).and_then(|id| report.get(id));
             match received {
                 Some(reported) if reported.silent < AWAY => Some(reported.version),
-                _ => (running >= AWAY).then_some(COMMANDS_VERSION),
+                _ => (running >= AWAY).then_some(ASSUMED_VERSION),
             }
         };
         let members = &self.facts.bootstrap_members;
@@ -162,10 +162,10 @@ fn raise_version(members: &Members) -> Option<Command> {
     (version > members.version()).then(|| VersionRequest { version }.into())
 }
 
-/// The version that is assumed for bootstrap members that have not reported theirs: that of release
-/// 0.1.2, with which every call of the application works. An earlier release stops at the first
-/// command of the log, before it has any state.
-const ASSUMED_VERSION: u32 = 6;
+/// The version that is assumed for bootstrap members that have not reported theirs. With a lower one
+/// the cluster would take no write until all have started, and a higher one would stop a late member
+/// of the release before this one.
+const ASSUMED_VERSION: u32 = COMMANDS_VERSION_MIN;
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -177,5 +177,5 @@ const BEGINNING_INTERVAL: Duration = Duration::from_millis(25);
 /// The members of a new cluster usually start within this time.
 const RISING_WITHIN: Duration = Duration::from_secs(3);
 
-/// Members that have been silent for this long are assumed to support the version of the others.
+/// Members that have been silent for this long are assumed to have [`ASSUMED_VERSION`].
 const AWAY: Duration = Duration::from_secs(30);

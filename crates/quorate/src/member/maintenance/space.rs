@@ -128,7 +128,7 @@ impl SpaceMaintenance {
             false if member.memory.is_quota_of_budget => QuotaSource::Budget,
             false => QuotaSource::Setting,
         };
-        let leads = member.driver.leadership().leads;
+        let leads = member.driver.leadership().leads && member.takes_writes();
         self.leads_since = leads.then(|| self.leads_since.unwrap_or(now));
         let silent = match self.leads_since {
             Some(since) if reader.has_space_alarm() => {

@@ -31,6 +31,14 @@ pub enum Problem {
     Stopped(StopCause),
     /// The member knows no leader: writes and linearizable reads wait.
     NoLeader,
+    /// The cluster has the version of a release before 0.1.4, so this member takes no writes.
+    #[non_exhaustive]
+    OldVersion {
+        /// The cluster version.
+        version: u32,
+        /// The name and id of a member that holds it down, if one is known.
+        member: Option<String>,
+    },
     /// An alarm is active, which rejects writes on all members.
     Alarm(AlarmMember),
     /// The member's state is damaged. With [`StoreError::Repairing`] it waits for a snapshot from
@@ -259,6 +267,7 @@ impl Problem {
         match self {
             Self::Stopped(_) => Kind::Stopped,
             Self::NoLeader => Kind::NoLeader,
+            Self::OldVersion { .. } => Kind::OldVersion,
             Self::Waiting { kind, .. } => *kind,
             Self::VoterMissing { .. } | Self::MemberDown { successor: None, .. } => {
                 Kind::VoterMissing
@@ -308,6 +317,7 @@ impl Problem {
             | WaitCause::Bootstrap { .. }
             | WaitCause::Unreachable { .. } => Kind::CannotReach,
             WaitCause::Archive { .. } => Kind::AwaitsArchive,
+            WaitCause::OldVersion { .. } => Kind::OldVersion,
             WaitCause::Joining => Kind::Joining,
             _ => Kind::CannotStart,
         };

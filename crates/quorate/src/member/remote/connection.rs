@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::protocol::{
     BACKLOG_SIZE_MAX, ClientMessage, FrameError, FrameQueue, Lane, MemberContact, MemberMessage,
-    MessageReader, PROTOCOL_VERSION, Refusal, Welcome,
+    MessageReader, Refusal, Welcome,
 };
 use quorate_kv_api::Limits;
 use quorate_types::Instant;
@@ -230,7 +230,6 @@ impl ClientConnection {
             let (client, welcome) = result?;
             let in_flight = InFlight::new(self.host.clone(), client, *id, self.waker.clone());
             self.history = LogHistoryCheck::after(&welcome);
-            self.queue.set_version(welcome.version);
             self.queue.push(Lane::Quick, &MemberMessage::Welcome(Box::new(welcome)));
             self.phase = ConnectionPhase::Serving(in_flight);
         }
@@ -244,9 +243,6 @@ impl ClientConnection {
     /// Drops the replies that wait.
     fn close_with(&mut self, last: &MemberMessage) {
         self.queue = FrameQueue::default();
-        if !matches!(last, MemberMessage::Refusal(_)) {
-            self.queue.set_version(PROTOCOL_VERSION);
-        }
         self.queue.push(Lane::Quick, last);
         self.phase = ConnectionPhase::Closed;
         // The socket may stay open for a while, and must not keep its turn.

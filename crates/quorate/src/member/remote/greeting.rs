@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::protocol::{Hello, PROTOCOL_VERSION, Refusal, Welcome};
-use quorate_kv_api::{Constraint, Limits};
+use quorate_kv_api::{COMMANDS_VERSION_MIN, Constraint, Limits};
 use quorate_types::since;
 
 use super::{ClientHost, ClientIdentity};
@@ -17,10 +17,13 @@ pub(super) async fn greet(
     identity: ClientIdentity,
     hello: Hello,
 ) -> Result<(Client, Welcome), Refusal> {
-    if hello.version == 0 {
-        return Err(for_good("it needs protocol version 1 or later"));
-    }
     let own = &host.client;
+    if hello.version < PROTOCOL_VERSION {
+        // Beside members of its own release, it finds one that serves it.
+        let is_final = own.backend().cluster_version() >= COMMANDS_VERSION_MIN;
+        let reason = format!("it needs protocol version {PROTOCOL_VERSION}: update the client");
+        return Err(Refusal { is_final, reason });
+    }
     // This also lets the member catch up with what the client has seen elsewhere.
     let mut members = own.known_members().await.map_err(for_now)?;
     // The members of a new cluster announce their versions within moments.
@@ -37,7 +40,7 @@ pub(super) async fn greet(
     let limits = &host.options.limits;
     let of_member = *own.backend().limits();
     let welcome = Welcome {
-        version: hello.version.min(PROTOCOL_VERSION),
+        version: PROTOCOL_VERSION,
         cluster: status.cluster_id.get(),
         member: status.member_id.get(),
         zone: host.options.zone.clone(),

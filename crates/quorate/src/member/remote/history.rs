@@ -11,7 +11,6 @@ use super::greeting::for_now;
 pub(super) struct LogHistoryCheck {
     /// Whether a quorum has confirmed the member's history since the hello.
     is_confirmed: bool,
-    takes_tips: bool,
     /// The client's tip, until the member has reached it.
     pub(super) unproven: Option<Era>,
     sent: Option<Era>,
@@ -19,11 +18,7 @@ pub(super) struct LogHistoryCheck {
 
 impl LogHistoryCheck {
     pub(super) fn after(welcome: &Welcome) -> Self {
-        Self {
-            is_confirmed: welcome.confirmed_revision.is_some(),
-            takes_tips: welcome.version > 1,
-            ..Self::default()
-        }
+        Self { is_confirmed: welcome.confirmed_revision.is_some(), ..Self::default() }
     }
 
     /// Returns the last message of the connection if the client has seen another history.
@@ -43,8 +38,7 @@ impl LogHistoryCheck {
 
     /// Follows replies with the member's tip.
     pub(super) fn send_tip(&mut self, host: &ClientHost, queue: &mut FrameQueue) {
-        let tip =
-            host.writes.lineage().tip().filter(|_| self.takes_tips && self.unproven.is_none());
+        let tip = host.writes.lineage().tip().filter(|_| self.unproven.is_none());
         if let Some(tip) = tip.filter(|tip| self.sent.replace(*tip) != Some(*tip)) {
             queue.push(Lane::Quick, &MemberMessage::Tip(tip));
         }

@@ -378,7 +378,8 @@ fn may_be_stale(query: &Query) -> bool {
     }
 }
 
-/// Returns whether a method of `Client` sends this command. The others are for members alone.
+/// Returns whether a method of `Client` sends this command. The others are for members alone,
+/// or only replayed.
 fn is_for_clients(command: &Command) -> bool {
     match command {
         Command::Put(_)
@@ -397,13 +398,13 @@ fn is_for_clients(command: &Command) -> bool {
         | Command::MembersChange(_)
         | Command::V2(_)
         | Command::Auth(_)
-        | Command::Restore(_)
         | Command::GuardedRestore(_)
         | Command::SetLimits(_)
-        | Command::HoldHistory(_)
         | Command::Delivery(_)
         | Command::Withdraw(_) => true,
-        Command::LeaseCheckpoint(_)
+        Command::Restore(_)
+        | Command::HoldHistory(_)
+        | Command::LeaseCheckpoint(_)
         | Command::LeaseExpire(_)
         | Command::HashMark(_)
         | Command::HashReport(_)

@@ -21,7 +21,6 @@ use crate::client::base::pending::Pending;
 use crate::config::Config;
 use crate::config::memory::MemoryData;
 use crate::error::Error;
-use crate::member::gateway_calls::{GatewayCall, GatewayQuery};
 use crate::member::memory::pool::UnsentResponses;
 use crate::member::memory::requests::RequestAccount;
 use crate::member::node::Node;
@@ -51,16 +50,6 @@ impl Network {
 
     fn unconnected(limits: ClientLimits) -> Self {
         Self::to(open(), limits)
-    }
-
-    /// Returns a client that has not yet connected to a cluster with this version.
-    fn of_version(version: u32) -> Self {
-        let config = Config::in_memory(&MemoryData::new()).hold_cluster_version(version);
-        let node = Node::open(config).unwrap();
-        while node.backend().cluster_version() < version {
-            node.after(Duration::from_millis(1)).wait().unwrap();
-        }
-        Self::to(node, ClientLimits::default())
     }
 
     fn to(node: Node, limits: ClientLimits) -> Self {
@@ -129,7 +118,6 @@ impl Network {
     /// Passes a message to the client that the member has not sent.
     fn forge(&self, message: &MemberMessage) {
         let mut queue = FrameQueue::default();
-        queue.set_version(2);
         queue.push(Lane::Quick, message);
         let mut bytes = Vec::new();
         queue.drain(&mut bytes, usize::MAX);
@@ -437,26 +425,30 @@ fn an_unknown_reply_ends_only_its_request() {
 }
 
 #[test]
-fn a_member_speaks_the_newest_version_that_both_sides_know() {
+fn a_member_welcomes_later_clients_and_refuses_those_of_the_first_version() {
     let network = Network::new(ClientLimits::default());
-    for (version, agreed) in [(1, 1), (2, 2), (9, 2)] {
+    for version in [1, 2, 9] {
         let mut connection =
             network.host.connection(ClientIdentity::Application, Waker::noop().clone());
         let mut queue = FrameQueue::default();
         let hello = quorate_client::protocol::Hello { version, client: (1, 2), login: None };
         queue.push(Lane::Quick, &ClientMessage::Hello(hello));
-        queue.set_version(2);
         queue.push(Lane::Quick, &ClientMessage::Unrecognized(5));
         let mut bytes = Vec::new();
         queue.drain(&mut bytes, usize::MAX);
         connection.receive(&std::mem::take(&mut bytes));
         while bytes.is_empty() {
-            connection.advance(&mut bytes).expect("the connection stays open");
+            let is_open = connection.advance(&mut bytes).is_some();
+            assert!(is_open || version == 1);
         }
         let mut reader = MessageReader::default();
         reader.receive(&bytes);
         let mut next = || reader.read::<MemberMessage>(0).unwrap().unwrap();
-        assert!(matches!(next(), MemberMessage::Welcome(it) if it.version == agreed));
+        if version == 1 {
+            assert!(matches!(next(), MemberMessage::Refusal(it) if it.is_final));
+            continue;
+        }
+        assert!(matches!(next(), MemberMessage::Welcome(it) if it.version == 2));
         let refusal = next();
         assert!(matches!(
             refusal,
@@ -466,36 +458,19 @@ fn a_member_speaks_the_newest_version_that_both_sides_know() {
 }
 
 #[test]
-fn only_a_version_that_a_member_has_stated_refuses_a_request() {
-    let call = GatewayQuery { call: Some(GatewayCall::Figures(())) };
-    let query = Query::Gateway(prost::Message::encode_to_vec(&call).into());
-    for version in [6, 7] {
-        let mut network = Network::of_version(version);
-        for moment in ["before the welcome", "after it"] {
-            let asked = network.client.backend().query(query.clone(), network.client.timeout());
-            match (version, network.finish(asked)) {
-                (6, Err(Error::Refused(KvError::NotKnownToAll))) | (7, Ok(_)) => {}
-                other => panic!("{moment}: {other:?}"),
-            }
-        }
-    }
-}
-
-#[test]
 fn a_switch_keeps_the_cluster_version_until_its_next_route_has_connected() {
-    for version in [6, 7] {
-        let network = Network::of_version(version);
-        let switch = Switch::start(Default::default()).unwrap();
-        let client = switch.client(network.client.timeout());
-        switch.set_route(Some(network.node.route()));
-        client.get("k").wait().unwrap();
-        let remote = Route::new(network.node.cluster_id(), network.client.clone(), || false);
-        for route in [None, Some(remote)] {
-            switch.set_route(route);
-            assert_eq!(client.backend().cluster_version(), version);
-        }
-        switch.end(Error::TimedOut);
+    let network = Network::unconnected(ClientLimits::default());
+    network.node.on_ready().wait().unwrap();
+    let switch = Switch::start(Default::default()).unwrap();
+    let client = switch.client(network.client.timeout());
+    switch.set_route(Some(network.node.route()));
+    client.get("k").wait().unwrap();
+    let remote = Route::new(network.node.cluster_id(), network.client.clone(), || false);
+    for route in [None, Some(remote)] {
+        switch.set_route(route);
+        assert_eq!(client.backend().cluster_version(), crate::COMMANDS_VERSION);
     }
+    switch.end(Error::TimedOut);
 }
 
 #[test]

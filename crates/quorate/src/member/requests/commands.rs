@@ -92,10 +92,9 @@ impl MemberBackend {
         let has_alarm = reader.has_space_alarm() && command.space_cost() > 0;
         if !self.caller().is_application() {
             self.caller().validate()?;
-            // The state machine decides, once all members support that. A caller without the
-            // permission raises no alarm.
-            let is_full = exceeds_quota || has_alarm;
-            if is_full || reader.members().version().max(command.since()) < since::USERS {
+            // The state machine decides, but a caller without the permission must raise no alarm.
+            // An old cluster takes changes of its members, and does not check their callers.
+            if exceeds_quota || has_alarm || reader.members().version() < since::USERS {
                 self.gate.pass(&reader, Operation::Apply(command), || Ok(()))?;
             }
             let size = || member.size_for_quota();

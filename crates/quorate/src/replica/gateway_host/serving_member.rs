@@ -1,11 +1,8 @@
 //! Questions to the member that serves a client, in this process or in another one.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use prost::Message;
 use quorate_kv_api::{KvError, Query, Response};
-use quorate_types::since;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -17,9 +14,6 @@ use crate::member::monitoring::inquiry::InquiryResult;
 pub struct ServingMember<'a>(pub &'a Client);
 
 impl ServingMember<'_> {
-    /// The cluster version from which it responds to another process.
-    pub const SINCE: u32 = since::RECEIPTS + 1;
-
     /// Describes the member.
     ///
     /// # Errors
@@ -45,23 +39,11 @@ impl ServingMember<'_> {
     ) -> Result<Reply, Error> {
         let Self(client) = self;
         let call = Bytes::from(GatewayQuery { call: Some(call) }.encode_to_vec());
-        let deadline = client.now() + client.timeout();
-        loop {
-            let left = deadline.saturating_since(client.now());
-            match client.backend().query(Query::Gateway(call.clone()), left).await {
-                // A new or updated cluster reaches the version within moments.
-                Err(Error::Refused(KvError::NotKnownToAll)) if left > VERSION_INTERVAL => {
-                    client.after(VERSION_INTERVAL).await?
-                }
-                Err(Error::Refused(KvError::NotKnownToAll)) => return Err(Error::TimedOut),
-                Err(error) => return Err(error),
-                Ok(Response::Gateway(reply)) => {
-                    return Ok(Reply::decode(reply).map_err(|_| KvError::MalformedCommand)?);
-                }
-                Ok(_) => return Err(KvError::MalformedCommand.into()),
+        match client.backend().query(Query::Gateway(call), client.timeout()).await? {
+            Response::Gateway(reply) => {
+                Ok(Reply::decode(reply).map_err(|_| KvError::MalformedCommand)?)
             }
+            _ => Err(KvError::MalformedCommand.into()),
         }
     }
 }
-
-const VERSION_INTERVAL: Duration = Duration::from_millis(20);

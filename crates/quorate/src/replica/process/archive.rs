@@ -8,8 +8,8 @@ use quorate_archive::{ArchiveError, BackupName, Catalog, ObjectContent, OpenArch
 use quorate_mvcc::{StagedSnapshot, Store, TABLES};
 use quorate_storage::memory::MemoryEngine;
 use quorate_supervisor::internal::{
-    ArchiveFault, ArchiveOutcome, ArchiveTask, BackupKind, Continuation, Damage, Inheritance,
-    Shipment, ShipmentResult,
+    ArchiveFault, ArchiveOutcome, ArchiveTask, Continuation, Damage, Inheritance, Shipment,
+    ShipmentResult,
 };
 use tracing::info;
 
@@ -123,8 +123,8 @@ impl RunningTask<'_> {
             ArchiveTask::Probe => archive.probe(draw_number()).map_err(Into::into),
             ArchiveTask::Claim(claim) => archive.claim(&claim, draw_number()).map_err(Into::into),
             ArchiveTask::Seal(seal) => archive.append(seal, &[]).map(drop).map_err(Into::into),
-            ArchiveTask::Backup { generation, kind } => {
-                self.back_up(source.expect("the member is open"), generation, kind)
+            ArchiveTask::Backup { generation, .. } => {
+                self.back_up(source.expect("the member is open"), generation)
             }
             ArchiveTask::Verify(plan) => {
                 return self.read(plan, |reader| reader.verify().map(drop));
@@ -196,17 +196,12 @@ impl RunningTask<'_> {
         Succession { cluster, how, bump_revision: 0 }
     }
 
-    fn back_up(
-        &mut self,
-        source: Source,
-        generation: u64,
-        kind: BackupKind,
-    ) -> Result<(), RestoreError> {
+    fn back_up(&mut self, source: Source, generation: u64) -> Result<(), RestoreError> {
         let view = source.view()?;
         let index = view.head.applied.index.get();
         let name = BackupName {
             generation,
-            is_final: kind == BackupKind::Final,
+            is_final: false,
             revision: view.head.revision,
             time: view.head.made_at,
             cluster: if generation == 0 { view.origin } else { view.head.cluster_id.get() },

@@ -284,6 +284,13 @@ impl ReplicaHost for ProcessHost {
         })
     }
 
+    fn old_version(&self) -> Option<String> {
+        // Its own member may still be replaying the entries of an old version.
+        let problem = Problem::of_cluster_version(self.routes.cluster_version(), None)?;
+        let own = self.node.as_ref().and_then(|node| node.member().old_version());
+        Some(own.unwrap_or(problem).to_string())
+    }
+
     fn close(&mut self) {
         let is_in_use =
             self.shared.state.lock().readiness.is_ready() && !self.routes.has_left_member();

@@ -94,6 +94,11 @@ impl Routes {
         self.remote.as_ref().map(|remote| remote.check_path())
     }
 
+    /// Returns the highest cluster version that any route has shown.
+    pub(super) fn cluster_version(&self) -> u32 {
+        self.switch.update_version()
+    }
+
     /// Lets new requests wait instead of going to the member.
     pub(super) fn leave_member(&mut self, node: Option<&Node>) {
         self.follow_log_history(node.filter(|_| self.choice == RouteChoice::Local));

@@ -147,9 +147,9 @@ fn entries_end_with_their_values_and_no_earlier() {
 }
 
 #[test]
-fn an_index_without_a_record_serves_at_once_and_catches_up_at_version_7() {
+fn an_index_without_a_record_serves_at_once_and_catches_up() {
     let data = MemoryData::new();
-    let node = Node::open(Config::in_memory(&data).hold_cluster_version(6)).unwrap();
+    let node = Node::open(Config::in_memory(&data)).unwrap();
     fill(&node, 300, |_| 0);
     node.txn().then(put("n/a", "1")).then(put("by/rest/1/a", "a")).commit().wait().unwrap();
     check(&node.restricted_to("", Access::Read));

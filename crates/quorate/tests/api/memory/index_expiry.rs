@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate::error::KvError;
 use quorate::history::Keys;
 use quorate::typed::Indexed;
-use quorate::{COMMANDS_VERSION, Client, Config, Error, KeyValue, MemoryData, Node, Range, put};
+use quorate::{Client, Error, KeyValue, Range, put};
 
 use super::{RESPONDS, eventually, open, refusal};
 
@@ -30,26 +30,23 @@ fn outlast(db: &Client) {
 
 #[test]
 fn a_value_that_becomes_permanent_keeps_its_entries() {
-    for version in [7, COMMANDS_VERSION] {
-        let config = Config::in_memory(&MemoryData::new()).hold_cluster_version(version);
-        let node = Node::open(config).unwrap();
-        let users = users(&node);
-        let mail = |name: &str| format!("{name}@example.com");
-        users.put_with_ttl("later", &mail("later"), BRIEF).wait().unwrap();
-        users.put("later", &mail("later")).wait().unwrap();
-        let at_once = node.transact(async |tx| {
-            tx.put_with_ttl(&users, "at once", &mail("at once"), BRIEF).await?;
-            tx.put(&users, "at once", &mail("at once")).await
-        });
-        at_once.wait().unwrap();
-        let lease = node.lease(Duration::from_secs(3_600)).wait().unwrap().id();
-        node.put_with(put("users/leased", "\"leased\"").lease(lease)).wait().unwrap();
-        users.reindex().wait().unwrap();
-        users.put("leased", &"leased".to_owned()).wait().unwrap();
-        node.lease_revoke(lease).wait().unwrap();
-        outlast(&node);
-        assert_eq!(entries(&node).len(), 6, "at version {version}");
-    }
+    let node = open();
+    let users = users(&node);
+    let mail = |name: &str| format!("{name}@example.com");
+    users.put_with_ttl("later", &mail("later"), BRIEF).wait().unwrap();
+    users.put("later", &mail("later")).wait().unwrap();
+    let at_once = node.transact(async |tx| {
+        tx.put_with_ttl(&users, "at once", &mail("at once"), BRIEF).await?;
+        tx.put(&users, "at once", &mail("at once")).await
+    });
+    at_once.wait().unwrap();
+    let lease = node.lease(Duration::from_secs(3_600)).wait().unwrap().id();
+    node.put_with(put("users/leased", "\"leased\"").lease(lease)).wait().unwrap();
+    users.reindex().wait().unwrap();
+    users.put("leased", &"leased".to_owned()).wait().unwrap();
+    node.lease_revoke(lease).wait().unwrap();
+    outlast(&node);
+    assert_eq!(entries(&node).len(), 6);
 }
 
 #[test]

@@ -10,8 +10,7 @@ use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
 use quorate::recipes::RecipeError;
 use quorate::typed::{Indexed, PageQuery};
-use quorate::{COMMANDS_VERSION, Client, Config, Error, MemoryData, Node, Pending, Range};
-use quorate::{Txn, add, nested, put_with_ttl, version};
+use quorate::{Client, Error, Pending, Range, Txn, add, nested, put_with_ttl, version};
 
 use super::{RESPONDS, eventually, open, refusal};
 
@@ -42,25 +41,22 @@ fn names(db: &Client) -> Vec<String> {
 
 #[test]
 fn a_failure_names_its_condition_and_leaves_the_idempotency_key_unused() {
-    for version in [6, 7, COMMANDS_VERSION] {
-        let config = Config::in_memory(&MemoryData::new()).hold_cluster_version(version);
-        let db = Node::open(config).unwrap();
-        for number in 1..=3 {
-            let name = number.to_string();
-            let sold = sell(&db, &name, &name, number).wait().unwrap();
-            assert_eq!((sold.number(1), sold.responses.len()), (Some(number.into()), 2));
-        }
-        let again = sell(&db, "3", "3", 3).wait().unwrap();
-        assert_eq!((again.is_repeated, again.number(1), again.responses.len()), (true, Some(3), 2));
-        let exists = RecipeError::AlreadyExists { key: "shop/orders/3".to_owned() };
-        assert_eq!(cause(sell(&db, "4", "3", 4).wait()), exists);
-        let (index, term, owner) = ("reference".into(), "2".into(), "2".into());
-        let taken = RecipeError::NotUnique { index, term, owner };
-        assert_eq!(cause(sell(&db, "4", "4", 2).wait()), taken);
-        assert_eq!(sell(&db, "4", "4", 4).wait().unwrap().number(1), Some(4));
-        assert_eq!(names(&db), ["1", "2", "3", "4"], "at version {version}");
-        assert_eq!(db.list(Range::prefix("shop/by/%index/marks/")).wait().unwrap(), []);
+    let db = open();
+    for number in 1..=3 {
+        let name = number.to_string();
+        let sold = sell(&db, &name, &name, number).wait().unwrap();
+        assert_eq!((sold.number(1), sold.responses.len()), (Some(number.into()), 2));
     }
+    let again = sell(&db, "3", "3", 3).wait().unwrap();
+    assert_eq!((again.is_repeated, again.number(1), again.responses.len()), (true, Some(3), 2));
+    let exists = RecipeError::AlreadyExists { key: "shop/orders/3".to_owned() };
+    assert_eq!(cause(sell(&db, "4", "3", 4).wait()), exists);
+    let (index, term, owner) = ("reference".into(), "2".into(), "2".into());
+    let taken = RecipeError::NotUnique { index, term, owner };
+    assert_eq!(cause(sell(&db, "4", "4", 2).wait()), taken);
+    assert_eq!(sell(&db, "4", "4", 4).wait().unwrap().number(1), Some(4));
+    assert_eq!(names(&db), ["1", "2", "3", "4"]);
+    assert_eq!(db.list(Range::prefix("shop/by/%index/marks/")).wait().unwrap(), []);
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! The first calls of a handle, which does not know yet what its cluster supports.
 
+use std::assert_matches;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate::hub::Hub;
 use quorate::recipes::Jobs;
-use quorate::{Client, Config, Error, MemoryData, Node, Range, Replica, Replicas, put};
+use quorate::{Client, Cluster, Config, Error, MemoryData, Node, Range, Replica, Replicas, put};
 
 use super::{RESPONDS, open, open_three};
 
@@ -30,12 +32,9 @@ fn the_first_transaction_has_the_limits_of_later_ones() {
 
 #[test]
 fn a_replica_that_is_not_ready_assumes_no_version() {
-    for version in [6, quorate::COMMANDS_VERSION] {
-        let config = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
-        let config = config.hold_cluster_version(version);
-        let replica = Replica::start(config, Replicas::list(["a"]).voters(1)).unwrap();
-        store_rows(&replica.client());
-    }
+    let config = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
+    let replica = Replica::start(config, Replicas::list(["a"]).voters(1)).unwrap();
+    store_rows(&replica.client());
 }
 
 #[test]
@@ -49,15 +48,40 @@ fn the_first_steps_of_a_job_keep_their_reason() {
 }
 
 #[test]
-fn a_held_version_is_no_reason_to_wait_again() {
-    let node = Node::open(Config::in_memory(&MemoryData::new()).hold_cluster_version(6)).unwrap();
-    store_rows(&node);
-    let reads = || node.metrics().work.reads.count();
-    let before = reads();
-    let writing = node.transact(async |tx| {
-        tx.write(put("k", ""));
-        Ok::<_, Error>(())
+fn a_cluster_with_a_late_member_takes_writes_at_the_version_of_the_last_release() {
+    let hub = Hub::new();
+    let nodes = ["a", "b"].map(|name| {
+        let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
+        Node::open(config.cluster(Cluster::of_names("late", ["a", "b", "c"]))).unwrap()
     });
-    writing.wait().unwrap();
-    assert_eq!(reads(), before);
+    store_rows(&nodes[1]);
+    assert_eq!(nodes[0].members().wait().unwrap().version, 8);
+}
+
+#[test]
+fn the_first_writes_keep_their_order_and_outlast_their_handles() {
+    let (_hub, nodes) = open_three();
+    let db = nodes[0].with_timeout(Duration::from_secs(120));
+    for number in 0..100 {
+        drop(db.put("k", number.to_string()));
+    }
+    let previous = db.put_with(put("k", "last").prev_kv()).wait().unwrap().prev_kv.unwrap();
+    assert_eq!((previous.version, &previous.value[..]), (100, &b"99"[..]));
+}
+
+#[test]
+fn a_write_at_the_gate_ends_with_its_member() {
+    let node = Node::open(Config::in_memory(&MemoryData::new()).pretend_version(7)).unwrap();
+    let held = node.with_timeout(Duration::from_secs(3_600)).put("k", "v");
+    node.close().wait().unwrap();
+    assert_matches!(held.wait(), Err(Error::Stopped(_)));
+}
+
+#[test]
+fn the_gate_holds_a_limited_amount() {
+    let node = Node::open(Config::in_memory(&MemoryData::new()).pretend_version(7)).unwrap();
+    let db = node.with_timeout(Duration::from_secs(3_600));
+    let value = Bytes::from(vec![0; 1 << 20]);
+    let mut writes = Vec::from_iter((0..65).map(|_| db.put("k", value.clone())));
+    assert_matches!(writes.pop().unwrap().wait(), Err(Error::Overloaded));
 }

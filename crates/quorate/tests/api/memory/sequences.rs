@@ -5,9 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::api::TxnOp;
 use quorate::error::KvError;
-use quorate::{
-    Client, Config, Error, MemoryData, Node, Range, add, delete, delete_prefix, put, put_with_ttl,
-};
+use quorate::{Client, Error, Range, add, delete, delete_prefix, put, put_with_ttl};
 use quorate_types::SplitMix64;
 
 use super::contention::join_all;
@@ -90,7 +88,7 @@ fn outcome(db: &Client, seen: Result<Vec<Option<Bytes>>, Error>) -> Outcome {
 
 #[test]
 fn random_sequences_give_the_results_and_errors_of_single_requests() {
-    let node = Node::open(Config::in_memory(&MemoryData::new()).hold_cluster_version(6)).unwrap();
+    let node = open();
     let db = node.namespaced("shop/");
     let lease = db.lease(Duration::from_secs(3_600)).wait().unwrap().id();
     let mut random = SplitMix64::new(1);

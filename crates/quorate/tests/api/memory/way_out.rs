@@ -203,18 +203,6 @@ fn requests_of_etcd_are_refused_as_in_etcd() {
 }
 
 #[test]
-fn the_rules_of_a_full_store_wait_for_the_cluster_version() {
-    let node = Node::open(config().space_quota(QUOTA).hold_cluster_version(7)).unwrap();
-    fill(&node);
-    let txn = node.txn().then(delete("ballast/0")).then(put("k", "v"));
-    assert_eq!(refusal(txn.commit().wait()), KvError::NoSpace);
-    assert_eq!(
-        refusal(Session::start(&node, Duration::from_secs(60)).wait().map(drop)),
-        KvError::NoSpace
-    );
-}
-
-#[test]
 fn a_store_that_fills_says_when_it_is_full() {
     let node = Node::open(config().space_quota(QUOTA)).unwrap();
     let mut number = 0;

@@ -337,7 +337,8 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M515, M, "", "client/src/client/typed/index/complete.rs", Platform),
     recipe(Mutant::M516, M, "", "client/src/client/typed/inserting/sending.rs", Platform),
     recipe(Mutant::M517, M, "", "client/src/client/typed/index/writing.rs", Platform),
-    recipe(Mutant::M518, M, "", "mvcc/src/expiry/records.rs", Together),
+    recipe(Mutant::M518, M, "", "mvcc/src/expiry/records.rs", Platform),
+    recipe(Mutant::M519, S, "", "client/src/client/base/version_gate.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

@@ -9,21 +9,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::simulation::machine::{ReplicaMachine as _, open_member};
-use quorate::{Cluster, Config, Operator};
-use quorate_runtime::threads;
 use quorate_storage::LogStore as _;
-use tokio::sync::oneshot;
 
+use super::fixed_members::{PODS, check_stop, cluster, config, open};
 use super::ledger::{self, ledger};
 use super::pods::{self, chance, pick, up_to};
 use super::roles::reaches;
 use crate::exemptions::Exemption;
-use crate::service::devices::{self, CurrentMachine};
 use crate::service::disk::WRITTEN;
 use crate::service::executor::{self, SIMULATION, sleep};
 use crate::service::journal::ensure;
-use crate::service::{Env, ServiceResult, machines};
+use crate::service::{Env, ServiceResult, devices, machines};
 use crate::sim::{millis, secs};
 
 thread_local! {
@@ -72,42 +68,12 @@ fn start_within(pod: usize, longest: Duration) {
     });
 }
 
-fn cluster() -> Cluster {
-    PODS.into_iter().fold(Cluster::new("early"), |all, pod| {
-        all.member(machines::name(pod), devices::address(pod))
-    })
-}
-
 fn log_state(pod: usize) -> quorate_storage::LogState {
     machines::volume(pod).data.stores().0.state()
 }
 
-/// Opens the member on a thread, which ends it with its process.
-async fn open(env: Env) -> Option<Operator> {
-    let config = Config::in_memory(&machines::volume(env.number()).data).named(env.name());
-    let config =
-        config.cluster(cluster()).over(|cluster, id| CurrentMachine.transport(cluster, id));
-    let (sender, opened) = oneshot::channel();
-    crate::service::threads::spawn(executor::current(), move || {
-        let opened = open_member(config);
-        check_stop(opened.as_ref().err());
-        let Ok(node) = opened else { return };
-        let _awaited = sender.send(node.operator());
-        while machines::is_running(executor::current()) {
-            threads::sleep(millis(100));
-        }
-        node.kill();
-    });
-    opened.await.ok()
-}
-
-fn check_stop(cause: Option<impl std::fmt::Debug>) {
-    let is_due = WRITTEN.with_borrow(|written| !written.set_back.is_empty());
-    ensure(cause.is_none() || is_due, "a member stops only after a loss", cause);
-}
-
 async fn member(env: Env) -> ServiceResult {
-    let Some(member) = open(env).await else { return std::future::pending().await };
+    let Some(member) = open(config(&env)).await else { return std::future::pending().await };
     let db = member.with_timeout(secs(2));
     let writing = async {
         loop {
@@ -147,8 +113,6 @@ async fn member(env: Env) -> ServiceResult {
         failed = reading => failed,
     }
 }
-
-const PODS: [usize; 3] = [0, 1, 2];
 
 /// The latest start of a member, and the latest loss of disks after the first write.
 const LATE_MAX: Duration = millis(1_500);

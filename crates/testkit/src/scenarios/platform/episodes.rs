@@ -77,8 +77,9 @@ episodes! {
     SetAQuorumBack * 3: Loss, set_back::set_quorum_back();
     DamageAVolume * 1: Loss, losses::damage_volume();
     MixFaults * 3: Loss, losses::mix_faults();
-    // It has fixed members, and so replaces the whole run.
+    // They have fixed members, and so replace the whole run.
     LoseDisksEarly * 0: Loss, async {};
+    SkipARelease * 0: Loss, async {};
     // They have a platform of their own.
     DeployWithoutVolumes * 0: Loss, async {};
     RecoverWithoutVolumes * 0: Loss, async {};

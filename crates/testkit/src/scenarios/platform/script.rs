@@ -8,7 +8,7 @@ use super::ledger::{self, ledger};
 use super::roles::{self, reaches};
 use super::rooms::{self, RoomShape};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
-use super::{early_loss, invariants, on_call, pods, processes, stateless};
+use super::{early_loss, invariants, on_call, pods, processes, skipped_release, stateless};
 use crate::plan::FaultClass;
 use crate::rng::{Purpose, Stream, split_mix};
 use crate::service::builder::{Scenario, Script};
@@ -94,6 +94,9 @@ impl Script for Deployments {
             Some(FaultAction::Episode { name: Episode::LoseDisksEarly, .. }) => {
                 Box::pin(early_loss::play())
             }
+            Some(FaultAction::Episode { name: Episode::SkipARelease, .. }) => {
+                Box::pin(skipped_release::play())
+            }
             Some(FaultAction::Episode {
                 name: Episode::DeployWithoutVolumes | Episode::RecoverWithoutVolumes,
                 ..
@@ -107,12 +110,14 @@ impl Deployments {
     fn episodes(&self, seed: u64) -> Vec<Episode> {
         use Episode::{
             DeployWithoutVolumes, DisturbTheStart, FillTheStore, LoseDisksEarly,
-            RecoverWithoutVolumes, RunForHours,
+            RecoverWithoutVolumes, RunForHours, SkipARelease,
         };
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let fits = |it: &Episode| !has_workloads || it.harm() < Harm::Loss;
         let choices = match self.0.map(|only| only.episode) {
-            Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours)) => return vec![only],
+            Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours | SkipARelease)) => {
+                return vec![only];
+            }
             Some(only @ (DeployWithoutVolumes | RecoverWithoutVolumes)) => return vec![only; 2],
             None if stateless::is_due(seed) => {
                 return [DeployWithoutVolumes, RecoverWithoutVolumes]
@@ -123,6 +128,7 @@ impl Deployments {
             None if seed % FILLING_EVERY == 23 => {
                 return vec![FillTheStore; FILLING_COUNT as usize];
             }
+            None if seed % 32 == 15 => return vec![SkipARelease],
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
             None if seed % 400 == 100 => return vec![RunForHours],
             None => {

@@ -1,4 +1,4 @@
-//! The seeded bugs of inserts, of unique terms, and of the timers of results.
+//! The seeded bugs of inserts, of unique terms, of timers, and of the gate of versions.
 
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_orders {
@@ -13,6 +13,8 @@ macro_rules! with_bugs_of_orders {
             M517,
             /// A timer of an earlier cluster version is looked for by its revision.
             M518,
+            /// A write passes the gate one cluster version too early.
+            M519,
         }
     };
 }

@@ -9,7 +9,6 @@ use futures_util::future::try_join_all;
 use quorate::recipes::{PriorityQueue, Queue};
 use quorate::{Error, Pending};
 use quorate_kv_api::{Command, KvError, Query, Response};
-use quorate_types::since;
 use tokio::time::sleep;
 use tokio::try_join;
 
@@ -68,11 +67,8 @@ pub(in super::super) async fn outnumber(me: &Caller) -> Tried {
     taken.sort_unstable();
     ensure(taken.is_sorted_by(|one, next| one < next), ONCE, &taken);
     me.expect(taken.len() == ITEM_COUNT, ONCE, &taken);
-    // Each taker has to name an item while members of an earlier release take part.
-    if me.own.backend().cluster_version() >= since::QUEUE_TAKES {
-        let count = counter.0.load(Ordering::Relaxed);
-        me.expect(count <= 3 * ITEM_COUNT, "an item costs few commands", (is_backlog, count));
-    }
+    let count = counter.0.load(Ordering::Relaxed);
+    me.expect(count <= 3 * ITEM_COUNT, "an item costs few commands", (is_backlog, count));
     Ok(())
 }
 

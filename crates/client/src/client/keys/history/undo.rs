@@ -15,7 +15,6 @@ use quorate_kv_api::{
 
 use super::Keys;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::keys::request::Range;
 use crate::client::{Client, IN_KIND};
@@ -138,18 +137,12 @@ impl Undo {
     ///
     /// - [`KvError::UndoConflict`] unless conflicts are skipped or overwritten.
     /// - [`KvError::Compacted`] unless the revision before the first chosen one is still kept.
-    /// - The errors of [`Client::restore`]. Beside members of version 0.1.1, those of
-    ///   [`Client::restore_if_unchanged`], and [`KvError::NotKnownToAll`] for revisions with gaps.
+    /// - The errors of [`Client::restore`].
     pub fn commit(&self) -> LazyRequest<Restored> {
         let Self { client, keys, options } = self.clone();
         LazyRequest::new(client.runtime(), async move {
             if keys.key.is_empty() {
                 return Err(KvError::EmptyKey.into());
-            }
-            if let [range] = &options.ranges[..]
-                && !client.features().await?.has(Feature::GuardedHistory)
-            {
-                return client.restore_if_unchanged(keys, range.after, range.last).await;
             }
             let Keys { key, range_end, includes_leased } = keys;
             let request = GuardedRestoreRequest {
@@ -210,9 +203,6 @@ impl Undo {
         let Some(kv) = older.as_ref().filter(|_| needs_expiry_check(older, newer)) else {
             return Ok(false);
         };
-        if !self.client.features().await?.has(Feature::ExpiryComparison) {
-            return Ok(false);
-        }
         // The revision of a version may be compacted, but not the one before the chosen ones.
         let from = kv.mod_revision.max(self.options.ranges[0].after);
         let mut rest = Some(DiffQuery { span: KeySpan::Key(kv.key.clone()), from, to });

@@ -4,11 +4,10 @@ use std::ops::Deref;
 
 use prost::Message as _;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
-use quorate_kv_api::{AuthError, CommandResponse, KvError, ResponseHeader, TxnResponse};
+use quorate_kv_api::{CommandResponse, KvError, ResponseHeader, TxnResponse};
 
 use super::{IdempotencyKey, Txn, once_reached};
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::{Client, IN_KIND};
@@ -136,18 +135,9 @@ fn canonical(_: &ExtendedRequest) -> Option<Vec<u8>> {
 
 /// Sends a request. If a limit refuses it, there may still be a result to repeat.
 fn write_or_repeat(client: Client, mut request: ExtendedRequest) -> Pending<CommandResponse> {
-    let may_need_grant =
-        client.known_features().is_none_or(|features| !features.has(Feature::OwnedResults));
     let first = client.write(request.clone());
     Pending::steps(client.runtime(), async move {
-        let mut first = first.await;
-        if let Err(Error::Refused(KvError::Auth(AuthError::KeysDenied { missing }))) = &first
-            && may_need_grant
-            && request.receipt.iter().any(|receipt| missing.key.ends_with(&receipt.key))
-            && client.gains(Feature::OwnedResults).await?
-        {
-            first = client.write(request.clone()).await;
-        }
+        let first = first.await;
         if !matches!(first, Err(Error::Refused(KvError::NoSpace | KvError::LimitExceeded { .. }))) {
             return first;
         }

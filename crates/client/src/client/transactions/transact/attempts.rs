@@ -15,7 +15,6 @@ use quorate_types::Instant;
 use crate::client::Client;
 use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::error::Error;
-use crate::client::base::features::{Feature, Features};
 use crate::client::base::observer::{self, RecipeIncident};
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals;
@@ -100,8 +99,7 @@ impl AsyncTransaction {
         #[cfg(feature = "serde")]
         self.parts.clear();
         self.endings.clear();
-        let features = self.client.features().await?;
-        let expected = self.state.get_mut().begin(features)?;
+        let expected = self.state.get_mut().begin()?;
         let seat = self.state.get_mut().attempts.seat.take();
         self.await_turn(seat, expected, None).await
     }
@@ -242,17 +240,16 @@ impl AsyncTransaction {
 
 impl TxnState {
     /// Begins an attempt. Returns the keys that the last one has read.
-    fn begin(&mut self, features: Features) -> Result<Vec<Bytes>, Error> {
+    fn begin(&mut self) -> Result<Vec<Bytes>, Error> {
         if self.attempts.count == ATTEMPTS_MAX {
             return Err(RecipeError::TooManyConflicts { attempts: self.attempts.count }.into());
         }
         self.attempts.count += 1;
         // The last attempt must not fail because another transaction does.
-        self.attempts.is_alone |=
-            self.attempts.count == ATTEMPTS_MAX || !features.has(Feature::Groups);
+        self.attempts.is_alone |= self.attempts.count == ATTEMPTS_MAX;
         self.attempts.is_nested =
             crate::client::transactions::transact::nesting::is_within_closure();
-        self.draft = TxnDraft::new(features, self.client.namespace.clone());
+        self.draft = TxnDraft::new(self.client.namespace.clone());
         let expected = std::mem::take(&mut self.attempt.keys);
         self.attempt = AttemptState { begun: self.client.now(), ..AttemptState::default() };
         Ok(expected)

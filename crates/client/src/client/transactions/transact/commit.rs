@@ -9,11 +9,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse, TURN_MS_MAX, Turn, TurnWait};
 use quorate_kv_api::group::{GroupRequest, GroupResponse, GroupedResult};
-use quorate_kv_api::{Command, CommandResponse, KvError, TxnRequest};
+use quorate_kv_api::{CommandResponse, KvError};
 use quorate_types::{Backoff, Instant};
 
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::watch::Watch;
 use crate::client::locks::changes::ChangeFeed;
@@ -124,7 +123,7 @@ async fn send(
     }
     let for_all = |verdict| vec![verdict; group.len()];
     let transactions = group.iter().map(|txn| txn.grouped.clone()).collect();
-    let sent = client.backend.submit(GroupRequest { transactions, turn }.into(), client.timeout);
+    let sent = client.submit(GroupRequest { transactions, turn }.into());
     let GroupResponse { header, results, yielded } = match sent.await {
         Ok(response) => response.into_command().expect(IN_KIND),
         Err(Error::Refused(_)) => return (for_all(CommitVerdict::RepeatAlone), None),
@@ -183,62 +182,25 @@ pub(super) fn leave_turn(client: &Client, waiter: u64) {
     let _abandoned = client.write(ExtendedRequest { turn, ..ExtendedRequest::default() });
 }
 
-/// Sends a request; as an ordinary transaction if that suffices and some members know no other.
-/// Only its comparisons are sure to stay in `txn`.
+/// Sends a request. Only its comparisons are sure to stay in `txn`.
 async fn submit(
     client: &Client,
     txn: &mut Cow<'_, PreparedTxn>,
     turn: Option<Turn>,
 ) -> Result<ExtendedResponse, Error> {
-    let is_ordinary =
-        txn.grouped.request.options.is_empty() && txn.grouped.request.receipt.is_none();
     let mut request = match txn {
-        Cow::Owned(txn) if !is_ordinary => {
+        Cow::Owned(txn) => {
             let request = std::mem::take(&mut txn.grouped.request);
             txn.grouped.request.txn.compare.clone_from(&request.txn.compare);
             request
         }
-        _ => txn.grouped.request.clone(),
+        Cow::Borrowed(txn) => txn.grouped.request.clone(),
     };
     request.turn = turn;
-    let response = if !is_ordinary {
-        client.write(request).await
-    } else if !client.features().await?.has(Feature::TxnOptions) {
-        Err(KvError::NotKnownToAll.into())
-    } else {
-        let command = Command::from(request);
-        command.validate(client.backend.limits())?;
-        let response = client.backend.submit(command, client.timeout).await;
-        response.map(|response| response.into_command().expect(IN_KIND))
-    };
-    match response {
-        Ok(CommandResponse::Extended(response)) => Ok(*response),
-        Ok(_) => unreachable!("{IN_KIND}"),
-        Err(Error::Refused(KvError::NotKnownToAll)) if is_ordinary => {
-            Box::pin(submit_ordinary(client, &txn.grouped.request.txn, txn.first_required)).await
-        }
-        Err(error) => Err(error),
+    match client.write(request).await? {
+        CommandResponse::Extended(response) => Ok(*response),
+        _ => unreachable!("{IN_KIND}"),
     }
-}
-
-/// The response does not name the failed comparison, so the requirements are checked one by one.
-async fn submit_ordinary(
-    client: &Client,
-    txn: &TxnRequest,
-    first_required: usize,
-) -> Result<ExtendedResponse, Error> {
-    let committed = client.txn_with(txn.clone()).await?;
-    let mut response = ExtendedResponse { header: committed.header, ..Default::default() };
-    if !committed.succeeded {
-        response.failed_comparison = Some(0);
-        for (index, compare) in txn.compare.iter().enumerate().skip(first_required) {
-            if !client.txn().when(compare.clone()).commit().await?.succeeded {
-                response.failed_comparison = Some(index as u32);
-                break;
-            }
-        }
-    }
-    Ok(response)
 }
 
 /// What a process needs for its turn however fast it has been.

@@ -7,14 +7,11 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{ReceiptKey, visit_puts};
 use quorate_kv_api::{Compare, KeySpan, KvError, OpRequest};
 
-use crate::client::base::features::Features;
 use crate::client::keys::request::TxnOp;
 use crate::client::transactions::transact::sequence::DependentPut;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TxnDraft {
-    /// What the cluster supported when the attempt began.
-    pub(crate) features: Features,
     /// The prefix that keys have in the errors of the store.
     pub(super) namespace: Option<Arc<[u8]>>,
     /// The revision of all reads, once the first one has pinned it.
@@ -61,8 +58,8 @@ pub(super) struct KeyRead {
 }
 
 impl TxnDraft {
-    pub(super) fn new(features: Features, namespace: Option<Arc<[u8]>>) -> Self {
-        Self { features, namespace, ..Self::default() }
+    pub(super) fn new(namespace: Option<Arc<[u8]>>) -> Self {
+        Self { namespace, ..Self::default() }
     }
 
     /// Returns the value that a key has for the next read, if that is known.

@@ -73,10 +73,8 @@ where
     let mut tx = BoxedTransaction::new(client);
     LazyCall::new(client, async move {
         let client = tx.get().client.clone();
-        let mut slot = ResultSlot::new(receipt?);
-        if !client.backend.caller().is_application()
-            && let Some(kept) = slot.find_owned(&client).await?
-        {
+        let slot = ResultSlot::new(&client, receipt?);
+        if let Some(kept) = slot.ask(&client).await? {
             return Ok(kept.decoded()?);
         }
         let error = loop {

@@ -34,7 +34,6 @@ use quorate_kv_api::indexes::KeptIndex;
 use quorate_kv_api::{DeleteRangeRequest, KeySpan, RequestOp, key_after};
 
 use crate::client::Client;
-use crate::client::base::features::Feature;
 use crate::client::keys::request::mod_revision;
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::draft::{TxnDraft, within};
@@ -69,7 +68,7 @@ impl TxnDraft {
         for (start, end) in self.ranges.iter().flat_map(|range| self.without_sources(range)) {
             let span = KeySpan::new(&start, &end);
             let count = within(&self.reads, &span).filter(|(_, it)| it.value.is_some()).count();
-            let is_large = count > LISTED_MAX && self.features.has(Feature::KeyCounts);
+            let is_large = count > LISTED_MAX;
             counted.extend(within(&self.reads, &span).filter(|_| is_large).map(|(key, _)| key));
             ranges.push((start, end, is_large.then_some(count as u64)));
         }

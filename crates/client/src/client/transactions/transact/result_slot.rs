@@ -13,7 +13,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::malformed::malformed;
 use crate::client::keys::computed::put_with_ttl;
 use crate::client::transactions::transact::{AsyncTransaction, Transacted, nesting};
@@ -37,20 +36,12 @@ pub(super) struct KeptResult {
 type Lookup = Result<Option<KeptResult>, Error>;
 
 impl ResultSlot {
-    pub(super) fn new(receipt: ReceiptKey) -> Self {
-        Self { receipt, is_owned: false }
-    }
-
-    /// Lets the state machine own the result of a restricted caller if it can, and asks for that.
-    pub(super) fn find_owned<'a>(&'a mut self, client: &'a Client) -> BoxFuture<'a, Lookup> {
-        Box::pin(async move {
-            self.is_owned = client.features().await?.has(Feature::OwnedResults);
-            self.ask(client).await
-        })
+    pub(super) fn new(client: &Client, receipt: ReceiptKey) -> Self {
+        Self { receipt, is_owned: !client.backend.caller().is_application() }
     }
 
     /// Asks the state machine for an owned result.
-    pub(super) fn ask<'a>(&'a mut self, client: &'a Client) -> BoxFuture<'a, Lookup> {
+    pub(super) fn ask<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Lookup> {
         Box::pin(async move {
             if !self.is_owned {
                 return Ok(None);
@@ -64,10 +55,6 @@ impl ResultSlot {
                 }
                 Ok(_) => unreachable!("{IN_KIND}"),
                 Err(Error::Refused(KvError::KeyNotFound)) => Ok(None),
-                Err(Error::Refused(KvError::NotKnownToAll)) => {
-                    self.is_owned = false;
-                    Ok(None)
-                }
                 Err(error) => Err(error),
             }
         })
@@ -76,7 +63,7 @@ impl ResultSlot {
     /// Begins an attempt, and looks at the slot as its first read. An error of that read is the
     /// result of the attempt, which may be repeated; the outer error ends the call.
     pub(super) fn begin_attempt<'a>(
-        &'a mut self,
+        &'a self,
         tx: &'a mut AsyncTransaction,
     ) -> BoxFuture<'a, Result<Lookup, Error>> {
         Box::pin(async move {
@@ -89,29 +76,14 @@ impl ResultSlot {
         })
     }
 
-    /// Reads a result that is not owned, unless the cluster has begun to own them meanwhile.
-    async fn read(&mut self, tx: &AsyncTransaction) -> Lookup {
+    /// Reads a result that is not owned.
+    async fn read(&self, tx: &AsyncTransaction) -> Lookup {
         if self.is_owned {
             return Ok(None);
         }
-        let mut kept = tx.read_uncounted(self.receipt.key.clone()).await;
-        let is_elsewhere = match &kept {
-            Ok(kept) => kept.as_deref().is_some_and(is_stand_in),
-            Err(error) => error.is_permission_denied(),
-        };
-        let client = &tx.client;
-        if client.backend.caller().is_application() {
-            kept = kept.map(|kept| kept.filter(|_| !is_elsewhere));
-        } else if client.features().await?.has(Feature::OwnedResults)
-            || (is_elsewhere && client.gains(Feature::OwnedResults).await?)
-        {
-            self.is_owned = true;
-            let first = self.ask(client).await;
-            if self.is_owned {
-                return first;
-            }
-        }
-        kept?.map(|kept| self.recall(&kept, tx.revision_of(&self.receipt.key))).transpose()
+        let kept = tx.read_uncounted(self.receipt.key.clone()).await?;
+        let kept = kept.filter(|kept| !is_stand_in(kept));
+        kept.map(|kept| self.recall(&kept, tx.revision_of(&self.receipt.key))).transpose()
     }
 
     /// Keeps a value, and returns it as a repetition will get it.

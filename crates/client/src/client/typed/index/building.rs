@@ -11,7 +11,6 @@ use super::filling::{IndexBatch, flagging};
 use super::state::{BuildCursor, CURSOR, IndexRecord, IndexState, KNOWN, SHARED};
 use super::view::{PinnedView, rest_of};
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::keys::request::{TxnOp, delete, mod_revision, put};
 use crate::client::keys::txn::Txn;
 use crate::client::typed::DuplicateTerm;
@@ -33,11 +32,11 @@ impl OpenIndex {
         if !state.needs_begin() {
             return Ok(state);
         }
-        let is_tracked = state.features.has(Feature::IndexMarks);
         let is_served = self.is_served(&view, &state).await?;
         let values = self.keys.layout.values.clone();
         let key = self.keys.record.clone();
-        let record = IndexRecord { is_tracked, is_served, built: 0, values, key, ..state.record };
+        let record =
+            IndexRecord { is_tracked: true, is_served, built: 0, values, key, ..state.record };
         let mut txn =
             self.client.txn().when(mod_revision(self.keys.record.clone()).equals(state.changed));
         txn = txn.when(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
@@ -51,7 +50,7 @@ impl OpenIndex {
         if self.has_entries(&view).await? {
             txn = txn.then(flagging(self.keys.flag(UNTIDY)));
         }
-        if self.commit(txn, is_tracked).await?.succeeded {
+        if self.commit(txn).await?.succeeded {
             let (view, state) = self.state(0).await?;
             self.advance(&view, &state).await?;
         }
@@ -70,11 +69,7 @@ impl OpenIndex {
             let txn = txn
                 .then(self.put_record(state.record.clone()))
                 .then(self.put_cursor(&BuildCursor::default()));
-            if self
-                .commit(txn.then(flagging(self.keys.flag(UNTIDY))), state.record.is_tracked)
-                .await?
-                .succeeded
-            {
+            if self.commit(txn.then(flagging(self.keys.flag(UNTIDY)))).await?.succeeded {
                 break;
             }
         }

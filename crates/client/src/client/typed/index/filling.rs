@@ -16,7 +16,6 @@ use super::state::{CURSOR, IndexState, SHARED};
 use super::view::PinnedView;
 use crate::client::IN_KIND;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::keys::request::{TxnOp, delete, mod_revision, put};
 use crate::client::keys::txn::Txn;
 
@@ -56,7 +55,7 @@ impl OpenIndex {
         let mut entries = view.map(keys, |kv| kv).await?.into_iter();
         let options = PutOptions {
             ends_with_compared: state.record.is_tracked,
-            unless_equal: !are_marked && state.features.has(Feature::ExpiryComparison),
+            unless_equal: !are_marked,
             ..PutOptions::default()
         };
         let mut batch = IndexBatch { lacks_marks: !are_marked, ..IndexBatch::default() };
@@ -176,7 +175,7 @@ impl OpenIndex {
                 txn = txn.when(mod_revision(self.keys.flag(CURSOR)).equals(state.cursor_changed));
                 txn = batch.progress.iter().cloned().fold(txn, Txn::then);
             }
-            let result = self.commit(txn, state.record.is_tracked).await;
+            let result = self.commit(txn).await;
             batch.has_skipped |= result.as_ref().is_ok_and(has_failed_guard);
             match result {
                 Ok(txn) if !txn.succeeded || count == batch.ops.len() => {
@@ -201,11 +200,8 @@ impl OpenIndex {
     }
 
     /// Commits writes that keep the index complete.
-    pub(super) async fn commit(&self, txn: Txn, is_tracked: bool) -> Result<TxnResponse, Error> {
+    pub(super) async fn commit(&self, txn: Txn) -> Result<TxnResponse, Error> {
         let (_, mut request) = txn.into_extended();
-        if !is_tracked {
-            return self.client.txn_with(request.txn).await;
-        }
         let layout = Some(self.keys.layout.clone());
         let indexes = vec![KeptIndex { record: self.keys.record.clone(), ops: Vec::new(), layout }];
         request.details = Some(Box::new(TxnDetails { indexes, ..TxnDetails::default() }));

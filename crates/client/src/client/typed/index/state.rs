@@ -8,7 +8,6 @@ use quorate_kv_api::{KeyValue, bookkeeping};
 use super::view::PinnedView;
 use super::{IndexKeys, OpenIndex};
 use crate::client::base::error::Error;
-use crate::client::base::features::{Feature, Features};
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::Range;
 
@@ -35,8 +34,6 @@ pub(in crate::client::typed) struct IndexState {
     pub(super) is_lost: bool,
     pub(super) is_known: bool,
     pub(in crate::client::typed) is_successor: bool,
-    /// What the cluster supported when this was read.
-    pub(super) features: Features,
     /// Whether the caller may not read all this.
     pub(in crate::client::typed) is_hidden: bool,
 }
@@ -104,10 +101,9 @@ impl IndexState {
     pub(in crate::client::typed) fn of(
         index: &OpenIndex,
         stored: Option<&[KeyValue]>,
-        features: Features,
     ) -> Result<Self, Error> {
         let keys = &index.keys;
-        let mut state = Self { is_hidden: stored.is_none(), features, ..Self::default() };
+        let mut state = Self { is_hidden: stored.is_none(), ..Self::default() };
         for kv in stored.unwrap_or_default() {
             let value = || kv.value.slice_ref(bookkeeping::unmarked(&kv.value));
             match kv.key.strip_prefix(&keys.record[..]).and_then(|it| str::from_utf8(it).ok()) {
@@ -146,8 +142,7 @@ impl IndexState {
             0 => self.created > 0 && self.cursor.is_some(),
             built => built == self.created,
         };
-        let lacks_marks = !self.record.is_tracked && self.features.has(Feature::IndexMarks);
-        !self.is_hidden && (!is_going || self.is_lost || lacks_marks)
+        !self.is_hidden && (!is_going || self.is_lost || !self.record.is_tracked)
     }
 
     /// Returns whether each value has its entries or a mark.
@@ -172,7 +167,7 @@ impl OpenIndex {
             None => (self.client.confirm_revision().await?, None),
         };
         let revision = if revision > 0 { revision } else { newest };
-        let state = IndexState::of(self, stored.as_deref(), self.client.features().await?)?;
+        let state = IndexState::of(self, stored.as_deref())?;
         Ok((PinnedView { client: self.client.clone(), revision }, state))
     }
 }

@@ -292,8 +292,7 @@ impl OpenIndex {
             let stored = unless_denied(stored.inspect_err(|it| tx.note_failed_read(it)))?;
             IndexViews::of(tx).states.insert(prefix.clone(), stored);
         }
-        let features = tx.with_draft(|draft| draft.features);
-        Ok((view, IndexState::of(self, IndexViews::of(tx).states[prefix].as_deref(), features)?))
+        Ok((view, IndexState::of(self, IndexViews::of(tx).states[prefix].as_deref())?))
     }
 
     async fn coverage_in(

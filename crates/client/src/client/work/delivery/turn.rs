@@ -11,10 +11,8 @@ use quorate_types::Instant;
 
 use super::Delivery;
 use super::keeper::TurnKeeper;
-use super::version_5::{self, ConsumerLock};
 use crate::client::IN_KIND;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::keys::lease::whole_seconds;
 use crate::client::locks::limit::TimeLimit;
 use crate::client::locks::session::Session;
@@ -23,8 +21,6 @@ use crate::client::locks::session::Session;
 pub(super) struct ConsumerTurn<'a> {
     pub(super) delivery: &'a Delivery,
     session: Session,
-    /// Only under cluster version 5.
-    lock: Option<ConsumerLock>,
     /// The position after the last change that was handled.
     pub(super) position: Position,
     stored: Position,
@@ -52,29 +48,13 @@ impl From<Error> for End {
 impl<'a> ConsumerTurn<'a> {
     /// Waits until this process is the consumer.
     pub(super) async fn take(delivery: &'a Delivery) -> Result<Self, End> {
-        let features = delivery.client.features().await?;
-        let (session, lock) = if !features.has(Feature::GuardedHistory) {
-            let session = Session::start(&delivery.client, delivery.session_ttl).await?;
-            let lock =
-                unless_ended(delivery, &session, ConsumerLock::acquire(delivery, &session)).await?;
-            (session, Some(lock))
-        } else {
-            (claim(delivery).await?, None)
-        };
+        let session = claim(delivery).await?;
         let keeper = TurnKeeper::start(delivery, session.lease());
         let (position, state) = delivery.state().await?;
         let stored_at = delivery.client.now();
         let idle_from = state.last_change;
-        let turn = Self {
-            delivery,
-            session,
-            lock,
-            position,
-            stored: position,
-            stored_at,
-            idle_from,
-            keeper,
-        };
+        let turn =
+            Self { delivery, session, position, stored: position, stored_at, idle_from, keeper };
         turn.check_cluster().await?;
         Ok(turn)
     }
@@ -104,22 +84,15 @@ impl<'a> ConsumerTurn<'a> {
 
     /// Ends the turn if this member knows that it is over.
     pub(super) async fn check_cluster(&self) -> Result<(), End> {
-        let is_current = if self.lock.is_some() {
-            !self.delivery.client.features().await?.has(Feature::GuardedHistory)
-        } else {
-            let (_, state) = self.delivery.state().await?;
-            state.consumer == self.session.lease() && !state.is_displaced
-        };
+        let (_, state) = self.delivery.state().await?;
+        let is_current = state.consumer == self.session.lease() && !state.is_displaced;
         if is_current { Ok(()) } else { Err(End::Displaced) }
     }
 
     /// Notes the position after a change that was handled.
     pub(super) fn note_handled(&mut self, after: Position) {
         self.position = after;
-        // With a lock, each write of the position must follow the last one.
-        if self.lock.is_none() {
-            self.keeper.set_unstored(Some(after));
-        }
+        self.keeper.set_unstored(Some(after));
     }
 
     /// Returns the time since the position was stored.
@@ -130,10 +103,7 @@ impl<'a> ConsumerTurn<'a> {
     /// Returns whether to store the position although no change was delivered: once, if the cluster
     /// does not know that none is waiting.
     pub(super) fn holds_in_vain(&self) -> bool {
-        match self.lock {
-            Some(_) => version_5::is_far(self.delivery, self.stored, self.position),
-            None => self.idle_from.is_some_and(|idle| self.stored < idle && idle <= self.position),
-        }
+        self.idle_from.is_some_and(|idle| self.stored < idle && idle <= self.position)
     }
 
     pub(super) async fn store_progress(&mut self) -> Result<(), End> {
@@ -146,15 +116,9 @@ impl<'a> ConsumerTurn<'a> {
         position: Position,
         failed: Option<Bytes>,
     ) -> Result<(), End> {
-        let is_stored = match &mut self.lock {
-            Some(lock) => lock.store(self.delivery, position, failed).await?,
-            None => {
-                let advance = Advance { lease: self.session.lease(), position, failed };
-                let response = self.delivery.send(Some(DeliveryStep::Advance(advance))).await?;
-                TxnResponse::try_from(response).expect(IN_KIND).succeeded
-            }
-        };
-        if !is_stored {
+        let advance = Advance { lease: self.session.lease(), position, failed };
+        let response = self.delivery.send(Some(DeliveryStep::Advance(advance))).await?;
+        if !TxnResponse::try_from(response).expect(IN_KIND).succeeded {
             return Err(End::Displaced);
         }
         self.position = position;

@@ -20,7 +20,7 @@ use tracing::warn;
 use super::ending::{JobClaim, JobEnding};
 use super::postponed::PostponeCause;
 use super::settling::SentJobClaim;
-use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in, send_step};
+use super::{Decoder, Job, JobQueue, Jobs, PayloadError, id_in};
 use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::unless;
 use crate::client::base::error::Error;
@@ -259,7 +259,7 @@ impl JobQueue {
         let claimant = sent.claimant;
         let mut request = JobRequest { claimant, ..self.claim_request()? };
         self.share_claim(&mut request, may_prefer_postponed);
-        match CreationWait::new(sent, send_step(&self.client, request)).await {
+        match CreationWait::new(sent, self.client.write(request)).await {
             Ok((_, response)) => Ok(response),
             Err(error) => {
                 SentJobClaim { queue: self.clone(), claimant }.settle_after(&error);

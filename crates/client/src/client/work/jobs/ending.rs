@@ -9,7 +9,7 @@ use quorate_kv_api::jobs::{JobRequest, JobStep, PAYLOAD, SERIES, StateMark, TAKE
 use quorate_kv_api::{CommandRequest as _, KeyValue, KvError, TxnResponse};
 use tracing::warn;
 
-use super::{JobQueue, id_in, send_step};
+use super::{JobQueue, id_in};
 use crate::client::IN_KIND;
 use crate::client::base::background::{in_background, persist};
 use crate::client::base::error::Error;
@@ -200,7 +200,7 @@ impl JobClaim {
     }
 
     pub(super) fn send(&self, step: JobStep, reason: &str) -> Pending<TxnResponse> {
-        send_step(&self.queue.client, self.request(step, reason))
+        self.queue.client.write(self.request(step, reason))
     }
 
     pub(super) fn unless_lost(&self, request: Pending<TxnResponse>) -> Pending<()> {
@@ -221,7 +221,7 @@ impl JobClaim {
         in_background(&self.queue.client, async move {
             let response = match first.await {
                 Err(Error::Refused(NoSpace | LimitExceeded { .. } | RequestTooLarge { .. })) => {
-                    send_step(&client, second).await
+                    client.write(second).await
                 }
                 other => other,
             };

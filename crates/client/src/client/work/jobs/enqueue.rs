@@ -171,9 +171,7 @@ impl<T> Jobs<T> {
     ///
     /// # Errors
     ///
-    /// As [`Self::enqueue`], and [`RecipeError::InvalidSetting`] for an option. A group or a unique
-    /// key gets [`KvError::NotKnownToAll`](crate::error::KvError::NotKnownToAll) while a member
-    /// runs release 0.1.2.
+    /// As [`Self::enqueue`], and [`RecipeError::InvalidSetting`] for an option.
     pub fn enqueue_with(&self, payload: &T, options: &JobOptions) -> Pending<EnqueuedJob> {
         self.queue.send_enqueuing(self.operation(payload, options))
     }

@@ -8,7 +8,6 @@ use super::JobQueue;
 use super::ending::{JobClaim, JobEnding};
 use crate::client::base::background::{RETRY_INTERVAL, in_background};
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::pending::Pending;
 use crate::client::locks::making::TakeBack;
 use crate::client::work::stop::WorkGuard;
@@ -42,9 +41,6 @@ impl SentJobClaim {
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M512))]
     async fn withdraw(&self) {
         let client = &self.queue.client;
-        if client.known_features().is_some_and(|known| !known.has(Feature::JobSteps)) {
-            return;
-        }
         let withdrawal = self.queue.request(JobStep::Withdraw(()), "");
         let request = JobRequest { claimant: self.claimant, ..withdrawal };
         let end = client.now() + self.queue.claim_ttl;

@@ -13,7 +13,7 @@ use quorate_kv_api::jobs::steps::{
     steps_range,
 };
 use quorate_kv_api::jobs::{self, PAYLOAD, TAKEN};
-use quorate_kv_api::{Compare, KeyValue, KvError, PutRequest};
+use quorate_kv_api::{Compare, KeyValue, PutRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -22,10 +22,8 @@ use super::sleeping::BusyStep;
 use super::{Job, PayloadError};
 use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
-use crate::client::base::features::Feature;
 use crate::client::base::malformed::malformed;
 use crate::client::base::recipe_error::RecipeError;
-use crate::client::base::refusals;
 use crate::client::keys::request::{self, Range, put, version};
 use crate::client::keys::txn::Txn;
 use crate::client::transactions::transact::{AsyncTransaction, Transacted};
@@ -61,7 +59,6 @@ impl<T> Job<T> {
     /// - [`RecipeError::StepRepeated`], and [`RecipeError::InvalidSetting`] beyond a limit.
     /// - [`Error::Malformed`] if the result cannot be encoded, or a stored one decoded. In the
     ///   latter case the job [waits](super::Jobs::decode_timeout) for another version.
-    /// - [`KvError::NotKnownToAll`], before the work, until the cluster has version 8.
     /// - The errors of [`Job`].
     pub async fn step<R, E, F>(&self, name: &str, work: F) -> Result<R, Error>
     where
@@ -196,11 +193,6 @@ impl JobClaim {
         }
         if !self.steps.0.lock().used.insert(name.to_owned()) {
             return Err(RecipeError::StepRepeated { name: name.to_owned() }.into());
-        }
-        if !self.queue.client.features().await?.has(Feature::JobSteps) {
-            let refusal = KvError::NotKnownToAll.into();
-            refusals::note(&refusal);
-            return Err(refusal);
         }
         Ok(())
     }

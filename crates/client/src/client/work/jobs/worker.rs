@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::TxnResponse;
-use quorate_kv_api::jobs::{JobStep, PAYLOAD};
+use quorate_kv_api::jobs::PAYLOAD;
 use quorate_runtime::executor::TaskFuture;
 use tracing::{Span, info_span, warn};
 
@@ -20,7 +19,6 @@ use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::refusals::refusal_in;
 use crate::client::base::work_report::{AttemptOutcome, WorkEntry};
-use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::Range;
 use crate::client::work::runner::attempt::{KeptWorkClaim, RunContext};
 use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
@@ -129,10 +127,6 @@ impl ClaimedWork for JobClaim {
 
     fn span(&self, queue: &str) -> Span {
         info_span!("job", queue, id = self.id, attempt = self.attempt)
-    }
-
-    fn renew_as_write(&self) -> Pending<TxnResponse> {
-        self.send(JobStep::Extend(whole_millis(self.queue.claim_ttl)), "")
     }
 
     fn is_suspended(&self) -> bool {

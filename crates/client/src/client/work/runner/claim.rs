@@ -6,15 +6,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kv_api::Compare;
 use quorate_kv_api::expiry::RenewRequest;
-use quorate_kv_api::{Compare, TxnResponse};
 use tracing::Span;
 
 use super::failure::WorkFailure;
 use crate::client::Client;
 use crate::client::base::background::{RETRY_INTERVAL, unless};
 use crate::client::base::claim_endings::ClaimEndings;
-use crate::client::base::features::Feature;
 use crate::client::base::observer::{self, RecipeIncident};
 use crate::client::base::pending::Pending;
 use crate::client::base::refusals::refusal_in;
@@ -53,9 +52,6 @@ pub(crate) trait ClaimedWork: Send + Sync {
     fn claim(&self) -> &WorkClaim;
 
     fn span(&self, name: &str) -> Span;
-
-    /// Renews the claim in a cluster that lacks [`RenewRequest`].
-    fn renew_as_write(&self) -> Pending<TxnResponse>;
 
     /// Returns whether the handler has ended the attempt for a reason that is no failure.
     fn is_suspended(&self) -> bool {
@@ -160,14 +156,9 @@ impl AnyWorkClaim {
         let mut may_hold = client.now();
         while client.after(pause).await.is_ok() {
             let sent = client.now();
-            let renewal = match client.features().await {
-                Ok(features) if features.has(Feature::Claims) => {
-                    let ttl_ms = whole_millis(*timeout);
-                    client.write(RenewRequest { key: key.clone(), token: *token, ttl_ms }).await
-                }
-                Ok(_) => self.0.renew_as_write().await,
-                Err(error) => Err(error),
-            };
+            let ttl_ms = whole_millis(*timeout);
+            let renewal =
+                client.write(RenewRequest { key: key.clone(), token: *token, ttl_ms }).await;
             // In an outage the claim may get a grace, but a denied renewal lets it expire.
             if renewal.as_ref().err().is_none_or(|it| it.is_retryable() || refusal_in(it).is_some())
             {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::{Compare, TxnResponse};
+use quorate_kv_api::Compare;
 use quorate_types::{Backoff, Instant};
 use tracing::{Span, info_span};
 
@@ -214,10 +214,6 @@ impl ClaimedWork for TickClaim {
 
     fn span(&self, schedule: &str) -> Span {
         info_span!("tick", schedule, time_ms = self.plan.time_ms)
-    }
-
-    fn renew_as_write(&self) -> Pending<TxnResponse> {
-        self.fenced().then(self.plan.schedule.put_claim()).commit()
     }
 
     fn end(self: Arc<Self>, end: &AttemptEnd) -> Pending<AttemptOutcome> {

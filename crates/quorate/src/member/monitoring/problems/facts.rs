@@ -24,6 +24,7 @@ impl Member {
         if consensus.leader.is_none() {
             problems.push(Problem::NoLeader);
         }
+        problems.extend(self.old_version());
         let repairing = self.reader().ok().and_then(|reader| reader.check_intact().err());
         problems.extend(repairing.or(damage).map(Problem::Damage));
         problems.extend(self.repairs.need_of_backup());

@@ -35,6 +35,13 @@ impl Problem {
         match self {
             Self::Stopped(cause) => format!("the member has stopped: {cause}"),
             Self::NoLeader => "no leader is known; writes and linearizable reads wait".to_owned(),
+            Self::OldVersion { version, member } => {
+                let holder =
+                    member.as_ref().map_or("a member".to_owned(), |it| format!("member {it}"));
+                format!(
+                    "{holder} keeps the cluster at version {version}, at which this release takes no writes"
+                )
+            }
             Self::Waiting { cause, .. } => format!("the replica is waiting: {cause}"),
             Self::Behind { entries } => format!("the member is {entries} log entries behind"),
             Self::Alarm(alarm) => describe_alarm(alarm),

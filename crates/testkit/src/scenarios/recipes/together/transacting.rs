@@ -10,7 +10,6 @@ use quorate::recipes::{AsyncTransaction, Mutex, RecipeError, Session};
 use quorate::typed::{Indexed, PageQuery};
 use quorate::{Client, Error, KeyValue, add, put_with_ttl, version};
 use quorate_kv_api::extended::parse_number;
-use quorate_types::since;
 
 use super::tenant::{self, HOME};
 use super::{Feature, Outcome, repeat};
@@ -81,9 +80,7 @@ async fn rename(me: &Actor, db: &Client) -> Outcome {
     let value = me.random(0..3);
     match me.random(0..5) {
         0 => drop(names.delete(&name).await?),
-        1 if db.backend().cluster_version() >= since::INDEX_MARKS => {
-            drop(db.typed("s/names/").put_with_ttl(&name, &value, millis(500)).await?)
-        }
+        1 => drop(db.typed("s/names/").put_with_ttl(&name, &value, millis(500)).await?),
         2 => match db.txn().then_insert(&names, &name, &value).commit().await {
             Err(Error::Recipe(
                 RecipeError::NotUnique { .. } | RecipeError::AlreadyExists { .. },
