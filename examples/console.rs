@@ -69,7 +69,7 @@ fn start_replicas() -> Result<Vec<Replica>, Failure> {
             .over_tcp(Security::shared_secret(MEMBER_SECRET))
             .remote_clients(RemoteClients::secret(CLIENT_SECRET));
         let settings = Replicas::list(&addresses[..3]).standbys(1);
-        let replica = Replica::start(config, settings.replace_after(Duration::from_secs(300)))?;
+        let replica = Replica::start(config, settings.replace_after(Duration::from_mins(5)))?;
         replicas.push(replica.clone());
         std::thread::spawn(move || {
             // A caller that is refused tries again.
@@ -117,4 +117,4 @@ fn start_work(db: &Client) -> Result<(), Error> {
     Jobs::new(db, "billing/reminders").enqueue_with(&"order 7".into(), &tomorrow).wait().map(drop)
 }
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);

@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let nodes = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
 
-    let limit = |node: &Node| RateLimit::new(node, "limits/search", 5, Duration::from_secs(3_600));
+    let limit = |node: &Node| RateLimit::new(node, "limits/search", 5, Duration::from_hours(1));
     let instances: Vec<RateLimit> = nodes.iter().map(limit).collect();
     let mut allowed = 0;
     for (name, instance) in names.iter().zip(&instances).cycle().take(12) {

@@ -160,4 +160,4 @@ pub(crate) fn growth(before: Option<u64>) -> String {
 }
 
 /// Longer than any deletion takes.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);

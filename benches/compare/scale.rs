@@ -162,7 +162,7 @@ fn mebibytes(size: Option<u64>) -> String {
 }
 
 /// Longer than any request takes.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Number of times that some keys are put again.
 const OVERWRITES: u32 = 10;

@@ -141,7 +141,7 @@ impl Subject {
     /// Removes the history of the checkpoint engine, which would fill its quota in a few cases.
     pub(crate) fn stay_within_quota(&self) -> Outcome {
         if let (Kind::Checkpoint, Backends::Members { clients, .. }) = (self.kind, &self.serves) {
-            let client = clients[0].with_timeout(Duration::from_secs(600));
+            let client = clients[0].with_timeout(Duration::from_mins(10));
             let revision = client.put("compacted", "").wait()?.header.revision;
             client.compact_with(CompactionRequest { revision, physical: true }).wait()?;
         }

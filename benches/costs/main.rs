@@ -45,7 +45,7 @@ fn in_folder(engine: Engine, case: Case) -> Result<(), Failure> {
     let folder = tempfile::tempdir()?;
     case(&|| {
         let config = Config::new(folder.path().join("data")).engine(engine);
-        Ok(Node::open(config.request_timeout(Duration::from_secs(600)))?)
+        Ok(Node::open(config.request_timeout(Duration::from_mins(10)))?)
     })
 }
 

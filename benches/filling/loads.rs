@@ -200,4 +200,4 @@ const QUEUE: &str = "jobs/mails";
 const TIME_TO_LIVE: Duration = Duration::from_secs(25);
 /// A store is full when it has refused items for so long.
 const REFUSED_FOR: Duration = Duration::from_secs(3);
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_mins(2);

@@ -65,7 +65,7 @@ fn puts_per_second(case: Case) -> Result<f64, Failure> {
     let folder = tempfile::tempdir()?;
     let mut config = Config::new(folder.path().join("data"));
     if case == Case::KeptHistory {
-        config = config.keep_history(Duration::from_secs(86_400), ByteSize::gib(1));
+        config = config.keep_history(Duration::from_hours(24), ByteSize::gib(1));
     }
     let node = Node::open(config)?;
     let clients = prepare(&node, case)?;
@@ -104,7 +104,7 @@ fn prepare(node: &Node, case: Case) -> Result<[Client; 2], Error> {
 fn undo(count: usize) -> Result<(), Failure> {
     let folder = tempfile::tempdir()?;
     let config = Config::new(folder.path().join("data"));
-    let node = Node::open(config.request_timeout(Duration::from_secs(600)))?;
+    let node = Node::open(config.request_timeout(Duration::from_mins(10)))?;
     node.put("config", "rarely changed").wait()?;
     for first in (0..count).step_by(100) {
         let puts = (first..first + 100).map(|n| put(format!("p/{n:08}"), &[b'v'; 256][..]));

@@ -140,4 +140,4 @@ fn finish<T>(
 }
 
 /// The deletion of ten million values takes minutes.
-const TIMEOUT: Duration = Duration::from_secs(3_600);
+const TIMEOUT: Duration = Duration::from_hours(1);

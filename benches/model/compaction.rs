@@ -121,4 +121,4 @@ const MANY_COUNT: u64 = 1_000_000;
 const FEW_COUNT: u64 = 10_000;
 
 /// Time limit for a compaction.
-const COMPACTION_MAX: Duration = Duration::from_secs(3_600);
+const COMPACTION_MAX: Duration = Duration::from_hours(1);

@@ -72,4 +72,4 @@ fn whole_range(client: &Client) -> Result<u64, Error> {
 const KEYS_COUNT: u64 = 1_000_000;
 
 /// Time limit for a read.
-const READ_MAX: Duration = Duration::from_secs(3_600);
+const READ_MAX: Duration = Duration::from_hours(1);

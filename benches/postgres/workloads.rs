@@ -9,7 +9,7 @@ use quorate::typed::Indexed;
 use quorate::{Client, Error, IdempotencyKey, Txn, add, delete, put, put_with_ttl, version};
 
 /// The default time to live of an idempotency key.
-pub(crate) const KEPT_FOR: Duration = Duration::from_secs(3_600);
+pub(crate) const KEPT_FOR: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Workload {

@@ -59,7 +59,7 @@ pub(crate) async fn sessions(db: &Client) -> Outcome {
         Outcome::Ok(())
     };
     let all = Range::prefix("s/");
-    store(0, 500, Duration::from_secs(3_600)).await?;
+    store(0, 500, Duration::from_hours(1)).await?;
     let fresh = median_us(db, &all).await?;
     let mut ratios = Vec::new();
     for round in 0..30 {

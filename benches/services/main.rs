@@ -239,8 +239,7 @@ async fn groups(clients: &[Client], count: u64) -> Outcome {
     measure(Call::EnqueueInGroups(200), count / 50).await?;
     measure(Call::EnqueueInGroups(count / 10), count / 5).await?;
     Call::EnqueueInGroups(1).repeat(clients, count).await?;
-    let _first =
-        Jobs::new(&clients[0], "jobs").claim_ttl(Duration::from_secs(3_600)).claim().await?;
+    let _first = Jobs::new(&clients[0], "jobs").claim_ttl(Duration::from_hours(1)).claim().await?;
     println!("behind {count} blocked jobs:");
     measure(Call::Enqueue, count / 50).await?;
     measure(Call::EnqueueInGroups(200), count / 50).await

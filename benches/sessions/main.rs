@@ -93,7 +93,7 @@ fn measure(at: At, load: Load, time: Duration, data: &Path) -> Outcome {
 
 /// Renews a lease at each member in turn.
 fn renew(clients: &[Client], until: Instant, taken: &mut Latencies) -> Outcome {
-    let lease = clients[0].lease(Duration::from_secs(3_600)).wait()?.id();
+    let lease = clients[0].lease(Duration::from_hours(1)).wait()?.id();
     for client in clients.iter().cycle().take_while(|_| Instant::now() < until) {
         let begun = Instant::now();
         // A failed renewal counts with its duration, too.

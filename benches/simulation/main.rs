@@ -53,4 +53,4 @@ async fn call(env: Env) -> ServiceResult {
     Ok(())
 }
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);

@@ -33,7 +33,7 @@ fn main() -> Outcome {
 }
 
 fn config(folder: &Path) -> Config {
-    Config::new(folder).request_timeout(Duration::from_secs(3_600))
+    Config::new(folder).request_timeout(Duration::from_hours(1))
 }
 
 /// Creates and removes directories of the v2 store, ten pairs at a time.

@@ -31,6 +31,12 @@ groups:
         annotations:
           summary: "A voter does not respond, and no other member has taken its vote. A further failure may stop the service."
           description: "Start it again or add a replica, and check its machine and the network; `quorate status ADDRESS` names it."
+      - alert: QuorateOldVersion
+        expr: quorate_problem{problem="old_version"} == 1
+        for: 1m
+        annotations:
+          summary: "The cluster has the version of a release before 0.1.4, so this release takes no writes."
+          description: "If that member does not run, start it, or remove it if it is gone for good; otherwise go back, and update all members to 0.1.4 first, without hold_cluster_version, or stop all members and start all with this release."
       - alert: QuorateStopped
         expr: quorate_problem{problem="stopped"} == 1
         for: 1m

@@ -33,7 +33,7 @@ pub(crate) fn config() -> Result<Config, Box<dyn Error>> {
     let mut config = Config::new(variable_or("SHOP_DATA", "/data"))
         .engine(parsed("SHOP_ENGINE")?)
         .over_tcp(Security::shared_secrets(secret, accepted))
-        .keep_history(Duration::from_secs(86_400), ByteSize::mib(256));
+        .keep_history(Duration::from_hours(24), ByteSize::mib(256));
     if let Some(version) = parsed("SHOP_HOLD_CLUSTER_VERSION")? {
         config = config.hold_cluster_version(version);
     }

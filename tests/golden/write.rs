@@ -5,7 +5,6 @@
 //! cargo run -p quorate-tests --example write_golden -- tests/golden/format-11
 //! ```
 //!
-//! `tests/upgrade/run golden tests/golden/format-10` does that with the code of the latest release.
 //! Remove the former files of that format first.
 //!
 //! Each set of folders gets a text with its whole content, as this version reads it. The test

@@ -25,7 +25,7 @@ fn delete(keys: usize, value_len: usize, per_txn: usize) -> ByteSize {
     let folder = TempDir::new().expect("a temporary folder");
     let mut config = Config::new(folder.path()).named("memory");
     config = config.limits(Limits { txn_ops_max: 10_000, ..Limits::default() });
-    config = config.request_timeout(std::time::Duration::from_secs(3_000));
+    config = config.request_timeout(std::time::Duration::from_mins(50));
     let node = Node::open(config).expect("opens");
     let value = vec![7; value_len];
     let keys: Vec<String> = (0..keys).map(|i| format!("key/{i:09}")).collect();

@@ -1,14 +1,14 @@
-//! Rolls five replicas of a release to the present version, back and forth again, beside workers of
-//! both versions.
+//! Rolls five replicas with volumes from a release to the present version, beside workers.
 
 use std::panic::{self, AssertUnwindSafe};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::service::{Pod, Release, Shop, TIMEOUT, Version, enqueue_in_group};
+use crate::service::{Pod, Shop, TIMEOUT, Version};
 use crate::{Outcome, ports};
 
 /// Three voters, a stand-by, and a replica without data.
@@ -20,28 +20,58 @@ struct Fleet {
     folder: TempDir,
 }
 
-pub(crate) fn roll(release: Release) -> Outcome {
-    let from = Version::Released(release);
-    let mut fleet = Fleet {
-        pods: Vec::new(),
-        addresses: ROLES.map(|_| format!("127.0.0.1:{}", ports::free_port())),
-        folder: TempDir::new()?,
-    };
-    fleet.pods = (0..ROLES.len()).map(|pod| fleet.start(pod, from)).collect::<Outcome<_>>()?;
-    fleet.await_roles()?;
-    let addresses = fleet.addresses.clone();
-    beside_workers(release, &addresses, |workers| fleet.roll(release, workers))
+/// Updates replicas of the last release, goes back, and updates them again.
+pub(crate) fn roll() -> Outcome {
+    use Version::{Holding, Last, Present};
+    let mut fleet = Fleet::of(Last)?;
+    // The way back is open while one member has not been updated, or while they hold the version.
+    // In the last round, the released worker finds the receipts of the present one.
+    let kept = fleet.voter();
+    let rounds = [(Present, kept), (Last, kept)].into_iter();
+    let rounds = rounds.chain([Holding, Last, Present, Present].map(|version| (version, None)));
+    beside_workers([Last, Present], &fleet.addresses.clone(), |workers| fleet.roll(rounds, workers))
 }
 
-/// Calls `roll` while a worker of the release and a present one write. Checks that no write fails
-/// or is repeated, and that their watches and locks last.
+/// Tries to update replicas of the older release directly, goes back, and takes the way through the
+/// last release.
+pub(crate) fn roll_from_older() -> Outcome {
+    use Version::{Last, Older, Present};
+    let mut fleet = Fleet::of(Older)?;
+    beside_workers([Older; 2], &fleet.addresses.clone(), |workers| {
+        for role in ["Ready(Voter)", "Ready(Client)"] {
+            let pod = fleet.pods.iter().position(|pod| pod.state() == role).ok_or(role)?;
+            fleet.pods[pod].stop()?;
+            fleet.pods[pod] = fleet.start(pod, Present)?;
+            await_gate(&*fleet.pods[pod])?;
+            fleet.pods[pod].stop()?;
+            fleet.pods[pod] = fleet.start(pod, Older)?;
+            fleet.await_roles()?;
+            let put_aside = ["aside-1", "kept-1"].map(|name| fleet.path(pod).join(name).exists());
+            assert_eq!(put_aside, [false; 2], "the older release has refused its folder");
+        }
+        fleet.roll([(Last, None), (Present, None)].into_iter(), workers)
+    })
+}
+
+/// Waits until a replica says that it is not ready because of the cluster version, and what to do.
+pub(crate) fn await_gate(pod: &dyn Pod) -> Outcome {
+    eventually(|| match pod.state() {
+        state if state.contains("OldVersion") && state.contains("0.1.4") => Ok(()),
+        state if state.starts_with("Ready") => panic!("it is ready beside the older release"),
+        state => Err(format!("beside the older release, a replica stays at {state}").into()),
+    })?;
+    println!("beside the older release: {}", pod.state());
+    await_cluster_version(pod, Version::Older)
+}
+
+/// Calls `roll` while two workers write. Checks that no write fails or is repeated, and that their
+/// watches and locks last.
 pub(crate) fn beside_workers(
-    release: Release,
+    versions: [Version; 2],
     addresses: &[String],
     roll: impl FnOnce(&[Box<dyn Shop>]) -> Outcome,
 ) -> Outcome {
-    let workers =
-        [Version::Released(release).connect(addresses)?, Version::Present.connect(addresses)?];
+    let workers = [versions[0].connect(addresses)?, versions[1].connect(addresses)?];
     let counters = ["first", "second"];
     let watches = [workers[1].follow(counters[0])?, workers[0].follow(counters[1])?];
     let fences = [workers[0].hold("locks/first")?, workers[1].hold("locks/second")?];
@@ -58,12 +88,6 @@ pub(crate) fn beside_workers(
         (rolled, writers.map(|writer| writer.join().expect("a writer returns its errors")))
     });
     rolled.map_err(|_| "the roll has panicked")??;
-    for names in [["a", "b", "c"]; 2] {
-        enqueue_in_group(addresses, &names)?;
-        for name in names {
-            assert_eq!(workers[0].ship()?, name, "a released worker lets a group go on");
-        }
-    }
     for ((count, watch), fence) in counts.into_iter().zip(watches).zip(fences) {
         let count = count?;
         let seen: Vec<i64> = watch.take(count.try_into()?).collect::<Outcome<_>>()?;
@@ -122,19 +146,38 @@ pub(crate) fn await_cluster_version(pod: &dyn Pod, version: Version) -> Outcome 
 }
 
 impl Fleet {
-    fn start(&self, pod: usize, version: Version) -> Outcome<Box<dyn Pod>> {
-        version.start(&self.folder.path().join(pod.to_string()), pod, &self.addresses)
+    fn of(version: Version) -> Outcome<Self> {
+        let mut fleet = Self {
+            pods: Vec::new(),
+            addresses: ROLES.map(|_| format!("127.0.0.1:{}", ports::free_port())),
+            folder: TempDir::new()?,
+        };
+        fleet.pods =
+            (0..ROLES.len()).map(|pod| fleet.start(pod, version)).collect::<Outcome<_>>()?;
+        fleet.await_roles()?;
+        await_cluster_version(&*fleet.pods[0], version)?;
+        Ok(fleet)
     }
 
-    /// Replaces the replicas. Each places an order before, and its successor ships that.
-    fn roll(&mut self, release: Release, workers: &[Box<dyn Shop>]) -> Outcome {
-        let [from, to] = [Version::Released(release), Version::Present];
-        // The way back is open while one member has not been updated, or while they hold the
-        // version. In the last round, the released worker finds the receipts of the present one.
-        let held = self.pods.iter().position(|pod| pod.state() == "Ready(Voter)");
-        let rounds = [(to, held), (from, held)]
-            .into_iter()
-            .chain([Version::Holding(release), from, to, to].map(|version| (version, None)));
+    fn start(&self, pod: usize, version: Version) -> Outcome<Box<dyn Pod>> {
+        version.start(&self.path(pod), pod, &self.addresses)
+    }
+
+    fn path(&self, pod: usize) -> PathBuf {
+        self.folder.path().join(pod.to_string())
+    }
+
+    fn voter(&self) -> Option<usize> {
+        self.pods.iter().position(|pod| pod.state() == "Ready(Voter)")
+    }
+
+    /// Replaces the replicas in each round, except for the one that it names. Each places an order
+    /// before, and its successor ships that.
+    fn roll(
+        &mut self,
+        rounds: impl Iterator<Item = (Version, Option<usize>)>,
+        workers: &[Box<dyn Shop>],
+    ) -> Outcome {
         let steps = rounds.flat_map(|(version, held)| {
             (0..ROLES.len()).filter(move |pod| Some(*pod) != held).map(move |pod| (pod, version))
         });
@@ -147,7 +190,7 @@ impl Fleet {
             all.swap(0, pod);
             check_order(&all, &order, number)?;
         }
-        await_cluster_version(&*self.pods[0], to)
+        await_cluster_version(&*self.pods[0], Version::Present)
     }
 
     /// Restarts a replica. One of them crashes, and another one loses its folder.
@@ -157,7 +200,7 @@ impl Fleet {
             _ => self.pods[pod].stop()?,
         }
         if pod == 2 {
-            std::fs::remove_dir_all(self.folder.path().join(pod.to_string()))?;
+            std::fs::remove_dir_all(self.path(pod))?;
         }
         self.pods[pod] = self.start(pod, version)?;
         self.await_roles()?;

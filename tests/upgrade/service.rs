@@ -1,23 +1,18 @@
-//! One small service, compiled with the releases that have replicas, and with the present version.
+//! One small service, compiled with the last two releases, and with the present version.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::Outcome;
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Release {
-    /// 0.1.2.
-    Third,
-    /// 0.1.3.
-    Fourth,
-}
-
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Version {
-    Released(Release),
-    /// The present one, which holds the cluster version of a release.
-    Holding(Release),
+    /// 0.1.3, beside which the present version takes no writes.
+    Older,
+    /// 0.1.4.
+    Last,
+    /// The present one, which holds the cluster version of the last release.
+    Holding,
     Present,
 }
 
@@ -47,15 +42,6 @@ pub(crate) trait Shop: Send + Sync {
     fn sees_refusals(&self) -> bool;
 }
 
-impl Release {
-    pub(crate) fn cluster_version(self) -> u32 {
-        match self {
-            Self::Third => 6,
-            Self::Fourth => 7,
-        }
-    }
-}
-
 /// Adds the settings of replicas without volumes, with one of the crates.
 macro_rules! without_volumes {
     ($version:ident, $replicas:expr, $archive:expr) => {{
@@ -67,13 +53,9 @@ macro_rules! without_volumes {
 impl Version {
     pub(crate) fn start(self, folder: &Path, pod: usize, all: &[String]) -> Outcome<Box<dyn Pod>> {
         match self {
-            Self::Released(Release::Third) => {
-                third::start(folder, pod, all, |config, replicas| (config, replicas))
-            }
-            Self::Released(Release::Fourth) => {
-                fourth::start(folder, pod, all, |config, replicas| (config, replicas))
-            }
-            Self::Holding(_) | Self::Present => {
+            Self::Older => older::start(folder, pod, all, |config, replicas| (config, replicas)),
+            Self::Last => last::start(folder, pod, all, |config, replicas| (config, replicas)),
+            Self::Holding | Self::Present => {
                 present::start(folder, pod, all, |config, replicas| (self.hold(config), replicas))
             }
         }
@@ -87,13 +69,13 @@ impl Version {
         archive: &Path,
     ) -> Outcome<Box<dyn Pod>> {
         match self {
-            Self::Released(Release::Third) => Err("0.1.2 needs volumes".into()),
-            Self::Released(Release::Fourth) => {
-                fourth::start(folder, pod, all, |config, replicas| {
-                    (config, without_volumes!(v0_1_3, replicas, archive))
-                })
-            }
-            Self::Holding(_) | Self::Present => {
+            Self::Older => older::start(folder, pod, all, |config, replicas| {
+                (config, without_volumes!(v0_1_3, replicas, archive))
+            }),
+            Self::Last => last::start(folder, pod, all, |config, replicas| {
+                (config, without_volumes!(v0_1_4, replicas, archive))
+            }),
+            Self::Holding | Self::Present => {
                 present::start(folder, pod, all, |config, replicas| {
                     (self.hold(config), without_volumes!(quorate, replicas, archive))
                 })
@@ -103,48 +85,37 @@ impl Version {
 
     pub(crate) fn connect(self, addresses: &[String]) -> Outcome<Box<dyn Shop>> {
         match self {
-            Self::Released(Release::Third) => third::connect(addresses),
-            Self::Released(Release::Fourth) => fourth::connect(addresses),
-            Self::Holding(_) | Self::Present => present::connect(addresses),
+            Self::Older => older::connect(addresses),
+            Self::Last => last::connect(addresses),
+            Self::Holding | Self::Present => present::connect(addresses),
         }
     }
 
-    /// Returns the version that a cluster of such replicas reaches.
+    /// Returns the version that a cluster of such members reaches.
     pub(crate) fn cluster_version(self) -> u32 {
         match self {
-            Self::Released(release) | Self::Holding(release) => release.cluster_version(),
+            Self::Older => 7,
+            Self::Last | Self::Holding => 8,
             Self::Present => quorate::COMMANDS_VERSION,
         }
     }
 
-    fn hold(self, config: quorate::Config) -> quorate::Config {
+    pub(crate) fn hold(self, config: quorate::Config) -> quorate::Config {
         match self {
-            Self::Holding(release) => config.hold_cluster_version(release.cluster_version()),
+            Self::Holding => config.hold_cluster_version(self.cluster_version()),
             _ => config,
         }
     }
 }
 
-/// Adds jobs that run in order, which 0.1.2 cannot.
-pub(crate) fn enqueue_in_group(addresses: &[String], names: &[&'static str]) -> Outcome {
-    use quorate::recipes::{JobOptions, Jobs};
-    let connector =
-        quorate::Connector::new(addresses, quorate::ClientCredentials::secret(CLIENT_SECRET));
-    let jobs = Jobs::new(&connector.timeout(TIMEOUT).connect().wait()?, "jobs");
-    for name in names {
-        let options = JobOptions::default().group("group", 1).unique(*name);
-        jobs.enqueue_with(&(*name).into(), &options).wait()?;
-    }
-    Ok(())
-}
-
-mod third {
-    use v0_1_2 as quorate;
-    include!("service/calls.rs");
-}
-
-mod fourth {
+mod older {
     use v0_1_3 as quorate;
+    include!("service/calls.rs");
+    include!("service/older_names.rs");
+}
+
+mod last {
+    use v0_1_4 as quorate;
     include!("service/calls.rs");
 }
 

@@ -1,20 +1,19 @@
-//! Moves three replicas without volumes from 0.1.3 to the present version and back: first through
-//! their encrypted archive, and then in rolling updates.
+//! Moves three replicas without volumes from a release to the present version: through their
+//! encrypted archive, and in rolling updates.
 
 use std::collections::VecDeque;
-use std::fs;
 use std::path::PathBuf;
-use std::thread;
+use std::{fs, thread};
 
 use tempfile::TempDir;
 
-use crate::replicas::{await_cluster_version, beside_workers, check_order, eventually};
-use crate::service::{Pod, Release, Shop, Version};
+use crate::replicas::{await_cluster_version, await_gate, beside_workers, check_order, eventually};
+use crate::service::{Pod, Shop, Version};
 use crate::{Outcome, ports};
 
 const POD_COUNT: usize = 3;
-const RELEASED: Version = Version::Released(Release::Fourth);
-const HOLDING: Version = Version::Holding(Release::Fourth);
+/// More than any test starts.
+const ADDRESS_COUNT: usize = 6 * POD_COUNT;
 
 struct Deployment {
     /// The running replicas with their numbers, from the oldest.
@@ -27,30 +26,56 @@ struct Deployment {
     archive: TempDir,
 }
 
+/// Goes from the last release to the present version and back, both ways.
 pub(crate) fn roll() -> Outcome {
-    let recreated = [HOLDING, RELEASED];
-    let rolled = [HOLDING, RELEASED, Version::Present];
-    let address_count = POD_COUNT * (1 + recreated.len() + rolled.len() + 2);
-    let addresses: Vec<String> =
-        (0..address_count).map(|_| format!("127.0.0.1:{}", ports::free_port())).collect();
-    let mut deployment = Deployment {
-        pods: VecDeque::new(),
-        addresses: addresses.clone(),
-        started_count: 0,
-        order_count: 0,
-        folder: TempDir::new()?,
-        archive: TempDir::new()?,
-    };
-    deployment.scale_up(RELEASED, POD_COUNT)?;
-    await_cluster_version(deployment.newest(), RELEASED)?;
-    recreated.into_iter().try_for_each(|version| deployment.recreate(version))?;
-    beside_workers(Release::Fourth, &addresses, |workers| {
-        rolled.into_iter().try_for_each(|version| deployment.update(version, workers))
-    })?;
+    use Version::{Holding, Last, Present};
+    let mut deployment = Deployment::of(Last)?;
+    [Holding, Last].into_iter().try_for_each(|version| deployment.recreate(version))?;
+    beside_workers([Last, Present], &deployment.addresses.clone(), |workers| {
+        [Holding, Last, Present]
+            .into_iter()
+            .try_for_each(|version| deployment.update(version, workers))
+    })
+}
+
+/// Tries to update replicas of the older release directly, and then goes through the last release.
+pub(crate) fn roll_from_older() -> Outcome {
+    use Version::{Last, Older, Present};
+    let mut deployment = Deployment::of(Older)?;
+    beside_workers([Older; 2], &deployment.addresses.clone(), |workers| {
+        deployment.start(Present)?;
+        await_gate(deployment.newest())?;
+        // The platform takes the replica back that never gets ready.
+        deployment.pods.rotate_right(1);
+        deployment.scale_down(1)?;
+        [Last, Present].into_iter().try_for_each(|version| deployment.update(version, workers))
+    })
+}
+
+/// Stops all replicas of the older release, and continues from their final backup. That holds a
+/// frozen cluster of version 7.
+pub(crate) fn recreate_from_older() -> Outcome {
+    let mut deployment = Deployment::of(Version::Older)?;
+    deployment.recreate(Version::Present)?;
     deployment.roll_back_too_late()
 }
 
 impl Deployment {
+    fn of(version: Version) -> Outcome<Self> {
+        let address = |_| format!("127.0.0.1:{}", ports::free_port());
+        let mut deployment = Self {
+            pods: VecDeque::new(),
+            addresses: (0..ADDRESS_COUNT).map(address).collect(),
+            started_count: 0,
+            order_count: 0,
+            folder: TempDir::new()?,
+            archive: TempDir::new()?,
+        };
+        deployment.scale_up(version, POD_COUNT)?;
+        await_cluster_version(deployment.newest(), version)?;
+        Ok(deployment)
+    }
+
     /// Stops all replicas, and lets their successors continue from the archive.
     fn recreate(&mut self, version: Version) -> Outcome {
         let order = self.order()?;
@@ -61,12 +86,12 @@ impl Deployment {
         await_cluster_version(self.newest(), version)
     }
 
-    /// Starts the release beside an archive of the later cluster version. It must wait, and leave
-    /// the archive to the present version.
+    /// Starts the older release beside an archive of the later cluster version. It must wait, and
+    /// leave the archive to the present version.
     fn roll_back_too_late(&mut self) -> Outcome {
         let order = self.order()?;
         self.scale_down(POD_COUNT)?;
-        self.start(RELEASED)?;
+        self.start(Version::Older)?;
         let order_file = self.path(self.started_count - 1).join("CONTINUE");
         eventually(|| match self.newest().state() {
             // It knows no final segment, and learns of the format when it gets the order.

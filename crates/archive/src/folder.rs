@@ -82,4 +82,4 @@ impl ArchiveStore for FolderStore {
 
 const DRAFT: &str = ".quorate-draft-";
 /// Longer than the check of a backup takes.
-const DRAFT_AGE_MAX: Duration = Duration::from_secs(600);
+const DRAFT_AGE_MAX: Duration = Duration::from_mins(10);

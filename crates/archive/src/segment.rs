@@ -163,7 +163,7 @@ impl SegmentHead {
     }
 
     /// Returns whether the chain may lead on from a backup, which need not be its base.
-    pub fn may_continue(&self, backup: &BackupName) -> bool {
+    pub(crate) fn may_continue(&self, backup: &BackupName) -> bool {
         let is_before_end = |part: &ChainPart| {
             part.generation == backup.generation && backup.revision <= part.revision
         };

@@ -141,7 +141,7 @@ impl Archive {
     /// ```
     /// # use quorate_archive::Archive;
     /// use std::time::Duration;
-    /// let archive = Archive::folder("/mnt/shared/shop").interval(Duration::from_secs(3_600));
+    /// let archive = Archive::folder("/mnt/shared/shop").interval(Duration::from_hours(1));
     /// ```
     pub fn interval(mut self, interval: Duration) -> Self {
         self.interval = interval;
@@ -184,7 +184,7 @@ impl Archive {
             options: Vec::new(),
             keys: Vec::new(),
             ends_encryption: false,
-            interval: Duration::from_secs(900),
+            interval: Duration::from_mins(15),
             retention: Retention { count: 24, thins_out: true },
             loss_max: None,
         }

@@ -256,7 +256,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// For calls that read the whole store. Pings detect a lost member much earlier.
-const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
+const LONG_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Above the largest value that can be imported, and the list of millions of leases.
 const RESPONSE_SIZE_MAX: usize = 128 << 20;

@@ -66,7 +66,7 @@ impl Default for ClientLimits {
             header_timeout: Duration::from_secs(60),
             ping_interval: Duration::from_secs(60),
             ping_timeout: Duration::from_secs(20),
-            progress_interval: Duration::from_secs(600),
+            progress_interval: Duration::from_mins(10),
             closing_timeout: Duration::from_secs(5),
         }
     }

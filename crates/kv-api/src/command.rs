@@ -285,8 +285,7 @@ impl Command {
         first_field(payload).is_some_and(|field| field.urgency() == Urgency::Urgent)
     }
 
-    /// Returns whether it changes nothing that a restore keeps. Such a command passes while the
-    /// cluster is frozen, and while it is below [`COMMANDS_VERSION_MIN`](crate::COMMANDS_VERSION_MIN).
+    /// Returns whether it changes nothing that a restore keeps, and so passes in a frozen cluster.
     pub fn leaves_data_unchanged(&self) -> bool {
         matches!(
             self,
@@ -300,6 +299,15 @@ impl Command {
                 | Self::HashReport(_)
                 | Self::Withdraw(_)
         )
+    }
+
+    /// Returns whether it may be proposed below
+    /// [`COMMANDS_VERSION_MIN`](crate::COMMANDS_VERSION_MIN). A login is among those, because a
+    /// user needs one to read, and to remove the member that holds the version down.
+    pub fn passes_version_gate(&self) -> bool {
+        let is_login =
+            matches!(self, Self::Auth(change) if change.login.is_some() && change.steps.is_empty());
+        is_login || self.leaves_data_unchanged()
     }
 
     /// Returns whether it only renews a lease or a claim. It may then be repeated, and pass others.

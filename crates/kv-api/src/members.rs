@@ -63,7 +63,7 @@ impl KvError {
             members.iter().min_by_key(|member| member.version)?;
         match *version {
             0 => Some(Self::MemberNotStarted { member: *id, name: name.clone() }),
-            ..COMMANDS_VERSION_MIN => {
+            1..COMMANDS_VERSION_MIN => {
                 Some(Self::MemberNotUpdated { member: *id, name: name.clone() })
             }
             _ => None,

@@ -1,7 +1,7 @@
 //! Writes that a remote client may send more than once, and that are applied at most once.
 //!
 //! Such a write has a [`WriteTag`]. The state keeps a *receipt* with its result. From cluster
-//! version [`since::RECEIPTS`](quorate_types::since::RECEIPTS) on, the first of these rules that fits decides a tagged command:
+//! version 6 on, the first of these rules that fits decides a tagged command:
 //!
 //! 1. The write has a receipt: nothing changes, and the result is that of the receipt.
 //! 2. Its sequence is below the highest floor of its client, or [`RECEIPTS_PER_CLIENT_MAX`] or more

@@ -355,7 +355,7 @@ mod tests {
     #[test]
     fn times_have_a_unit_or_use_the_default_one() {
         let given = read(&["--auto-compaction-retention=5m"], &[]).expect("it is good");
-        let hour = Duration::from_secs(3600);
+        let hour = Duration::from_hours(1);
         assert_eq!(given.time("auto-compaction-retention", hour), Ok(hour / 12));
         let given = read(&["--auto-compaction-retention=2"], &[]).expect("it is good");
         assert_eq!(given.time("auto-compaction-retention", hour), Ok(hour * 2));

@@ -206,7 +206,7 @@ fn auto_compaction(given: &FlagValues) -> Result<AutoCompaction, BadValue> {
         }
         "revision" => Ok(AutoCompaction::Revisions(given.parse(retention)?)),
         "periodic" => {
-            let hour = Duration::from_secs(3_600);
+            let hour = Duration::from_hours(1);
             Ok(AutoCompaction::Periodic(given.time(retention, hour)?))
         }
         _ => Err(given.wrong("auto-compaction-mode", "expected periodic or revision")),

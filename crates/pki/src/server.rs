@@ -125,7 +125,7 @@ pub fn warn_of_expiry(certificate: &str, expiry: Option<SystemTime>) {
 }
 
 /// The time between two warnings of an expiry.
-pub const EXPIRY_INTERVAL: Duration = Duration::from_secs(86_400);
+pub const EXPIRY_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Enough time to request a new certificate.
 const WARNING_TIME: Duration = Duration::from_secs(30 * 86_400);

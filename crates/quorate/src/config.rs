@@ -28,7 +28,7 @@ use std::time::Duration;
 
 #[cfg(feature = "discovery-no-provider")]
 use quorate_discovery::Discovery;
-use quorate_kv_api::{COMMANDS_VERSION, COMMANDS_VERSION_MIN, Limits};
+use quorate_kv_api::{COMMANDS_VERSION, Limits};
 use quorate_mvcc::V2History;
 use quorate_streams::Dialer;
 use quorate_transport::hub::Hub;
@@ -211,8 +211,8 @@ impl Config {
             space_quota: None,
             former_heap: None,
             is_quota_default: false,
-            lease_checkpoint_interval: Duration::from_secs(300),
-            hash_check_interval: Some(Duration::from_secs(86_400)),
+            lease_checkpoint_interval: Duration::from_mins(5),
+            hash_check_interval: Some(Duration::from_hours(24)),
             scrub_interval: Some(Duration::from_secs(7 * 86_400)),
             v2_history: V2History::default(),
             tcp: TcpTuning::default(),
@@ -475,12 +475,7 @@ impl Config {
             ));
         }
         within("request_timeout", self.request_timeout, millisecond, second * 3600)?;
-        within(
-            "hold_cluster_version",
-            self.cluster_version_max,
-            COMMANDS_VERSION_MIN,
-            COMMANDS_VERSION,
-        )?;
+        self.validate_held_version()?;
         within("slow_request", self.slow_request, millisecond, second * 3600)?;
         within("requests_pending_max", self.requests_pending_max, 1, 1_000_000)?;
         self.validate_sizes()?;

@@ -48,7 +48,7 @@ fn check_calls_of_a_service() {
         BareJob, BareOrder, CheckedOrder, CommandOrder, Job, Order, Put, Transfer,
     };
     let folder = tempfile::tempdir().expect("there is a temporary folder");
-    let config = Config::new(folder.path().join("data")).request_timeout(Duration::from_secs(600));
+    let config = Config::new(folder.path().join("data")).request_timeout(Duration::from_mins(10));
     let node = Node::open(config).expect("the folder is new");
     let jobs = quorate::recipes::Jobs::json(&node, "jobs");
     let mut random = SplitMix64::new(1);
@@ -76,7 +76,7 @@ fn check_calls_of_a_service() {
 /// A response must not keep the log entry of its command.
 fn check_kept_responses() {
     let node =
-        Node::open(Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_secs(600)))
+        Node::open(Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(10)))
             .expect("memory is there");
     let write = |_| {
         let txn =
@@ -98,7 +98,7 @@ fn check_puts_and_gets() {
         let folder = tempfile::tempdir().expect("there is a temporary folder");
         let config = Config::new(folder.path().join("data")).engine(*engine);
         let node =
-            Node::open(config.request_timeout(Duration::from_secs(600))).expect("the member runs");
+            Node::open(config.request_timeout(Duration::from_mins(10))).expect("the member runs");
         let mut puts = Vec::with_capacity(BATCH);
         let put = median_of(BATCH, || {
             as_one_batch(&node, || puts.extend((0..BATCH).map(|_| node.put(key(), vec![7; 256]))));

@@ -39,7 +39,7 @@ fn a_snapshot_a_sorted_range_an_undo_and_a_deletion_take_little_memory() {
     assert_eq!(target.reader().hash(0).unwrap(), source.reader().hash(0).unwrap());
 
     let config = Config::new(folders[0].path()).memory(ByteSize::mib(32));
-    let db = Node::open(config.request_timeout(Duration::from_secs(600))).unwrap();
+    let db = Node::open(config.request_timeout(Duration::from_mins(10))).unwrap();
     for part in 0..400 {
         let puts = (0..100).map(|it| put(format!("k/{part}/{it}"), vec![7; 1_200]));
         puts.fold(db.txn(), |txn, put| txn.then(put)).commit().wait().unwrap();

@@ -46,7 +46,7 @@ impl RateLimit {
 
     /// Returns how many bytes to send at once: few enough to keep the rate smooth, and enough to
     /// keep the cost of each piece low.
-    pub fn piece_size(&self) -> usize {
+    pub(crate) fn piece_size(&self) -> usize {
         let size = self.rate / PIECES_A_SECOND;
         usize::try_from(size).unwrap_or(usize::MAX).clamp(PIECE_SIZE_MIN, PIECE_SIZE_MAX)
     }
@@ -116,7 +116,7 @@ mod tests {
     fn unused_tokens_expire() {
         let start = Instant::from_nanos(1 << 40);
         let mut limit = RateLimit::new(ByteSize::new(1_000), start);
-        let later = start + Duration::from_secs(3_600);
+        let later = start + Duration::from_hours(1);
         let admitted = (0..100).filter(|_| limit.admit(10, later) <= later).count();
         assert_eq!(admitted, 6, "those of a twentieth of a second, and one more");
     }

@@ -123,7 +123,7 @@ impl Default for Wish {
             standbys: 1,
             leader_zone: None,
             replace_after: Duration::from_secs(30),
-            forget_after: Duration::from_secs(600),
+            forget_after: Duration::from_mins(10),
             has_ordinals: false,
             final_stops: None,
         }

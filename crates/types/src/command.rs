@@ -39,7 +39,7 @@ impl CommandId {
 
     /// The most commands of one incarnation that can have been abandoned in a row without being
     /// applied: at a million a second this many take twelve days.
-    pub const SEQUENCES_SKIPPED_MAX: u64 = 1 << 40;
+    pub(crate) const SEQUENCES_SKIPPED_MAX: u64 = 1 << 40;
 
     /// Whether a member can have assigned this id, given that it reported all its sequences below
     /// `floor` as finished at the same time. This needs no knowledge of other commands.

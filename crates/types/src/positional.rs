@@ -1,6 +1,6 @@
 //! The encoding of the results that cluster version 6 keeps. A member that replays a log of that
-//! version must write the same bytes as the others did, so it never changes. The handshake of remote
-//! clients has it, too.
+//! version must write the same bytes as the others did, so it never changes. The handshake of
+//! remote clients has it, too.
 //!
 //! The fields of a struct follow each other without names, and an enum begins with the tag of its
 //! variant. A later variant gets a tag that no reader accepts.

@@ -89,11 +89,13 @@ impl Crates {
         let ("module", module) = self.details(id) else { return };
         for child in ids(id, module, &["items"]) {
             match self.details(child) {
+                _ if self.is_hidden(child) => {}
                 ("use", import) => {
                     let is_glob = import["is_glob"] == true;
                     let path =
                         if is_glob { path.to_owned() } else { format!("{path}::{}", name(import)) };
                     match import["id"].as_u64().and_then(|target| self.resolve((id.0, target))) {
+                        Some(target) if !is_glob && self.is_hidden(target) => {}
                         Some(target) => self.export(target, &path, exports),
                         None => _ = exports.paths.insert(path),
                     }
@@ -119,7 +121,7 @@ impl Crates {
                 }
                 _ => true,
             };
-            if is_needed && items.insert(member) {
+            if is_needed && !self.is_hidden(member) && items.insert(member) {
                 self.add_members(member, named, items);
             }
         }
@@ -131,6 +133,10 @@ impl Crates {
             return Some(id);
         }
         self.definitions.get(&definition(&self.documents[id.0]["paths"][id.1.to_string()])).copied()
+    }
+
+    fn is_hidden(&self, id: ItemId) -> bool {
+        self.has_attribute(id, "doc(hidden)")
     }
 
     pub(crate) fn has_attribute(&self, id: ItemId, text: &str) -> bool {

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, io, process};
 
-use quorate_types::codec::Record;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
@@ -22,6 +21,7 @@ use quorate_kv_api::{
     LeaseRevokeRequest, PutRequest, RangeRequest, TargetUnion, TxnRequest,
 };
 use quorate_mvcc::TABLES;
+use quorate_types::codec::Record;
 use quorate_types::positional::encode;
 use quorate_types::{ClusterId, MemberId, codec};
 
@@ -142,8 +142,13 @@ fn client_messages() -> Vec<Vec<u8>> {
     for line in golden.lines() {
         let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("it is hexadecimal");
         let bytes: Bytes = (0..line.len()).step_by(2).map(byte).collect();
-        requests.extend(Record::read_fields(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it)));
-        let results = [Record::read_fields(bytes.clone()).map(Ok), Record::read_fields(bytes).map(Error::Refused).map(Err)];
+        requests.extend(
+            Record::read_fields(bytes.clone()).map(|it| ClientMessage::Query(head.clone(), 0, it)),
+        );
+        let results = [
+            Record::read_fields(bytes.clone()).map(Ok),
+            Record::read_fields(bytes).map(Error::Refused).map(Err),
+        ];
         replies.extend(results.into_iter().flatten().map(|it| MemberMessage::Reply(1, it)));
     }
     let mut messages: Vec<Bytes> = Vec::new();

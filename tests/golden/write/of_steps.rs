@@ -1,5 +1,6 @@
 //! Writes jobs that have stored steps: an abandoned one, two that sleep, and one with a result.
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ async fn leave_jobs(db: &Client) -> Outcome {
         let job = jobs.claim().await?;
         steps::charge(&job, "first").await?;
         let slept = job.sleep("pause", duration).await;
-        assert!(matches!(slept, Err(Error::Recipe(RecipeError::Asleep { .. }))), "{slept:?}");
+        assert_matches!(slept, Err(Error::Recipe(RecipeError::Asleep { .. })));
     }
 
     payments.enqueue(&"abandoned".to_owned()).await?;

@@ -202,9 +202,16 @@ const FORBIDDEN: [ForbiddenCode; 12] = [
     ForbiddenCode { code: "debug_assert_ne!", folders: KIT, in_tests: true, instead: ASSERT_IT },
     ForbiddenCode {
         code: "client.backend.cluster_version()",
-        folders: &["crates/client/src/client/"],
+        folders: &[
+            "crates/client/src/client/cluster/",
+            "crates/client/src/client/keys/",
+            "crates/client/src/client/locks/",
+            "crates/client/src/client/transactions/",
+            "crates/client/src/client/typed/",
+            "crates/client/src/client/work/",
+        ],
         in_tests: false,
-        instead: "it may not be known yet, so await `Client::features`",
+        instead: "it may not be known yet, so let the write wait at the gate of versions",
     },
     ForbiddenCode { code: "todo!", folders: EVERYWHERE, in_tests: true, instead: FINISH_IT },
     ForbiddenCode {

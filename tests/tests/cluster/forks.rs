@@ -1,5 +1,6 @@
 //! Three fixed members, two of which get old copies of their data.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -122,6 +123,6 @@ fn only_a_worker_that_has_seen_lost_writes_ends_although_the_revision_has_grown(
     write(&old[0], "bob", 20);
     is_cut.store(false, Ordering::SeqCst);
     let lost = late.get("late").wait();
-    assert!(matches!(lost, Err(Error::Remote(RemoteError::HistoryLost))), "{lost:?}");
+    assert_matches!(lost, Err(Error::Remote(RemoteError::HistoryLost)));
     assert!(early.get("early").wait().unwrap().is_some());
 }

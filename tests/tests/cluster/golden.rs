@@ -53,8 +53,8 @@ mod services;
 mod steps;
 mod users;
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{assert_matches, fs};
 
 use quorate::settings::Engine;
 use quorate::{Config, Error, Node, STATE_FORMAT, backup};
@@ -212,7 +212,7 @@ fn a_folder_of_format_2_opens_with_its_whole_content() {
     let alarms = node.alarms().wait().expect("read").alarms;
     assert_eq!((alarms.len(), alarms[0].member_id), (1, 9));
     let below = node.range(Range::key("key/03").revision(28)).wait();
-    assert!(matches!(below, Err(Error::Refused(KvError::Compacted { .. }))), "{below:?}");
+    assert_matches!(below, Err(Error::Refused(KvError::Compacted { .. })));
 }
 
 #[cfg(feature = "rocksdb")]

@@ -1,5 +1,6 @@
 //! Tests of the memory budget with the checkpoint engine.
 
+use std::assert_matches;
 use std::task::Waker;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::group::wait_for;
 const BUDGET: ByteSize = ByteSize::mib(32);
 
 fn config(folder: &TempDir) -> Config {
-    Config::new(folder.path()).engine(Engine::Checkpoint).request_timeout(Duration::from_secs(120))
+    Config::new(folder.path()).engine(Engine::Checkpoint).request_timeout(Duration::from_mins(2))
 }
 
 fn start(config: Config) -> Replica {
@@ -42,7 +43,7 @@ fn the_default_history_counts_the_memory_of_its_versions_and_a_stated_one_stays_
         let folder = TempDir::new().unwrap();
         let mut config = config(&folder).memory(BUDGET);
         if is_stated {
-            config = config.keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
+            config = config.keep_history(Duration::from_hours(1), ByteSize::mib(4));
         }
         let replica = start(config);
         (0..400).for_each(|_| put_hundred(&replica.client()).unwrap());
@@ -95,7 +96,7 @@ fn a_worker_refuses_writes_beyond_its_memory() {
     let operator = replica.operator().unwrap();
     let address = operator.members().wait().unwrap().members.remove(0).peer_urls;
     let connector = Connector::new(address, ClientCredentials::insecure()).memory(ByteSize::mib(1));
-    let db = connector.timeout(Duration::from_secs(120)).connect().wait().unwrap();
+    let db = connector.timeout(Duration::from_mins(2)).connect().wait().unwrap();
     let mut other = quorate::gateway::GatewayHost::from(&replica).request_account();
     assert!(other.poll_turn(1 << 30, Waker::noop()).is_ready());
     let first = db.put("k", vec![0; 1 << 20]);
@@ -119,7 +120,7 @@ fn a_member_without_callers_stops_the_writes_that_would_fill_its_memory() {
         db.after(Duration::from_millis(10)).wait().unwrap();
         db.put(format!("k/{count}"), vec![0; if count < 10 { 1 << 20 } else { 1_000 }]).wait().err()
     });
-    assert!(matches!(refusal, Some(Error::Refused(KvError::NoSpace))), "{refusal:?}");
+    assert_matches!(refusal, Some(Error::Refused(KvError::NoSpace)));
     db.delete_prefix("k/").wait().unwrap();
     wait_for("room", || db.put("k", "v").wait().ok());
 }
@@ -139,7 +140,7 @@ fn a_restart_applies_its_log_in_short_runs() {
 fn a_stated_history_gives_way_and_says_so_unless_that_is_switched_off() {
     for gives_way in [true, false] {
         let folder = TempDir::new().unwrap();
-        let day = Duration::from_secs(86_400);
+        let day = Duration::from_hours(24);
         let mut config = config(&folder).memory(BUDGET).keep_history(day, ByteSize::mib(256));
         if !gives_way {
             config = config.compact_when_full(false);

@@ -11,7 +11,7 @@ mod shipping;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fs, thread};
+use std::{assert_matches, fs, thread};
 
 use quorate::auth::Access;
 use quorate::error::RemoteError;
@@ -151,7 +151,7 @@ fn a_lost_quorum_waits_for_the_order_to_continue() {
     assert!(seen.range(quorate::Range::prefix("").local()).wait().is_ok());
     fs::write(fleet.path(2).join("CONTINUE"), "").unwrap();
     let stopped = fleet.replica(2).on_stop().wait();
-    assert!(matches!(stopped, Err(Error::Remote(RemoteError::HistoryLost))), "{stopped:?}");
+    assert_matches!(stopped, Err(Error::Remote(RemoteError::HistoryLost)));
     assert!(matches!(seen.get("k").wait(), Err(Error::Remote(RemoteError::HistoryLost))));
     fleet.kill(2);
     fleet.start(2);
@@ -220,9 +220,9 @@ fn two_clusters_of_one_service_take_no_writes_until_one_has_gone() {
     eventually(|| replicas[0].readiness(), |readiness| *readiness == expected);
     let db = replicas[0].client();
     let put = db.with_timeout(Duration::from_millis(300)).put("k", "v").wait();
-    assert!(matches!(put, Err(Error::TimedOut)), "{put:?}");
+    assert_matches!(put, Err(Error::TimedOut));
     replicas[1].kill();
-    assert!(db.with_timeout(Duration::from_secs(120)).get("k").wait().unwrap().is_none());
+    assert!(db.with_timeout(Duration::from_mins(2)).get("k").wait().unwrap().is_none());
 }
 
 #[test]

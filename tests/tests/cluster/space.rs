@@ -1,5 +1,6 @@
 //! Test of a quota that is used up, and of freeing space.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::api::{AlarmType, CompactionRequest};
@@ -34,7 +35,7 @@ fn check(engine: Engine) {
         }
         assert!(count * VALUE_SIZE > 2 << 20, "round {round}: only {count} values");
         let full = node.put("more", value()).wait();
-        assert!(matches!(full, Err(Error::Refused(KvError::NoSpace))), "{full:?}");
+        assert_matches!(full, Err(Error::Refused(KvError::NoSpace)));
         let deleted = node.delete_prefix(format!("{round}/")).wait().expect("deleted");
         let revision = deleted.header.revision;
         let client = node.with_timeout(Duration::from_secs(60));

@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
-const HOUR: Duration = Duration::from_secs(3_600);
-const DAY: Duration = Duration::from_secs(86_400);
+const HOUR: Duration = Duration::from_hours(1);
+const DAY: Duration = Duration::from_hours(24);
 
 fn midnight() -> SystemTime {
     UNIX_EPOCH + DAY * 20_000
@@ -40,7 +40,7 @@ async fn minute(db: &Client) -> u64 {
 fn keys_and_leases_expire_after_their_time_and_not_before() {
     let (clock, node) = open();
     for _ in 0..3 {
-        let lease = node.lease(Duration::from_secs(7_200)).wait().unwrap().id();
+        let lease = node.lease(Duration::from_hours(2)).wait().unwrap().id();
         let writes = node.txn().then(put_with_ttl("timed", "", HOUR));
         writes.then(put("leased", "").lease(lease)).commit().wait().unwrap();
 

@@ -1,5 +1,6 @@
 //! Which connections `serve` closes, and what `open_and_serve` serves when.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::future::pending;
 
@@ -94,7 +95,7 @@ fn a_failure_or_a_signal_during_the_opening_shuts_the_replica_down() {
         let replica = Replica::start(env.replica_config(), env.replicas())?;
         let open = async { replica.client().put("", "").await.map(|_| Router::new()) };
         let served = replica.open_and_serve(env.listener(80), Router::new(), open, pending()).await;
-        assert!(matches!(served, Err(Error::Refused(_))), "{served:?}");
+        assert_matches!(served, Err(Error::Refused(_)));
         timeout(secs(0), replica.on_stop()).await??;
 
         let replica = Replica::start(env.replica_config(), env.replicas())?;

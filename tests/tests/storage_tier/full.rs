@@ -212,7 +212,7 @@ const SEED: u64 = 0xf011;
 const DISK_SIZE: &str = "48m";
 const ROUNDS: usize = 4;
 /// Time limit of the child that makes all runs.
-const ALL_RUNS_MAX: Duration = Duration::from_secs(600);
+const ALL_RUNS_MAX: Duration = Duration::from_mins(10);
 const CALLS_MAX: usize = 600;
 const FREE_KIB_MAX: u64 = 64;
 const ACKS_BEFORE_FULL: u64 = 50;

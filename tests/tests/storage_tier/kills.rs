@@ -303,7 +303,7 @@ const RUNS: u64 = 13;
 const KILLS_MIN: usize = 200;
 const POINT_KILLS_MIN: usize = 2;
 /// Time for further kills at a point that was reached too rarely.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// A child that does not reach its point within this number of calls ends there.
 const CALLS_MAX: usize = 600;
 const CHILD_TIME_MAX: Duration = Duration::from_secs(60);

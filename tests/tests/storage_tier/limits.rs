@@ -179,7 +179,7 @@ fn a_member_survives_an_application_that_uses_all_descriptors() {
 /// Writes more than two files of the log can contain, and more than the state keeps in memory,
 /// while no file can be opened.
 fn live_crowded() {
-    end_after(Duration::from_secs(120));
+    end_after(Duration::from_mins(2));
     let config = Config::new(planned("FOLDER")).request_timeout(Duration::from_secs(60));
     let engine: quorate::settings::Engine = planned("ENGINE").parse().expect("an engine");
     let config = config.engine(engine).write_buffer_size(quorate::ByteSize::mib(1));
@@ -216,7 +216,7 @@ fn rocksdb_continues_after_its_threads_had_no_descriptor() {
         println!("{lines:?}");
         return assert!(lines.iter().any(|line| line == "end"), "{lines:#?}");
     }
-    end_after(Duration::from_secs(120));
+    end_after(Duration::from_mins(2));
     say("");
     let folder = TempDir::new().expect("a temporary folder");
     let engine = open_engine(folder.path()).expect("opens");

@@ -191,7 +191,7 @@ fn churn(client: &quorate::Client) {
 }
 
 fn churn_once(client: &quorate::Client, round: u64) -> Result<i64, quorate::Error> {
-    let lease = client.lease(Duration::from_secs(600)).wait()?.id();
+    let lease = client.lease(Duration::from_mins(10)).wait()?.id();
     let key = |number: u64| format!("churn/{:02}", number % CHURN_KEYS);
     let mut revision = 0;
     for number in 0..CHURN_PUTS {

@@ -345,7 +345,7 @@ fn a_growing_history_is_reported_or_compacted() {
         let is_warning = |it: &str| it.contains("% of the store is history");
         until("the warning", || node.problems().iter().any(|it| is_warning(&it.to_string())));
         drop(node);
-        let kept = plain.clone().keep_history(Duration::from_secs(3_600), ByteSize::mib(4));
+        let kept = plain.clone().keep_history(Duration::from_hours(1), ByteSize::mib(4));
         for config in [plain.compact_when_full(true), kept] {
             let node = Node::open(config).expect("opens");
             // A shorter value may still fit into the full store.
@@ -356,4 +356,4 @@ fn a_growing_history_is_reported_or_compacted() {
 }
 
 const ENGINES: [Engine; 2] = [Engine::RocksDb, Engine::Checkpoint];
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);

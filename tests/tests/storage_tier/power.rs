@@ -1,5 +1,6 @@
 //! Tests of the log on a disk that loses power or fails, in this process.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -227,7 +228,7 @@ fn older_log_is_refused(folder: &Path) {
     drop(log);
     fs::copy(copy.path().join("WATERMARK"), older.path().join("WATERMARK")).expect("a small file");
     let refused = open_log(older.path(), None).map(|log| log.state());
-    assert!(matches!(refused, Err(StorageError::Outdated { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::Outdated { .. }));
 }
 
 /// Copies a folder recursively.

@@ -64,7 +64,7 @@ impl Shop for Client {
     }
 
     fn hold(&self, lock: &str) -> Outcome<Box<dyn Fn() -> Outcome<bool>>> {
-        let session = Session::open(self, 60).wait()?;
+        let session = Session::start(self, Duration::from_mins(1)).wait()?;
         let guard = Mutex::new(&session, lock.to_owned()).lock().wait()?;
         Ok(Box::new(move || {
             let write = session.client().txn().when(guard.held()).then(put("fenced", ""));
@@ -73,15 +73,16 @@ impl Shop for Client {
     }
 
     fn order(&self, name: &str) -> Outcome<[i64; 2]> {
-        let job = Jobs::new(self, "jobs").enqueuing(&name.to_owned().into(), Duration::ZERO)?;
-        let order = self.txn().then(add("orders", 1)).then(job).run_once(name).wait()?;
+        let order = self.txn().then(add("orders", 1));
+        let order = order.then_enqueue(&Jobs::new(self, "jobs"), &name.to_owned().into())?;
+        let order = order.run_once(name).wait()?;
         let key = format!("invoice of {name}");
         let invoices = self.typed::<String>("invoice/").indexed("invoice-by/")?;
         let invoices = invoices.unique("order", String::clone);
         // Its canonical form lacks the note.
         let request = std::collections::BTreeMap::from([("name", Some(name)), ("note", None)]);
         let invoice = self.transact_once(key, request, async |tx| {
-            let number = tx.add(add("invoices", 1)).await?;
+            let number = tx.read_and_add(add("invoices", 1)).await?;
             let text = format!("{name} {number}");
             tx.put(&invoices, &number.to_string(), &text).await.map(|()| number)
         });
@@ -92,7 +93,7 @@ impl Shop for Client {
     }
 
     fn ship(&self) -> Outcome<String> {
-        let job = Jobs::new(self, "jobs").claim_timeout(TIMEOUT).wait()?.ok_or("a job is lost")?;
+        let job = Jobs::new(self, "jobs").claim_within(TIMEOUT).wait()?.ok_or("a job is lost")?;
         let name = String::from_utf8(job.payload().to_vec())?;
         job.acknowledge().wait()?;
         Ok(name)

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
-use jiff::Timestamp;
+use jiff::civil::{DateTime, date};
 use quorate::history::At;
 use serde_json::{Value, json};
 
@@ -136,8 +136,10 @@ fn time_with_zone(text: &str) -> Option<SystemTime> {
     if local.matches(':').count() != 2 {
         return None;
     }
-    let local: Timestamp = format!("{}Z", local.trim_end()).parse().ok()?;
-    let local = SystemTime::try_from(local).ok()?;
+    // A `Timestamp` ends before the last day of the year 9999, which people write for "forever".
+    let local: DateTime = local.trim_end().parse().ok()?;
+    let since_1970 = local.duration_since(date(1970, 1, 1).into());
+    let local = UNIX_EPOCH + Duration::try_from(since_1970).ok()?;
     if zone == "Z" {
         return Some(local);
     }
@@ -173,6 +175,7 @@ mod tests {
             ("2026-02-28T21:00:00-05:30", 0),
             ("2026-03-01T02:30:00.25Z", 250),
             ("2026-03-01T02:30:60Z", 59_000),
+            ("9999-12-31T23:59:59Z", 251_629_968_599_000),
         ] {
             let expected = json!({ "time": 1_772_332_200_000_u64 + milliseconds });
             assert_eq!(point(text), Ok(expected), "{text}");

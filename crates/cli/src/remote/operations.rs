@@ -63,7 +63,9 @@ impl Remote {
         let failure = self.failure(stop);
         let is_about_user = ["user name", "auth"].iter().any(|it| failure.message().contains(it));
         match code {
-            Code::Unimplemented => failure.advice("This needs a member of Quorate 0.1.2 or later."),
+            Code::Unimplemented => {
+                failure.advice("This needs a member of Quorate, of release 0.1.4 or later.")
+            }
             Code::PermissionDenied => {
                 failure.advice("Give a prefix for which the user has rights.")
             }

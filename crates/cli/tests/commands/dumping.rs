@@ -91,7 +91,7 @@ fn the_keys_of_recipes_are_there_only_on_request() {
     let shop = client.namespaced("shop/");
     let jobs = Jobs::<u32>::json(&shop, "shipping");
     let grouped = JobOptions::default().group("c7", 1);
-    let later = JobOptions::default().delay(Duration::from_secs(900));
+    let later = JobOptions::default().delay(Duration::from_mins(15));
     for options in [grouped.clone().unique("1"), grouped, later, JobOptions::default()] {
         jobs.enqueue_with(&1, &options).wait().expect(WORKS);
     }
@@ -106,7 +106,7 @@ fn the_keys_of_recipes_are_there_only_on_request() {
     let rows =
         site.json_lines(&format!("jobs list {} shop/shipping --state claimed", service.access()));
     assert_eq!(rows[0]["steps"], json!(["charge"]));
-    let session = Session::start(&shop, Duration::from_secs(900)).wait().expect(WORKS);
+    let session = Session::start(&shop, Duration::from_mins(15)).wait().expect(WORKS);
     let _guard = Mutex::new(&session, "locks/report").lock().wait().expect(WORKS);
     Delivery::new(&shop, "mirror", "orders/").create().wait().expect(WORKS);
     let once = shop.txn().then(put("stock/tea", "3")).run_once(IdempotencyKey::new("request-1"));

@@ -1,12 +1,11 @@
 //! `import --follow`, with interruptions on both sides.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{assert_matches, fs, thread};
 
 use quorate::{Config, Node, OpenError};
 use quorate_kv_api::PutRequest;
@@ -14,7 +13,7 @@ use quorate_kv_api::PutRequest;
 use crate::program::{Site, WORKS};
 use crate::servers::{Client, TestServer, with_each_etcd};
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A process and the lines of its output. Dropping it kills the process.
 pub(crate) struct ChildProcess(Child, Receiver<String>);
@@ -74,7 +73,7 @@ fn a_killed_import_resumes_and_the_switch_brings_new_leases_and_users() {
         let middle = client.write(2);
         drop(first);
         let opened = Node::open(Config::new(site.path("data")));
-        assert!(matches!(opened, Err(OpenError::Unfinished { .. })), "{opened:?}");
+        assert_matches!(opened, Err(OpenError::Unfinished { .. }));
 
         let second = follow(site, &arguments);
         assert!(!second.lines_until("ready").contains(&"copying a snapshot".to_owned()));

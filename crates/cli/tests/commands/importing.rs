@@ -143,7 +143,7 @@ fn keys_are_put_into_a_running_cluster_under_a_prefix() {
 #[test]
 fn keys_that_are_put_into_a_cluster_still_expire_and_timed_jobs_are_refused() {
     let site = Site::new();
-    let hour = std::time::Duration::from_secs(3_600);
+    let hour = std::time::Duration::from_hours(1);
     let source = TestServer::open(&site, "source");
     source.node.put_with_ttl("holds/1", "held", hour).wait().unwrap();
     quorate::recipes::Jobs::new(&source.node, "mails")

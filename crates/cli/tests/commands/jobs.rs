@@ -29,7 +29,7 @@ fn jobs_are_listed_with_the_failed_ones_first() {
     let payload = "sound".to_owned();
     jobs.enqueue(&payload).wait().expect(WORKS);
     let _running = jobs.claim().wait().expect(WORKS);
-    let hour = Duration::from_secs(3_600);
+    let hour = Duration::from_hours(1);
     let failing = jobs.enqueue(&"order-2".to_owned()).wait().expect(WORKS);
     jobs.claim().wait().expect(WORKS).retry_after(hour, "503").wait().expect(WORKS);
     jobs.enqueue_with(&payload, &JobOptions::default().delay(hour)).wait().expect(WORKS);

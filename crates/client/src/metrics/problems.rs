@@ -77,8 +77,9 @@ problems! {
         "start it before that if it should stay";
     OldVersion: "old_version", Critical after 5,
         "The cluster has the version of a release before 0.1.4, so this release takes no writes",
-        "go back, and update all members to 0.1.4 first, without hold_cluster_version; or stop all \
-         members, and start all with this release; remove a member that is gone for good";
+        "if that member does not run, start it, or remove it if it is gone for good; otherwise go \
+         back, and update all members to 0.1.4 first, without hold_cluster_version, or stop all \
+         members and start all with this release";
     Stopped: "stopped", Critical after 10,
         "The member has stopped, and serves nothing",
         "remove the cause that its log names, and restart the process";

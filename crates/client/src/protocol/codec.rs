@@ -186,7 +186,8 @@ proto_enum! {
 proto_struct! {
     Consensus {
         1: term, 2: role, 3: leader, 4: commit, 5: applied, 6: log_start, 7: log_last, 8: log_size,
-        9: members, 10: membership, 11: health_report, 12: requests_pending, 13: writing_for, 14: counters,
+        9: members, 10: membership, 11: health_report, 12: requests_pending, 13: writing_for,
+        14: counters,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tokens in the keys of an etcd.
 
-use std::thread;
+use std::{assert_matches, thread};
 
 use quorate_discovery::{Discovery, DiscoveryError};
 
@@ -41,9 +41,9 @@ fn members_find_each_other_under_a_token() {
 fn invalid_tokens_and_endpoints_are_refused() {
     for (token, endpoint) in [("", "http://h:1"), ("a/b", "http://h:1"), ("t", "h:1")] {
         let error = find(&Discovery::token(token, [endpoint]), "a", &mut Disk::default());
-        assert!(matches!(error, Err(DiscoveryError::InvalidUrl { .. })), "{error:?}");
+        assert_matches!(error, Err(DiscoveryError::InvalidUrl { .. }));
     }
     let no_endpoints: [&str; 0] = [];
     let error = find(&Discovery::token("t", no_endpoints), "a", &mut Disk::default());
-    assert!(matches!(error, Err(DiscoveryError::InvalidUrl { .. })), "{error:?}");
+    assert_matches!(error, Err(DiscoveryError::InvalidUrl { .. }));
 }

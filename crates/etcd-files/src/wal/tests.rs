@@ -1,5 +1,7 @@
 //! Tests with logs that a real etcd rarely leaves.
 
+use std::assert_matches;
+
 use quorate_kv_api::{Command, PutRequest};
 use quorate_types::SplitMix64;
 
@@ -67,7 +69,7 @@ fn only_the_last_file_may_have_a_torn_end() {
     for torn in [&log.bytes[..size - 9], &zeroed] {
         assert_eq!(keys(&[(0, torn)], 0).unwrap(), b"a");
         let read = keys(&[(0, torn), (3, &LogBytes::after(log.sum).bytes)], 0);
-        assert!(matches!(read, Err(FileError::LogDamaged { .. })), "{read:?}");
+        assert_matches!(read, Err(FileError::LogDamaged { .. }));
     }
 }
 
@@ -78,10 +80,10 @@ fn missing_entries_are_refused() {
     let with_snapshot = LogBytes::after(0).put(1, "a").record(KIND_STATE, commit);
     for files in [&[(0, &skipping.bytes[..])][..], &[(0, &with_snapshot.bytes)], &[(3, &[])], &[]] {
         let read = keys(files, 1);
-        assert!(matches!(read, Err(FileError::LogGap { missing: 2, .. })), "{read:?}");
+        assert_matches!(read, Err(FileError::LogGap { missing: 2, .. }));
     }
     let read = LogTail::read(Path::new("no such folder"), 0);
-    assert!(matches!(read, Err(FileError::LogRead { .. })), "{read:?}");
+    assert_matches!(read, Err(FileError::LogRead { .. }));
 }
 
 #[test]

@@ -190,4 +190,4 @@ const NAMED_SIZE_MAX: usize = 256 << 10;
 /// So many ranges fit into a request of the default size.
 const RANGES_MAX: usize = 50_000;
 
-const UNDO_TIMEOUT: Duration = Duration::from_secs(120);
+const UNDO_TIMEOUT: Duration = Duration::from_mins(2);

@@ -44,7 +44,7 @@ pub enum AuthSettingsError {
 impl Default for AuthSettings {
     fn default() -> Self {
         Self {
-            token_ttl: Duration::from_secs(300),
+            token_ttl: Duration::from_mins(5),
             bcrypt_cost: PasswordHash::COST_DEFAULT,
             jwt: None,
             uses_certificates: false,

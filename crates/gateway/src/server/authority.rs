@@ -247,7 +247,7 @@ mod tests {
             let mut read = Vec::new();
             let reading = async {
                 let mut pieces =
-                    AuthorityFilter::new(Pieces { sent, size }, Duration::from_secs(3_600));
+                    AuthorityFilter::new(Pieces { sent, size }, Duration::from_hours(1));
                 pieces.read_to_end(&mut read).await
             };
             runtime.block_on(reading).expect("nothing fails");

@@ -199,4 +199,4 @@ async fn hash(client: &Client, revision: i64) -> Result<StoreHash, Status> {
 
 /// The timeout for operations that read or rewrite the whole store; clients set their own
 /// deadlines.
-const LONG_WORK_TIMEOUT: Duration = Duration::from_secs(3_600);
+const LONG_WORK_TIMEOUT: Duration = Duration::from_hours(1);

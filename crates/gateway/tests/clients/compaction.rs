@@ -12,7 +12,7 @@ fn a_physical_compaction_may_outlast_the_timeout_of_requests() {
     let config = Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_millis(50));
     let node = Node::open(config).unwrap();
     let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
-    let client = node.with_timeout(Duration::from_secs(600));
+    let client = node.with_timeout(Duration::from_mins(10));
     let write = |_| {
         let puts = (0..100).map(|key| put(key.to_string(), ""));
         puts.fold(client.txn(), Txn::then).commit().wait().unwrap().header.revision

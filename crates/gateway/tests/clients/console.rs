@@ -224,7 +224,7 @@ fn the_folder_view_lists_each_entry_once_whatever_its_bytes() {
 #[test]
 fn an_edit_needs_the_present_revision_and_keeps_the_lease() {
     for served in both_writable() {
-        let lease = served.node.lease(Duration::from_secs(600)).wait().expect(DONE).id();
+        let lease = served.node.lease(Duration::from_mins(10)).wait().expect(DONE).id();
         served.node.put_with(quorate::put("k", "old").lease(lease)).wait().expect(DONE);
         let edit = |name, seen: i64| {
             call(&served, OWN, name, json!({ "key": binary("k"), "value": "", "seen": seen }))

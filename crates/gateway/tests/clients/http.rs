@@ -12,7 +12,7 @@ use quorate_gateway::{Gateway, ServiceSet};
 use crate::TestServer;
 
 /// Much longer than any response takes on a slow machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Sends a request with additional headers. Returns the response headers and the connection with
 /// the body.

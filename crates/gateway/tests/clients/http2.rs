@@ -23,7 +23,7 @@ struct Connection(TcpStream);
 impl Connection {
     fn to(served: &TestServer) -> Self {
         let mut stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
-        stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
+        stream.set_read_timeout(Some(Duration::from_mins(2))).expect("the timeout is valid");
         stream.set_nodelay(true).expect("it is TCP");
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").expect("it reads");
         let mut connection = Self(stream);
@@ -208,7 +208,7 @@ fn a_health_watch_reports_an_unknown_service() {
 
 #[test]
 fn a_client_that_pings_too_often_is_disconnected() {
-    let hour = Duration::from_secs(3_600);
+    let hour = Duration::from_hours(1);
     let served = TestServer::with(|gateway| gateway.listen("127.0.0.1:0").ping_interval_min(hour));
     let mut connection = Connection::to(&served);
     let ping = |connection: &mut Connection| {

@@ -18,7 +18,7 @@ const WATCH: &str = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","prev_
 
 pub(crate) fn small_server() -> TestServer {
     let config = Config::in_memory(&MemoryData::new()).memory(ByteSize::mib(32));
-    let node = Node::open(config.request_timeout(Duration::from_secs(120))).expect("it opens");
+    let node = Node::open(config.request_timeout(Duration::from_mins(2))).expect("it opens");
     let gateway = Gateway::builder(&node)
         .listen("127.0.0.1:0")
         .origins(["http://a"])

@@ -17,7 +17,7 @@ const WATCH_A: &str = r#"{"create_request":{"key":"YQ=="}}"#;
 
 pub(crate) fn connect(served: &TestServer) -> TcpStream {
     let stream = TcpStream::connect(&served.url()["http://".len()..]).expect("it listens");
-    stream.set_read_timeout(Some(Duration::from_secs(120))).expect("the timeout is valid");
+    stream.set_read_timeout(Some(Duration::from_mins(2))).expect("the timeout is valid");
     stream
 }
 

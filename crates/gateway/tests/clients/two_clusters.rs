@@ -30,7 +30,7 @@ fn rivals() -> [Replica; 2] {
         replica
     });
     lists_both.store(true, Ordering::Relaxed);
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     while !matches!(replicas[0].readiness(), Readiness::Waiting(WaitCause::TwoClusters { .. })) {
         assert!(Instant::now() < deadline, "the replica is {}", replicas[0].readiness());
         std::thread::sleep(Duration::from_millis(20));

@@ -205,7 +205,7 @@ fn token_counts_at_all_members_and_root_logs_in_without_a_quorum() {
         let gateway = Gateway::builder(&node).listen("127.0.0.1:0").serve().unwrap();
         TestServer { node, gateway }
     });
-    enable(&a.node.with_timeout(std::time::Duration::from_secs(120)));
+    enable(&a.node.with_timeout(std::time::Duration::from_mins(2)));
     for (issuer, other) in [(&a, &b), (&b, &a)].repeat(10) {
         check(other.url(), &token(issuer.url(), "app"), "kv/put", KEY, "header");
     }
@@ -239,7 +239,7 @@ fn waiter_that_loses_its_permission_leaves_the_queue() {
             queue.next().unwrap().unwrap();
             served.node.auth().delete_role("app").wait().unwrap();
         });
-        let left = queue.next_timeout(std::time::Duration::from_secs(120)).unwrap().unwrap();
+        let left = queue.next_timeout(std::time::Duration::from_mins(2)).unwrap().unwrap();
         assert!(left.events[0].is_delete());
     }
 }

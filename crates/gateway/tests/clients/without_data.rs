@@ -1,5 +1,6 @@
 //! A gateway at a replica without data, for the tests that must have the same results there.
 
+use std::assert_matches;
 use std::net::TcpListener;
 use std::ops::Deref;
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl ReplicaPair {
                 .named(name)
                 .at(&address)
                 .without_listener()
-                .request_timeout(Duration::from_secs(120));
+                .request_timeout(Duration::from_mins(2));
             let settings = Replicas::list([&*first.get_or_insert(address)]).voters(1).standbys(0);
             let (config, settings) = secure(config, settings, started.as_ref());
             let replica = Replica::start(config, settings).expect("the settings are valid");
@@ -120,7 +121,7 @@ fn probes_report_the_alarms_of_the_cluster() {
 #[test]
 fn the_pages_of_a_replica_do_not_wait_for_its_cluster() {
     let config = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
-    let config = config.request_timeout(Duration::from_secs(3_600));
+    let config = config.request_timeout(Duration::from_hours(1));
     let replica = Replica::start(config, Replicas::list(["a", "b", "c"])).unwrap();
     let gateway = Gateway::for_replica(&replica).with_console(Default::default());
     let gateway = gateway.listen("127.0.0.1:0").serve().unwrap();
@@ -158,7 +159,7 @@ fn a_health_watch_reports_that_its_replica_is_no_longer_ready() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut body = channel.oneshot(request.unwrap()).await.unwrap().into_body();
         let mut next = async || {
-            let frame = tokio::time::timeout(Duration::from_secs(120), body.frame()).await;
+            let frame = tokio::time::timeout(Duration::from_mins(2), body.frame()).await;
             *frame.unwrap().unwrap().unwrap().into_data().unwrap().last().unwrap()
         };
         let (serving, not_serving) = (1, 2);
@@ -217,7 +218,7 @@ fn large_reads_wait_for_unsent_responses_and_other_calls_pass() {
         }
         let mut turn = host.remote_read_turn().unwrap();
         let waited = runtime.block_on(turn.wait(Duration::from_millis(500)));
-        assert!(matches!(waited, Err(quorate::Error::TimedOut)), "{waited:?}");
+        assert_matches!(waited, Err(quorate::Error::TimedOut));
         drop(turn);
         for (path, body) in [
             ("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#),

@@ -58,7 +58,7 @@ fn serve(node: &Node) -> Gateway {
 }
 
 /// Longer than any test runs: operations that need a quorum never time out.
-const NEVER: Duration = Duration::from_secs(3_000);
+const NEVER: Duration = Duration::from_mins(50);
 
 /// The headers of a client that refuses to wait on a member without a leader.
 const WANTS_LEADER: &str = "Host: any\r\nGrpc-Metadata-hasleader: true\r\n";

@@ -20,7 +20,7 @@ pub const UNIQUE: &str = "unique/";
 /// The longest name of a group, and the longest unique key.
 pub const NAME_SIZE_MAX: usize = 1_024;
 /// A restore of a group reviews all its running jobs.
-pub const CONCURRENCY_MAX: u32 = 1_000;
+pub(crate) const CONCURRENCY_MAX: u32 = 1_000;
 /// Each step in a group writes its record. So that lists only so many jobs, and others have seats.
 pub const LISTED_MAX: usize = 4;
 

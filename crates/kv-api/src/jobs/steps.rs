@@ -61,7 +61,7 @@ pub fn decode_value(stored: &[u8]) -> &[u8] {
 }
 
 /// Returns whether a pair is a step, a result, or the label that comes with the first step.
-pub fn is_record(key: &[u8], value: &[u8]) -> bool {
+pub(crate) fn is_record(key: &[u8], value: &[u8]) -> bool {
     value.starts_with(MARK) || marks_first_step(key, value)
 }
 

@@ -95,7 +95,7 @@ fn a_member_that_compacts_when_full_takes_more_than_its_quota() {
     // It cannot be compressed.
     let part = |it: u64| format!("{:016x}", it.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let value: String = (0..4_000).map(part).collect();
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     for _ in 0..300 {
         while !put(&mut client, "key", &value) {
             assert!(Instant::now() < deadline, "{}", text(&cluster.log(0)));

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{assert_matches, thread};
 
 use quorate::api::RangeRequest;
 use quorate_etcd_tests::operation::{OpResult, Operation as Call, Responder as _};
@@ -162,7 +162,7 @@ impl Load {
         let history = self.history.into_inner().expect("no thread panicked");
         let verdict = check(&Register::new(String::new()), &history, &Limits::default());
         eprintln!("{} writes acknowledged, {} calls checked", acknowledged.len(), history.len());
-        assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict:?}");
+        assert_matches!(verdict, Verdict::Linearizable(_));
     }
 }
 

@@ -452,6 +452,8 @@ const REMOVED_MAX: usize = 1_024;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn member(id: u64) -> Member {
@@ -567,6 +569,6 @@ mod tests {
             members.publish(&Member { version: newer, ..member(id) }).unwrap();
         }
         let raised = members.raise_version(newer);
-        assert!(matches!(raised, Err(StoreError::NewerVersion { .. })), "{raised:?}");
+        assert_matches!(raised, Err(StoreError::NewerVersion { .. }));
     }
 }

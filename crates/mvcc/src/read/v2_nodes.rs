@@ -27,7 +27,7 @@ impl Reader {
     /// [`RequestError::Refused`] with [`KvError::V2`] or [`KvError::ResponseTooLarge`];
     /// [`RequestError::Failed`].
     ///
-    /// [`KvError::V2`]: quorate_kv_api::KvError::Tree
+    /// [`KvError::V2`]: quorate_kv_api::KvError::V2
     /// [`KvError::ResponseTooLarge`]: quorate_kv_api::KvError::ResponseTooLarge
     pub fn v2(&self, read: &V2Read, now: Instant) -> Result<V2Response, RequestError> {
         let mut reading = self.v2_reading(read, now)?;

@@ -24,8 +24,8 @@ impl Reader {
     /// [`Subscription::position`]. `wake` may also be called without new events: when a snapshot
     /// has replaced the state, and when the store is dropped.
     ///
-    /// `wake` runs in the thread that applies entries, within [`Store::apply`], so it must be short
-    /// and must not panic. It may drop subscriptions and call the methods of this type.
+    /// `wake` runs in the thread that applies entries, within [`Store::apply_entries`], so it must
+    /// be short and must not panic. It may drop subscriptions and call the methods of this type.
     ///
     /// The newest 16 MiB of events (see [`Store::with_recent_events_size`]) come from memory. From
     /// an earlier position, the history is read until a matching event is found, which may take
@@ -56,7 +56,7 @@ impl Reader {
     /// [`RequestError::Failed`], with [`StoreError::Closed`] if there are no events and the store
     /// was dropped or has failed. `wake` is not called then.
     ///
-    /// [`Store::apply`]: crate::Store::apply
+    /// [`Store::apply_entries`]: crate::Store::apply_entries
     /// [`Store::with_recent_events_size`]: crate::Store::with_recent_events_size
     pub fn watch(
         &self,

@@ -1,5 +1,6 @@
 //! Disk failures, invalid tables and contract violations.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -72,21 +73,18 @@ fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<St
 #[test]
 fn invalid_tables_are_refused() {
     let newer = open_with(META, "format", &[0, 0, 0, 12]).err();
-    assert!(
-        matches!(newer, Some(StoreError::NewerFormat { found: 12, supported: 11 })),
-        "{newer:?}"
-    );
+    assert_matches!(newer, Some(StoreError::NewerFormat { found: 12, supported: 11 }));
     let others = [Table("sessions"), Table("leases")].map(|table| (table, "bad"));
     for (table, key) in [(META, "format"), (META, "head")].into_iter().chain(others) {
         let error = open_with(table, key, b"?").err();
-        assert!(matches!(error, Some(StoreError::Corrupt { .. })), "{error:?}");
+        assert_matches!(error, Some(StoreError::Corrupt { .. }));
     }
     let engine = engine();
     let mut batch = WriteBatch::new();
     batch.put(LIVE, "k", "v");
     engine.write(&batch).unwrap();
     let error = Store::open(Arc::new(engine)).err();
-    assert!(matches!(error, Some(StoreError::Corrupt { table: "meta", .. })), "{error:?}");
+    assert_matches!(error, Some(StoreError::Corrupt { table: "meta", .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Snapshots: creating, staging, installing, and refusal of invalid ones.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -213,7 +214,7 @@ fn blocks_of_two_snapshots_do_not_mix() {
     assert_eq!(first[0], second[0]);
     let mixed: Vec<Bytes> = [&first[..3], &second[3..]].concat();
     let error = stage(&TestStore::new().store, &mixed).err();
-    assert!(matches!(error, Some(StoreError::MalformedSnapshot { .. })), "{error:?}");
+    assert_matches!(error, Some(StoreError::MalformedSnapshot { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Values that version 0.1.1 has stored once change no result, and hashes cover current values.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv_api::{
@@ -143,7 +145,7 @@ fn a_value_that_differs_from_its_digest_is_damage() {
     batch.put(LIVE, "k", [&record[..record.len() - 1], b"?"].concat());
     single.engine.write(&batch).unwrap();
     let read = events(&open(&single.engine));
-    assert!(matches!(read, Err(RequestError::Failed(StoreError::Corrupt { .. }))), "{read:?}");
+    assert_matches!(read, Err(RequestError::Failed(StoreError::Corrupt { .. })));
 }
 
 proptest! {

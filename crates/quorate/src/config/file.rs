@@ -364,7 +364,7 @@ mod tests {
         );
         let config = config.expect("all of it is known");
         assert_eq!(config.listen.as_deref(), Some("0.0.0.0:2380"));
-        assert_eq!(config.hash_check_interval, Some(Duration::from_secs(172_800)));
+        assert_eq!(config.hash_check_interval, Some(Duration::from_hours(48)));
         assert_eq!(
             (config.log_keep_size, config.space_quota),
             (ByteSize::mib(1), Some(ByteSize::gib(8)))
@@ -414,8 +414,8 @@ mod tests {
         assert_eq!(config.compact_when_full, Some(true));
         let kept = config.kept_history.map(|kept| (kept.duration.as_secs(), kept.size));
         assert_eq!(kept, Some((604_800, ByteSize::gib(1))));
-        assert_eq!(config.replace_dead_members, Some(Duration::from_secs(600)));
-        assert_eq!(config.scrub_interval, Some(Duration::from_secs(3_600)));
+        assert_eq!(config.replace_dead_members, Some(Duration::from_mins(10)));
+        assert_eq!(config.scrub_interval, Some(Duration::from_hours(1)));
     }
 
     #[test]
@@ -424,7 +424,7 @@ mod tests {
             (r#"{"name": "a"}"#, "missing field `data`"),
             (r#"{"data": "d", "elections": 1}"#, "unknown field `elections`"),
             (r#"{"data": "d", "cache_size": "64 apples"}"#, "64 apples"),
-            (r#"{"data": "d", "request_timeout": "soon"}"#, "expected number"),
+            (r#"{"data": "d", "request_timeout": "soon"}"#, "expected a duration with units"),
             (r#"{"data": "d", "join": "a:1", "rejoin": "a:1"}"#, "`join` and `rejoin`"),
         ] {
             let refused = read(text).expect_err("it cannot be used");

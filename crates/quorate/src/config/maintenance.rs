@@ -109,7 +109,7 @@ impl Config {
     ///
     /// ```
     /// use std::time::Duration;
-    /// let config = quorate::Config::new("data").replace_dead_members(Duration::from_secs(600));
+    /// let config = quorate::Config::new("data").replace_dead_members(Duration::from_mins(10));
     /// assert!(config.validate().is_ok());
     /// ```
     #[must_use]
@@ -126,7 +126,7 @@ impl Config {
     ///
     /// ```
     /// use std::time::Duration;
-    /// let config = quorate::Config::new("data").scrub_interval(Duration::from_secs(86_400));
+    /// let config = quorate::Config::new("data").scrub_interval(Duration::from_hours(24));
     /// assert!(config.scrub_interval(None).validate().is_ok());
     /// ```
     #[must_use]

@@ -26,9 +26,9 @@ use crate::recipes::RecipeError;
 ///
 /// let clock = TestClock::new();
 /// let node = Node::open(Config::in_memory(&MemoryData::new()).test_clock(&clock))?;
-/// node.txn().then(put_with_ttl("seats/12", "held", Duration::from_secs(600))).commit().wait()?;
+/// node.txn().then(put_with_ttl("seats/12", "held", Duration::from_mins(10))).commit().wait()?;
 ///
-/// clock.advance(Duration::from_secs(540)).wait()?;
+/// clock.advance(Duration::from_mins(9)).wait()?;
 /// assert!(node.get("seats/12").wait()?.is_some());
 /// clock.advance(Duration::from_secs(60)).wait()?;
 /// assert!(node.get("seats/12").wait()?.is_none());

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_kv_api::Limits;
+use quorate_kv_api::{COMMANDS_VERSION, COMMANDS_VERSION_MIN, Limits};
 use quorate_mvcc::V2History;
 use quorate_transport::tcp::TcpTuning;
 use quorate_types::ByteSize;
 
-use super::Config;
+use super::{Config, ConfigError, within, wrong};
 use crate::config::engine::Engine;
 use crate::config::maintenance::AutoCompaction;
 
@@ -106,6 +106,19 @@ impl Config {
     pub fn pretend_version(mut self, version: u32) -> Self {
         self.pretended_version = Some(version);
         self
+    }
+
+    pub(super) fn validate_held_version(&self) -> Result<(), ConfigError> {
+        const FIELD: &str = "hold_cluster_version";
+        let version = self.cluster_version_max;
+        if version < COMMANDS_VERSION_MIN {
+            let expected = format!(
+                "at least {COMMANDS_VERSION_MIN}: let all members run release 0.1.4 without this \
+                 setting first"
+            );
+            return Err(wrong(FIELD, version.to_string(), expected));
+        }
+        within(FIELD, version, COMMANDS_VERSION_MIN, COMMANDS_VERSION)
     }
 
     /// Returns the newest cluster version that the member says it supports.
@@ -321,7 +334,7 @@ impl Config {
     ///
     /// ```
     /// use std::time::Duration;
-    /// let config = quorate::Config::new("data").hash_check_interval(Duration::from_secs(3_600));
+    /// let config = quorate::Config::new("data").hash_check_interval(Duration::from_hours(1));
     /// assert!(config.hash_check_interval(None).validate().is_ok());
     /// ```
     #[must_use]

@@ -48,7 +48,7 @@ use crate::member::memory::sharing::{BudgetShare, SHARING_MEMBERS};
 use crate::member::monitoring::cluster_log::ClusterLog;
 use crate::member::monitoring::problems::log::ProblemLog;
 use crate::member::monitoring::resources::ResourceMeter;
-use crate::member::old_version::LeadershipReturn;
+use crate::member::old_version::{LeadershipReturn, OldWriters};
 use crate::member::repairs::NotedBackup;
 
 /// The background maintenance of a member as a function of the time, without a thread or a clock.
@@ -65,6 +65,9 @@ pub struct Maintenance {
     comparer: HashChecker,
     damage_alarm: DamageAlarm,
     has_led: bool,
+    old_writers: OldWriters,
+    /// Whether it may change data. Below [`COMMANDS_VERSION_MIN`] that needs [`OldWriters`].
+    maintains_data: bool,
     idle_clients: idle_clients::IdleClients,
     expiry: Arc<parking_lot::Mutex<expiry::ExpiryTicker>>,
     membership: Option<MembershipMaintenance>,
@@ -150,6 +153,8 @@ impl Maintenance {
             idle_clients: idle_clients::IdleClients::default(),
             expiry: Arc::new(expiry::ExpiryTicker::new(config.member).into()),
             has_led: false,
+            old_writers: OldWriters::default(),
+            maintains_data: false,
             membership: None,
             replacement: None,
             history: None,
@@ -239,10 +244,10 @@ impl Maintenance {
             return Ok(MaintenanceOutput::none_until(now + LEASE_TICK_INTERVAL));
         }
         let mut commands = Vec::new();
-        // Below that version its clients cannot renew leases and claims, so none may expire.
-        let takes_writes = self.reader.members().version() >= COMMANDS_VERSION_MIN;
         let leads_members = leadership.leads;
-        leadership.leads &= takes_writes;
+        self.maintains_data = self.reader.members().version() >= COMMANDS_VERSION_MIN
+            || self.old_writers.are_at_work(now, leads_members, self.reader.last_write());
+        leadership.leads &= self.maintains_data;
         // The run of the member may be shorter than the interval.
         let begins_to_lead = leadership.leads && !std::mem::replace(&mut self.has_led, true);
         let has_looked_at_leases = now >= self.next_lease_tick || begins_to_lead;
@@ -284,7 +289,7 @@ impl Maintenance {
         if let Some(keeper) = &mut self.membership {
             next = next.min(keeper.step(now, leads_members, report, &mut commands));
         }
-        commands.retain(|command| takes_writes || command.leaves_data_unchanged());
+        commands.retain(|command| self.maintains_data || command.passes_version_gate());
         let before = self.collector.collected();
         let is_collecting = self.paused_until.is_none()
             && !is_damaged
@@ -313,10 +318,10 @@ fn compaction_up_to(
 fn keep_history(
     member: &Member,
     history: &mut HistoryMaintenance,
+    leads: bool,
 ) -> Result<Vec<Command>, StoreError> {
     history.quota = member.memory.steady_quota();
     history.set_other_clocks(member.other_clocks().into_iter().map(|(_, time)| time).collect());
-    let leads = member.driver.leadership().leads && member.takes_writes();
     let work = history.step(member.now(), leads, || member.time_of_day())?;
     let mut commands = Vec::new();
     for command in work.other_commands() {
@@ -416,8 +421,9 @@ fn work_on_state(
         member.attend_to_room();
         return Ok(next);
     }
+    let leads = driver.leadership().leads && maintenance.maintains_data;
     if let Some(history) = &mut maintenance.history {
-        for command in keep_history(member, history)? {
+        for command in keep_history(member, history, leads)? {
             let _abandoned = member.propose(&command, CHORE_TIMEOUT);
         }
     }
@@ -428,7 +434,7 @@ fn work_on_state(
         // The result is ignored: a failed flush stops the member.
         let _abandoned = driver.flush();
     }
-    next = next.min(maintenance.space.run(member, &maintenance.reader, now)?);
+    next = next.min(maintenance.space.run(member, &maintenance.reader, leads, now)?);
     if let Some(control) = maintenance.test_clock.clone() {
         next = next.min(skipping::run(member, maintenance, &control)?);
     }

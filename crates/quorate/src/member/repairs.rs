@@ -194,4 +194,4 @@ pub(crate) fn add_metrics(metrics: &Metrics, set: &mut MetricSet) {
 const KEPT_MAX: usize = 16;
 
 /// How long a repair counts as a problem: longer than the interval of any monitoring.
-const PROBLEM_DURATION: Duration = Duration::from_secs(600);
+const PROBLEM_DURATION: Duration = Duration::from_mins(10);

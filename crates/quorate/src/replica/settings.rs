@@ -280,7 +280,7 @@ impl Replicas {
             within("backups (interval)", interval, second, day * 365)?;
             within("backups (count)", count, 1, 10_000)?;
         }
-        self.archive.iter().try_for_each(|archive| validate_archive(archive))?;
+        self.archive.iter().try_for_each(validate_archive)?;
         #[cfg(feature = "discovery-no-provider")]
         let has_discovery = config.discovery.is_some();
         #[cfg(not(feature = "discovery-no-provider"))]
@@ -390,7 +390,7 @@ pub(crate) fn unusable(error: ArchiveError) -> ConfigError {
 }
 
 /// The history that replicas keep unless the configuration says otherwise.
-const HISTORY_TIME: Duration = Duration::from_secs(3_600);
+const HISTORY_TIME: Duration = Duration::from_hours(1);
 const HISTORY_SIZE: ByteSize = ByteSize::mib(128);
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ fn run_until(work: impl Future<Output = Result<(), quorate::Error>>, is_done: im
 /// Returns attempts for two minutes, without a pause between them.
 fn attempts() -> impl Iterator<Item = ()> {
     let begun = Instant::now();
-    std::iter::from_fn(move || (begun.elapsed() < Duration::from_secs(120)).then_some(()))
+    std::iter::from_fn(move || (begun.elapsed() < Duration::from_mins(2)).then_some(()))
 }
 
 /// Returns the cause of a refusal.

@@ -133,7 +133,7 @@ impl Default for Tuning {
             log_keep_entries: 10_000,
             log_keep_size: ByteSize::mib(64),
             log_hold_size: ByteSize::gib(1),
-            snapshot_pause_max: Duration::from_secs(300),
+            snapshot_pause_max: Duration::from_mins(5),
             snapshot_rate_max: None,
             unapplied_size_max: ByteSize::mib(128),
             flush_after_size: ByteSize::mib(32),

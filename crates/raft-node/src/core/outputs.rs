@@ -158,7 +158,8 @@ pub struct Outputs<T, R> {
     pub peers: Option<Vec<PeerAddress>>,
     /// Send at once, in order.
     pub messages: Vec<Outbound>,
-    /// Send to peers that may not know this member. Responses are reported by [`Input::ContactResponse`].
+    /// Send to peers that may not know this member. Responses are reported by
+    /// [`Input::ContactResponse`].
     pub contact_requests: Vec<OutboundContact>,
     /// Write to the log, in order. Each append is reported by [`Input::Appended`]; several may
     /// share a sync.

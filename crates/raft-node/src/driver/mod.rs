@@ -361,8 +361,8 @@ impl<R: Send + 'static> Driver<R> {
         self.mailbox.report(Input::TransferLeader { to });
     }
 
-    /// Asks the leader for a health report about all members at once; [`Probe::health_report`] shows it a
-    /// moment later. Without this call there is one every half second.
+    /// Asks the leader for a health report about all members at once; [`Probe::health_report`]
+    /// shows it a moment later. Without this call there is one every half second.
     pub fn request_health_report(&self) {
         self.mailbox.send(CoreEvent::RequestHealthReport);
     }

@@ -93,7 +93,7 @@ impl TargetMembership {
 impl Origin {
     /// Whether a member last seen as `self` may return as `later`: the same incarnation, or a later
     /// one on the same folder.
-    pub fn may_become(&self, later: &Self) -> bool {
+    pub(crate) fn may_become(&self, later: &Self) -> bool {
         self.data == later.data
             && (self.incarnation < later.incarnation
                 || (self.incarnation, self.boot_id) == (later.incarnation, later.boot_id))

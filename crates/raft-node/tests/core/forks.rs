@@ -1,5 +1,7 @@
 //! A member meets the first append of a leader of old copies, whose tip shows no fork yet.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_raft_node::core::{CoreError, Tuning};
@@ -38,12 +40,12 @@ fn the_member_stops_with_the_length_of_both_sides() {
     let mut cluster = contradicted();
     cluster.heal();
     let end = (0..1_000).find_map(|_| cluster.step_time().err());
-    assert!(matches!(end, Some((2, CoreError::HistoryForked { .. }))), "{end:?}");
+    assert_matches!(end, Some((2, CoreError::HistoryForked { .. })));
 }
 
 #[test]
 fn the_member_stops_although_the_leader_stays_silent() {
     let mut cluster = contradicted();
     let end = (0..1_000).find_map(|_| cluster.step_time().err());
-    assert!(matches!(end, Some((2, CoreError::HistoryContradicted { .. }))), "{end:?}");
+    assert_matches!(end, Some((2, CoreError::HistoryContradicted { .. })));
 }

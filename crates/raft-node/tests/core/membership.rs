@@ -1,5 +1,6 @@
 //! Tests of membership changes while the cluster works.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -189,7 +190,7 @@ fn a_member_that_lost_its_data_folder_has_no_vote() {
     cluster.replace_disk(lost);
     cluster.run_for(LONG);
     let cause = cluster.stopped(lost);
-    assert!(matches!(cause, Some(CoreError::DataLost)), "{cause:?}");
+    assert_matches!(cause, Some(CoreError::DataLost));
     assert_ne!(cluster.role(other), Role::Leader);
 }
 
@@ -207,7 +208,7 @@ fn a_lone_bootstrap_member_without_its_data_stops_although_it_has_taken_contacts
     cluster.replace_disk(0);
     cluster.run_for(LONG);
     let cause = cluster.stopped(0);
-    assert!(matches!(cause, Some(CoreError::DataLost)), "{cause:?}");
+    assert_matches!(cause, Some(CoreError::DataLost));
 }
 
 /// No bootstrap member is left to send it anything.

@@ -1,8 +1,8 @@
 //! The checkpoint engine.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::{assert_matches, fs};
 
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointMemory, CheckpointOptions};
 use quorate_storage::conformance::{TABLES, engine_suite};
@@ -164,7 +164,7 @@ fn a_store_belongs_to_one_data_folder() {
     open(Some(1)).unwrap();
     open(None).unwrap();
     let refused = open(Some(2));
-    assert!(matches!(refused, Err(StorageError::Foreign { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::Foreign { .. }));
     open(Some(1)).unwrap();
 }
 

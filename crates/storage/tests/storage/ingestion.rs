@@ -1,9 +1,9 @@
 //! Sorted changes that RocksDB ingests as files.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{assert_matches, fs};
 
 use quorate_storage::rocks::{RocksEngine, RocksOptions, TableKinds};
 use quorate_storage::{Direction, Engine, KeyRange, StorageError, Table, WriteBatch, WriteOp};
@@ -28,7 +28,7 @@ fn open(path: &Path, tables: &[Table]) -> Result<RocksEngine, StorageError> {
 fn await_merges(engine: &RocksEngine) {
     let begun = Instant::now();
     while engine.is_reclaiming() {
-        assert!(begun.elapsed() < Duration::from_secs(120));
+        assert!(begun.elapsed() < Duration::from_mins(2));
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -140,7 +140,7 @@ fn an_interrupted_ingestion_without_one_of_its_files_is_corruption() {
     interrupt(folder.path());
     fs::remove_file(folder.path().join("ingest/second.sst")).unwrap();
     let error = open(folder.path(), &[FIRST, SECOND]).unwrap_err();
-    assert!(matches!(error, StorageError::Corrupt { .. }), "{error:?}");
+    assert_matches!(error, StorageError::Corrupt { .. });
     assert!(error.to_string().contains("expected 2 table files, found 1"), "{error}");
 }
 

@@ -1,7 +1,7 @@
 //! A lost or replaced log must be distinguished from the newest one.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{assert_matches, fs};
 
 use quorate_storage::raft_engine_log::{LogOwner, RaftEngineLog, RaftEngineLogOptions};
 use quorate_storage::{EntryKind, LogBatch, LogEntry, LogState, LogStore, StorageError};
@@ -73,7 +73,7 @@ fn a_missing_log_is_refused_after_its_first_incarnation() {
     }
     fs::remove_file(member.owner().watermark).unwrap();
     let both = member.open().map(drop);
-    assert!(matches!(both, Err(StorageError::Corrupt { .. })), "{both:?}");
+    assert_matches!(both, Err(StorageError::Corrupt { .. }));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn an_older_copy_is_refused_and_the_newest_is_accepted() {
     let second = copy("second");
     member.replace(&first);
     let outdated = member.open().map(drop);
-    assert!(matches!(outdated, Err(StorageError::Outdated { .. })), "{outdated:?}");
+    assert_matches!(outdated, Err(StorageError::Outdated { .. }));
     member.replace(&second);
     assert_eq!(member.open().unwrap().state(), last);
 
@@ -103,7 +103,7 @@ fn an_older_copy_is_refused_and_the_newest_is_accepted() {
     drop(log);
     member.replace(&third);
     let cut = member.open().map(drop);
-    assert!(matches!(cut, Err(StorageError::Corrupt { .. })), "{cut:?}");
+    assert_matches!(cut, Err(StorageError::Corrupt { .. }));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_purge_updates_the_watermark() {
     fs::copy(member.owner().watermark, crashed.owner().watermark).unwrap();
     copy_folder(&copy, &crashed.path());
     let cut = crashed.open().map(drop);
-    assert!(matches!(cut, Err(StorageError::Corrupt { .. })), "{cut:?}");
+    assert_matches!(cut, Err(StorageError::Corrupt { .. }));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_complete_log_without_a_watermark_opens_and_gets_a_new_one() {
     assert_eq!(member.open().unwrap().state(), last);
     fs::remove_dir_all(member.path()).unwrap();
     let outdated = member.open().map(drop);
-    assert!(matches!(outdated, Err(StorageError::Outdated { .. })), "{outdated:?}");
+    assert_matches!(outdated, Err(StorageError::Outdated { .. }));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_log_without_an_owner_gets_one() {
     member.live();
     member.replace(&old);
     let foreign = member.open().map(drop);
-    assert!(matches!(foreign, Err(StorageError::Foreign { found: None, .. })), "{foreign:?}");
+    assert_matches!(foreign, Err(StorageError::Foreign { found: None, .. }));
 }
 
 #[test]

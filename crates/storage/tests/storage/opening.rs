@@ -2,8 +2,8 @@
 //! much of it again, so these tests look at copies of stores that are still open, as a crash would
 //! leave them.
 
-use std::fs;
 use std::path::Path;
+use std::{assert_matches, fs};
 
 use quorate_storage::checkpoint::{CheckpointEngine, CheckpointOptions};
 use quorate_storage::conformance::TABLES;
@@ -55,7 +55,7 @@ fn check_owner<E>(folder: &Path, open: impl Fn(&Path, DataId) -> Result<E, Stora
     let _running = open(&folder.join("state"), DataId::new(1)).unwrap();
     copy_folder(&folder.join("state"), &crashed);
     let refused = open(&crashed, DataId::new(2)).map(drop);
-    assert!(matches!(refused, Err(StorageError::Foreign { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::Foreign { .. }));
     open(&crashed, DataId::new(1)).unwrap();
 }
 

@@ -1,10 +1,9 @@
 //! The log on raft-engine.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::{assert_matches, fs, io};
 
 use quorate_storage::conformance::{LogUnderTest, log_suite};
 use quorate_storage::memory::MemoryLog;
@@ -188,7 +187,7 @@ fn damage_in_older_files_and_missing_files_are_reported() {
         copy_folder(&path, &copy);
         fs::remove_file(copy.join(name)).unwrap();
         let result = open(&copy).map(drop);
-        assert!(matches!(result, Err(StorageError::Corrupt { .. })), "{result:?}");
+        assert_matches!(result, Err(StorageError::Corrupt { .. }));
     }
 }
 

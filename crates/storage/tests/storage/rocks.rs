@@ -1,8 +1,8 @@
 //! The RocksDB engine.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{assert_matches, fs};
 
 use quorate_storage::buffer::{BufferOptions, BufferedEngine};
 use quorate_storage::conformance::{TABLES, engine_suite};
@@ -137,7 +137,7 @@ fn only_known_garbage_is_removed() {
     let before = list(folder.path());
     for _ in 0..2 {
         let refused = open(folder.path()).map(drop);
-        assert!(matches!(refused, Err(StorageError::Corrupt { .. })), "{refused:?}");
+        assert_matches!(refused, Err(StorageError::Corrupt { .. }));
     }
     assert_eq!(list(folder.path()), before);
 }
@@ -168,7 +168,7 @@ fn a_store_belongs_to_one_data_folder() {
     open(Some(1)).unwrap();
     open(None).unwrap();
     let refused = open(Some(2));
-    assert!(matches!(refused, Err(StorageError::Foreign { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::Foreign { .. }));
     open(Some(1)).unwrap();
 }
 

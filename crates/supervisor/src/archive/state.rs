@@ -421,7 +421,7 @@ const READ_BACKOFF_MAX: Duration = Duration::from_secs(15);
 const BACKUP_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// A damaged object is read again after this time, because the operator may have replaced it.
-const DAMAGE_MEMORY: Duration = Duration::from_secs(300);
+const DAMAGE_MEMORY: Duration = Duration::from_mins(5);
 
 #[cfg(test)]
 mod tests {

@@ -242,7 +242,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(20);
 
 /// The segments matter more than a further backup.
 const BACKUP_YIELDS_AFTER: Duration = Duration::from_secs(10);
-const BACKUP_YIELDS_AFTER_MAX: Duration = Duration::from_secs(3_600);
+const BACKUP_YIELDS_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// A single put often fails, and its repetition succeeds.
 const SHIPMENT_DOUBTED_AFTER: Duration = Duration::from_secs(2);

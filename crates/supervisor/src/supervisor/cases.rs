@@ -120,7 +120,7 @@ impl TestReplica {
     /// Gives it an archive that `fails`, that `hangs`, that is `read-only`, or that has what the
     /// text describes. With `none` it has none, and with `ended` its settings say so.
     pub(super) fn archive(mut self, text: &str) -> Self {
-        let interval = Duration::from_secs(900);
+        let interval = Duration::from_mins(15);
         let encryption = Encryption::Unstated;
         let settings = ArchiveSettings { id: 1, interval, lease_seconds: 0, encryption };
         self.supervisor.settings.archive = (!matches!(text, "none" | "ended")).then_some(settings);

@@ -176,7 +176,7 @@ impl Supervisor {
             |other: &&Report| !other.is_stopping() && !self.is_barred(other, leads_since, now);
         let staying = self.directory.fresh(now).filter(may_vote).count();
         let possible = super::largest_odd_up_to(1 + staying + unasked);
-        let wanted = self.leader_wish(view.voters, now).voters.min(possible);
+        let wanted = self.leader_wish(view, now).voters.min(possible);
         let lacks_voters = self.own.known_voters().count() < wanted;
         let wait =
             if lacks_voters { self.settings.wish.replace_after } else { OTHERS_HEARD_WITHIN };

@@ -111,7 +111,7 @@ impl Supervisor {
         let by_settings = Situation {
             seats: &seats,
             candidates: &self.candidates(leadership.since, now),
-            wish: &self.leader_wish(view.voters, now),
+            wish: &self.leader_wish(view, now),
             is_informed: self.is_informed(leadership.since, stop_since, now),
             awaits_reports: now < stop_since.max(leadership.since) + REPORT_INTERVAL,
         };
@@ -143,8 +143,13 @@ impl Supervisor {
 
     /// Returns the wish of the leader. The rules for replicas without volumes hold as soon as one
     /// of them reports, so they protect the update that turns `without_volumes` on, too.
-    pub(super) fn leader_wish(&self, voters: Option<usize>, now: Instant) -> Wish {
+    pub(super) fn leader_wish(&self, view: &MemberView, now: Instant) -> Wish {
+        let voters = view.voters;
         let mut wish = self.wish(voters);
+        if !view.takes_writes() {
+            // An absent learner holds the cluster version down, and with it all writes.
+            wish.forget_after = wish.forget_after.min(wish.replace_after);
+        }
         if self.of_cluster(FRESH, now).any(|report| report.is_without_volume) {
             // The platform's count does not limit the voters here: a surge has more replicas.
             wish.voters = voters.unwrap_or(self.settings.wish.voters);

@@ -240,7 +240,7 @@ impl Supervisor {
 const ENTRY_LEAD: Duration = Duration::from_secs(2);
 
 /// Twice the time between two listings, and far less than any segment is kept.
-const HEAD_AGE_MAX: Duration = Duration::from_secs(120);
+const HEAD_AGE_MAX: Duration = Duration::from_mins(2);
 
 /// It covers a put that is repeated once. After that, a hand-over matters more than the backup that
 /// this wait saves.

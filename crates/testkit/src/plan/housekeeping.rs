@@ -67,7 +67,7 @@ impl Housekeeping {
         let hash_check_interval = millis(stream.between(300, 3_000));
         let expiries_max = if stream.chance(MILLION / 4) { 1 } else { expiries_max() };
         Self {
-            gc_records_max: gc_records_max,
+            gc_records_max,
             checkpoint_interval,
             retry_interval,
             expiries_max,

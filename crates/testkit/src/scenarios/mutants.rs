@@ -53,8 +53,8 @@ impl Class {
         match self {
             Self::S => Duration::from_secs(1),
             Self::M => Duration::from_secs(10),
-            Self::L => Duration::from_secs(120),
-            Self::Xl => Duration::from_secs(1_200),
+            Self::L => Duration::from_mins(2),
+            Self::Xl => Duration::from_mins(20),
         }
     }
 }

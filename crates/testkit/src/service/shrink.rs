@@ -146,4 +146,4 @@ const FEW_FAULTS: usize = 3;
 const SHORT_MS: u32 = 1_000;
 
 const RUNS_MAX: u64 = 1_000;
-pub(super) const TIME_MAX: Duration = Duration::from_secs(300);
+pub(super) const TIME_MAX: Duration = Duration::from_mins(5);

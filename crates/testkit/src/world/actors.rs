@@ -476,7 +476,7 @@ const SHORTEST_WAIT: Duration = Duration::from_nanos(1);
 const TURN_DELAY_MAX: Duration = Duration::from_micros(50);
 
 /// Time limit for actors after everything is healed: many request timeouts.
-const FINISH_MAX: Duration = Duration::from_secs(120);
+const FINISH_MAX: Duration = Duration::from_mins(2);
 
 /// Returns the call for a request, with what its member adds to a command.
 fn call_with(

@@ -210,7 +210,7 @@ const LINGER_MIN: Duration = Duration::from_millis(250);
 const LINGER_MAX: Duration = Duration::from_secs(8);
 
 /// Longest lease that a stall outlasts: each second of it costs the simulation of a second.
-const TTL_MAX: Duration = Duration::from_secs(600);
+const TTL_MAX: Duration = Duration::from_mins(10);
 
 /// Time after twice the time to live at which a stall ends in any case: every new leader extends a
 /// lease, and another actor may renew it.

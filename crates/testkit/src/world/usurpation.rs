@@ -93,8 +93,8 @@ impl World<'_> {
         self.queue.push(next, Event::FaultStep { fault: index, step: step + 1 });
     }
 
-    /// Takes a step of [`Fault::LateResponses`](crate::Fault::LateResponses): delays what the leader
-    /// receives, delays it more, cuts the leader off.
+    /// Takes a step of [`Fault::LateResponses`](crate::Fault::LateResponses): delays what the
+    /// leader receives, delays it more, cuts the leader off.
     pub(super) fn delay_responses(&mut self, index: usize, step: usize, lasting: Duration) {
         // A leader that hears nothing for an election timeout steps down. So the delay grows by
         // less than that at a time.

@@ -19,7 +19,7 @@ fn shrink_sabotage(sabotage: Sabotage, runs_max: u64) -> (Plan, Shrunk) {
     let options = Options { sabotage: Some(sabotage), ..Options::default() };
     let (plan, failure) = failing(&options);
     // The number of runs ends the search, so that a slow machine finds the same plan.
-    let budget = Budget { runs_max, time_max: Duration::from_secs(1_200), ..Budget::default() };
+    let budget = Budget { runs_max, time_max: Duration::from_mins(20), ..Budget::default() };
     let shrunk = shrink(&plan, failure, &|plan| run_plan(plan, &options), budget);
     (plan, shrunk)
 }

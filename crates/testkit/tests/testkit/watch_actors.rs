@@ -159,5 +159,5 @@ fn an_open_watch_does_not_prevent_the_end_of_the_run() {
             Ok(())
         })
         .run();
-    assert!(summary.time < Duration::from_secs(120), "{summary}");
+    assert!(summary.time < Duration::from_mins(2), "{summary}");
 }

@@ -1,5 +1,6 @@
 //! Checks of bulk streams.
 
+use std::assert_matches;
 use std::io::Write;
 
 use bytes::Bytes;
@@ -84,7 +85,7 @@ pub fn announced_too_long(network: &dyn Network) {
     let open = |size_max| members[0].transport.open_bulk(members[1].id, Bytes::new(), size_max);
     let refused = open(limit + 1).and_then(|sink| sink.finish());
     let error = refused.expect_err("the stream is refused");
-    assert!(matches!(error, TransportError::Bulk { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Bulk { .. });
     assert_eq!(members[1].recorder.seen().bulk_begun, 0);
     let taken = open(limit).and_then(|sink| sink.finish());
     assert!(taken.is_ok(), "{taken:?}");
@@ -142,11 +143,8 @@ pub fn needs_the_same_cluster(network: &dyn Network) {
     let stranger = TestMember::start(network, foreign(network), 2);
     let opened = own.transport.open_bulk(stranger.id, Bytes::new(), 0);
     let error = opened.err().expect("a stranger takes no stream");
-    assert!(
-        matches!(error, TransportError::ForeignCluster { expected, found: None, .. }
-            if expected == network.cluster()),
-        "{error:?}"
-    );
+    assert_matches!(error, TransportError::ForeignCluster { expected, found: None, .. }
+            if expected == network.cluster());
 }
 
 fn carries(network: &dyn Network, size: usize) {

@@ -2,8 +2,8 @@
 //! `set_peers`.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{assert_matches, thread};
 
 use bytes::Bytes;
 use quorate_types::MemberId;
@@ -91,7 +91,7 @@ pub fn lets_a_member_join(network: &dyn Network) {
     assert!(response.as_ref().ok() == Some(&request), "contact before the start: {response:?}");
     first.recorder.seen().contact_response = Some(Err("full".to_owned()));
     let refused = asking.contact(&address, request, TIMEOUT);
-    assert!(matches!(refused, Err(TransportError::Refused { .. })), "{refused:?}");
+    assert_matches!(refused, Err(TransportError::Refused { .. }));
     asking.stop();
     let second = start(network, 2);
     second.transport.set_peers(&named(network, &[1]));

@@ -1,7 +1,7 @@
 //! Checks of requests from unknown peers.
 
-use std::thread;
 use std::time::Duration;
+use std::{assert_matches, thread};
 
 use bytes::Bytes;
 use quorate_types::MemberId;
@@ -83,7 +83,7 @@ pub fn keep_no_peer_out(network: &dyn Network) {
         let address = network.address(members[0].id);
         let refused = network.contact(&address, Bytes::new(), TIMEOUT);
         let error = refused.expect_err("there are too many");
-        assert!(matches!(error, TransportError::Busy { .. }) && error.is_retryable(), "{error:?}");
+        assert_matches!(error, TransportError::Busy { .. } if error.is_retryable());
         members[0].send_until_arrived(&members[1], &Bytes::from_static(b"all is well"));
         members[1].send_until_arrived(&members[0], &Bytes::from_static(b"all is well"));
         members[0].recorder.open_gate();
@@ -105,7 +105,7 @@ pub fn end_when_the_member_stops(network: &dyn Network) {
         member.recorder.wait("the stranger", |seen| seen.contact_requests.len() == 1);
         member.transport.stop();
         let error = stranger.join().expect("no panic").expect_err("there is no answer");
-        assert!(matches!(error, TransportError::AnswerLost { .. }), "{error:?}");
+        assert_matches!(error, TransportError::AnswerLost { .. });
         assert!(error.is_outcome_unknown(), "the member may have done what was asked");
     });
 }

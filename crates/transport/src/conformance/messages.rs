@@ -1,5 +1,6 @@
 //! Checks of messages.
 
+use std::assert_matches;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -62,7 +63,7 @@ pub fn of_strangers_are_refused(network: &dyn Network) {
     }
     let opened = stranger.transport.open_bulk(members[0].id, Bytes::new(), 0);
     let error = opened.err().expect("a stranger opens no stream");
-    assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Unreachable { .. });
     members[1].send_until_arrived(&members[0], &Bytes::from_static(b"known"));
     let seen = members[0].recorder.seen();
     assert!(seen.messages.iter().all(|(from, _)| *from == members[1].id));

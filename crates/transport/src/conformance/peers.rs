@@ -1,7 +1,7 @@
 //! Checks of changes to the set of peers while members run.
 
 use std::sync::Arc;
-use std::thread;
+use std::{assert_matches, thread};
 
 use bytes::Bytes;
 use quorate_types::MemberId;
@@ -122,5 +122,5 @@ pub(super) fn named(network: &dyn Network, ids: &[u64]) -> Vec<PeerAddress> {
 
 pub(super) fn assert_unreachable(from: &TestMember, to: MemberId) {
     let error = from.transport.open_bulk(to, Bytes::new(), 0).err().expect("there is no way");
-    assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Unreachable { .. });
 }

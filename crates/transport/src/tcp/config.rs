@@ -129,9 +129,9 @@ impl TcpConfig {
             ("progress_timeout", self.tuning.progress_timeout),
             ("keep_alive_interval", self.tuning.keep_alive_interval),
         ] {
-            check_time(field, value, Duration::from_secs(300), "1 ms to 5 min")?;
+            check_time(field, value, Duration::from_mins(5), "1 ms to 5 min")?;
         }
-        let hour = Duration::from_secs(3_600);
+        let hour = Duration::from_hours(1);
         check_time("idle_timeout", self.tuning.idle_timeout, hour / 2, "1 ms to 30 min")?;
         check_time("bulk_idle_timeout", self.tuning.bulk_idle_timeout, hour, "1 ms to 1 h")?;
         check_time(

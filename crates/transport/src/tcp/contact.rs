@@ -342,4 +342,4 @@ const KEPT_COUNT_MAX: usize = 128;
 /// Longer than a caller keeps an idle one.
 const KEPT_IDLE_MAX: Duration = Duration::from_secs(10);
 /// After this time a caller has to show its certificate again.
-const KEPT_AGE_MAX: Duration = Duration::from_secs(120);
+const KEPT_AGE_MAX: Duration = Duration::from_mins(2);

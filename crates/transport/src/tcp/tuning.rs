@@ -79,7 +79,7 @@ impl Default for TcpTuning {
             keep_alive_interval: Duration::from_secs(1),
             idle_timeout: Duration::from_secs(15),
             bulk_idle_timeout: Duration::from_secs(10),
-            bulk_answer_timeout: Duration::from_secs(600),
+            bulk_answer_timeout: Duration::from_mins(10),
         }
     }
 }

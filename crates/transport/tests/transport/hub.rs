@@ -1,5 +1,6 @@
 //! The in-process network: conformance and faults.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -192,7 +193,7 @@ fn a_cut_breaks_bulk_streams() {
     b.recorder.wait("the stream to break", |seen| seen.bulk.len() == 1);
     assert!(b.recorder.seen().bulk[0].2.is_err());
     let error = sink.finish().expect_err("the answer cannot arrive");
-    assert!(matches!(error, TransportError::Bulk { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Bulk { .. });
     let opened = a.transport.open_bulk(b.id, Bytes::new(), 0);
     assert!(matches!(opened.err(), Some(TransportError::Unreachable { .. })));
 }
@@ -236,7 +237,7 @@ fn a_member_cannot_run_twice_at_the_same_time() {
     let [a, _b] = pair(&hub);
     let second = hub.join(CLUSTER, a.id, known());
     let error = second.start(Arc::new(Recorder::new())).expect_err("the place is taken");
-    assert!(matches!(error, TransportError::Listen { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Listen { .. });
     drop(second);
     a.transport.send(MemberId::new(2), Bytes::from_static(b"unharmed"));
     assert_eq!(hub.stats().dropped_away, 0);
@@ -258,7 +259,7 @@ fn unknown_callers_reach_a_running_member_by_name() {
     let ask = |name| hub.contact(name, Bytes::from_static(b"?"), Duration::from_secs(60));
     let assert_nobody = |name| {
         let error = ask(name).expect_err("no member has this name");
-        assert!(matches!(error, TransportError::AddressUnreachable { .. }), "{error:?}");
+        assert_matches!(error, TransportError::AddressUnreachable { .. });
     };
     let [a, b] = [1, 2].map(MemberId::new);
     let first = hub.join_as("first", CLUSTER, a, [b]);
@@ -307,7 +308,7 @@ fn an_inbox_refuses_unknown_peers_by_default() {
     member.start(Arc::new(PlainInbox)).expect("the place is free");
     let refused = hub.contact("plain", Bytes::new(), Duration::from_secs(60));
     let error = refused.expect_err("it knows no strangers");
-    assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Refused { .. });
     assert!(!error.is_retryable());
 }
 

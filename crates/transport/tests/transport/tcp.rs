@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{assert_matches, thread};
 
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
@@ -298,7 +298,7 @@ fn a_peer_without_an_address_can_only_connect_itself() {
     second.transport.send(first.id, Bytes::from_static(b"and you?"));
     second.recorder.wait("the loss to be told", |seen| seen.unreachable.contains_key(&first.id));
     let error = second.transport.open_bulk(first.id, Bytes::new(), 0).err().expect("nowhere to");
-    assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Unreachable { .. });
     let stats = second.transport.stats();
     assert_eq!((stats.dropped_unreachable, stats.connections_failed), (1, 0));
     second.transport.set_peers(&[named(first.id, &first.address())]);
@@ -331,7 +331,7 @@ fn invalid_peers_do_not_disturb_the_others() {
 #[test]
 fn backoff_limits_attempts_to_reach_an_absent_peer() {
     let mut config = config_with_peers(MemberId::new(1), &[2]);
-    config.tuning.backoff_min = Duration::from_secs(300);
+    config.tuning.backoff_min = Duration::from_mins(5);
     config.tuning.backoff_max = config.tuning.backoff_min;
     let member = Member::start(config);
     let away = MemberId::new(2);
@@ -348,7 +348,7 @@ fn removing_a_peer_ends_its_handshake() {
     // The operating system accepts the connection, but nothing responds.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let mut config = config(MemberId::new(1));
-    config.tuning.handshake_timeout = Duration::from_secs(300);
+    config.tuning.handshake_timeout = Duration::from_mins(5);
     let address = deaf.local_addr().expect("it is bound").to_string();
     config.peers.insert(MemberId::new(2), address);
     let member = Member::start(config);
@@ -381,18 +381,18 @@ fn an_address_in_use_cannot_be_bound() {
     let mut other = config(MemberId::new(3));
     other.listen = second.address();
     let error = TcpTransport::bind(other).expect_err("the port is taken");
-    assert!(matches!(error, TransportError::Listen { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Listen { .. });
     let mut invalid = config(MemberId::new(3));
     invalid.tuning.queue_count_max = 0;
     let error = TcpTransport::bind(invalid).expect_err("there must be a queue");
-    assert!(matches!(error, TransportError::InvalidConfig { .. }), "{error:?}");
+    assert_matches!(error, TransportError::InvalidConfig { .. });
 }
 
 #[test]
 fn a_member_is_not_its_own_peer() {
     let [first, second] = pair();
     let error = first.transport.set_peer(first.id, second.address()).expect_err("that is itself");
-    assert!(matches!(error, TransportError::InvalidConfig { field: "peers", .. }), "{error:?}");
+    assert_matches!(error, TransportError::InvalidConfig { field: "peers", .. });
 }
 
 #[test]
@@ -402,10 +402,10 @@ fn a_member_has_a_limited_number_of_peers() {
         transport.set_peer(MemberId::new(100 + id), "127.0.0.1:1").expect("there is room");
     }
     let error = transport.set_peer(MemberId::new(2), "127.0.0.1:1").expect_err("it is full");
-    assert!(matches!(error, TransportError::InvalidConfig { field: "peers", .. }), "{error:?}");
+    assert_matches!(error, TransportError::InvalidConfig { field: "peers", .. });
     transport.stop();
     let error = transport.set_peer(MemberId::new(100), "127.0.0.1:2").expect_err("it is stopped");
-    assert!(matches!(error, TransportError::Stopped), "{error:?}");
+    assert_matches!(error, TransportError::Stopped);
 }
 
 #[test]
@@ -494,7 +494,7 @@ fn a_bulk_header_that_is_too_long_is_refused() {
     let [first, second] = pair();
     let header = Bytes::from(vec![0; (1 << 20) + 1]);
     let error = first.transport.open_bulk(second.id, header, 0).err().expect("it is too long");
-    assert!(matches!(error, TransportError::Bulk { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Bulk { .. });
 }
 
 #[test]

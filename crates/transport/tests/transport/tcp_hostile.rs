@@ -3,6 +3,7 @@
 //!
 //! The bytes are written by hand from `docs/wire_format.md`, not with the code under test.
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -103,7 +104,7 @@ fn an_invalid_handshake_closes_the_connection() {
     assert_closed(&mut stream);
     wait_until("the count", || second.transport.stats().malformed == 1);
     let error = second.transport.stats().last_error.expect("it was noted");
-    assert!(matches!(error, TransportError::MalformedFrame { .. }), "{error:?}");
+    assert_matches!(error, TransportError::MalformedFrame { .. });
     first.send_until_arrived(&second, "unharmed");
 }
 
@@ -232,7 +233,7 @@ fn a_silent_caller_is_disconnected() {
 #[test]
 fn silent_callers_do_not_keep_peers_out() {
     let mut config = config_with_peers(MemberId::new(2), &[1, 9]);
-    config.tuning.handshake_timeout = Duration::from_secs(300);
+    config.tuning.handshake_timeout = Duration::from_mins(5);
     config.tuning.handshake_count_max = 4;
     let second = Member::start(config);
     let mut half = Hello::of(MESSAGE).encode();
@@ -308,8 +309,8 @@ fn a_bulk_stream_that_arrives_too_slowly_is_closed() {
 #[test]
 fn stop_does_not_wait_for_silent_connections() {
     let mut config = config_with_peers(MemberId::new(2), &[9]);
-    config.tuning.handshake_timeout = Duration::from_secs(300);
-    config.tuning.idle_timeout = Duration::from_secs(600);
+    config.tuning.handshake_timeout = Duration::from_mins(5);
+    config.tuning.idle_timeout = Duration::from_mins(10);
     // The operating system accepts the connection, but nothing responds.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     let address = deaf.local_addr().expect("it is bound").to_string();

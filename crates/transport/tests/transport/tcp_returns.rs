@@ -19,8 +19,8 @@ fn start(handshake_timeout: Duration) -> (Member, TcpListener) {
     let mut config = config_with_peers(MemberId::new(2), &[]);
     config.peers.insert(PEER, peer.local_addr().expect("loopback works").to_string());
     config.tuning.handshake_timeout = handshake_timeout;
-    config.tuning.keep_alive_interval = Duration::from_secs(300);
-    config.tuning.idle_timeout = Duration::from_secs(600);
+    config.tuning.keep_alive_interval = Duration::from_mins(5);
+    config.tuning.idle_timeout = Duration::from_mins(10);
     (Member::start(config), peer)
 }
 
@@ -66,7 +66,7 @@ fn connection_to_a_peer_that_connects_again_is_replaced() {
 
 #[test]
 fn young_connection_stays_when_its_peer_connects_again() {
-    let (member, peer) = start(Duration::from_secs(300));
+    let (member, peer) = start(Duration::from_mins(5));
     let mut stream = await_call(&member, &peer);
     let _both = [welcome(&member, MESSAGE), welcome(&member, MESSAGE)];
     member.transport.send(PEER, Bytes::from_static(b"hello"));
@@ -79,7 +79,7 @@ fn attempts_to_reach_an_absent_peer_do_not_slow_down() {
     let mut config = config_with_peers(MemberId::new(2), &[]);
     config.peers.insert(PEER, peer.local_addr().expect("loopback works").to_string());
     config.tuning.backoff_min = Duration::from_millis(1);
-    config.tuning.backoff_max = Duration::from_secs(300);
+    config.tuning.backoff_max = Duration::from_mins(5);
     let member = Member::start(config);
     // As a proxy does without its server. With a growing backoff, 30 attempts would take an hour.
     peer.set_nonblocking(true).expect("loopback works");

@@ -4,8 +4,8 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::thread;
 use std::time::Duration;
+use std::{assert_matches, thread};
 
 use bytes::Bytes;
 use quorate_transport::tcp::{Security, contact};
@@ -96,7 +96,7 @@ fn a_malformed_request_does_not_reach_the_inbox() {
 #[test]
 fn callers_without_a_request_do_not_keep_others_out() {
     let mut config = config_with_peers(MemberId::new(2), &[9]);
-    config.tuning.handshake_timeout = Duration::from_secs(300);
+    config.tuning.handshake_timeout = Duration::from_mins(5);
     config.tuning.handshake_count_max = 4;
     let member = Member::start(config);
     let mut half = frame(7, &[0; 1_000]);
@@ -178,7 +178,7 @@ fn ask_one_who_says(said: &[u8], more: &[u8]) -> TransportError {
 #[test]
 fn a_member_without_support_for_contact_requests_is_recognized() {
     let error = ask_one_who_says(&reply(3), b"");
-    assert!(matches!(error, TransportError::UnsupportedVersion { found: 2, .. }), "{error:?}");
+    assert_matches!(error, TransportError::UnsupportedVersion { found: 2, .. });
     assert!(!error.is_retryable());
 }
 
@@ -186,7 +186,7 @@ fn a_member_without_support_for_contact_requests_is_recognized() {
 fn invalid_responses_give_specific_errors() {
     let malformed = |said: &[u8], more: &[u8]| {
         let error = ask_one_who_says(said, more);
-        assert!(matches!(error, TransportError::MalformedFrame { .. }), "{error:?}");
+        assert_matches!(error, TransportError::MalformedFrame { .. });
     };
     malformed(b"HTTP/1.1 400 Bad Request\r\n", b"");
     malformed(&reply(1), b"");
@@ -197,11 +197,11 @@ fn invalid_responses_give_specific_errors() {
     malformed(&reply(0), &frame(1, b"\0a message"));
     malformed(&reply(0), &frame(8, &[0; 64 * 1024 + 2])[..13]);
     let error = ask_one_who_says(&reply(0)[..5], b"");
-    assert!(matches!(error, TransportError::AddressUnreachable { .. }), "{error:?}");
+    assert_matches!(error, TransportError::AddressUnreachable { .. });
     let error = ask_one_who_says(&reply(0), &frame(8, b"\0an answer")[..15]);
-    assert!(matches!(error, TransportError::AnswerLost { .. }), "{error:?}");
+    assert_matches!(error, TransportError::AnswerLost { .. });
     let error = ask_one_who_says(&reply(0), &frame(8, b"\x02"));
-    assert!(matches!(error, TransportError::Busy { .. }), "{error:?}");
+    assert_matches!(error, TransportError::Busy { .. });
 }
 
 #[test]
@@ -214,12 +214,12 @@ fn an_absent_or_silent_member_gives_an_error() {
     let taken = taken.local_addr().expect("it is connected").to_string();
     for address in [&taken, "", "no port", "127.0.0.1:99999"] {
         let error = ask(address, Bytes::new(), WAIT_MAX).expect_err("no member listens there");
-        assert!(matches!(error, TransportError::AddressUnreachable { .. }), "{error:?}");
+        assert_matches!(error, TransportError::AddressUnreachable { .. });
     }
     let timeout = Duration::from_millis(20);
     let error =
         ask(&silent.to_string(), Bytes::new(), timeout).expect_err("the listener is silent");
-    assert!(matches!(error, TransportError::TimedOut { .. }), "{error:?}");
+    assert_matches!(error, TransportError::TimedOut { .. });
 }
 
 #[test]

@@ -180,7 +180,7 @@ fn half_open_connections_do_not_keep_peers_out() {
     let authority = Authority::new("the operator");
     let mut config = config_with_peers(MemberId::new(2), &[1, 9]);
     config.security = safe(authority.member());
-    config.tuning.handshake_timeout = Duration::from_secs(300);
+    config.tuning.handshake_timeout = Duration::from_mins(5);
     config.tuning.handshake_count_max = 4;
     let member = Member::start(config);
     let mut greeting = Vec::new();

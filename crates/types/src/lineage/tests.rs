@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::SplitMix64;
 
@@ -78,7 +80,7 @@ fn a_history_before_the_kept_eras_is_neither_a_prefix_nor_a_fork() {
     assert_eq!(new.lineage.eras().count(), ERAS_MAX);
     for lineage in [new.lineage, excerpt] {
         let conflict = old.lineage.conflict_with(&lineage);
-        assert!(matches!(conflict, Some(CoreError::HistoryUnproven { .. })), "{conflict:?}");
+        assert_matches!(conflict, Some(CoreError::HistoryUnproven { .. }));
     }
 }
 

@@ -56,7 +56,7 @@ impl Line {
     /// Returns a request with a lease that outlives the test.
     fn entry(&self) -> EntryRequest {
         let lease =
-            self.served.node.lease(Duration::from_secs(3_600)).wait().expect("it is served").id();
+            self.served.node.lease(Duration::from_hours(1)).wait().expect("it is served").id();
         EntryRequest { name: "line".into(), lease }
     }
 

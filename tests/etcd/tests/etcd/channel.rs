@@ -132,7 +132,7 @@ fn each_call_runs_on_the_runtime_of_its_caller() {
 fn a_waiter_leaves_its_queue_when_its_runtime_ends() {
     let served = TestGateway::new();
     let lock = || {
-        let lease = served.node.lease(Duration::from_secs(3_600)).wait().expect(WORKS).id();
+        let lease = served.node.lease(Duration::from_hours(1)).wait().expect(WORKS).id();
         let request = LockRequest { name: "lock".into(), lease };
         call::<()>(served.channel(), "/v3lockpb.Lock/Lock", request)
     };

@@ -125,6 +125,7 @@ fn replicas_replace_a_member_that_never_returns_and_are_ready_only_then() {
     };
     let voters = [start(0, &addresses[0]), start(1, &addresses[1])];
     let names_the_absent = |readiness: &Readiness| {
+        assert!(!readiness.is_ready(), "it must not be ready for a moment");
         matches!(readiness, Readiness::Waiting(cause @ WaitCause::OldVersion { .. })
             if cause.to_string().contains("shop-2"))
     };

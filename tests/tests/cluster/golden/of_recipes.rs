@@ -1,5 +1,6 @@
 //! Tests of the golden groups of jobs and indexes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::recipes::RecipeError;
@@ -54,7 +55,7 @@ fn in_each_part(check: impl Fn(&Client) -> Result<(), Error>) {
 
 /// Works on all jobs. The first one had a worker that has ended.
 pub(super) fn check_groups(db: &Client) -> Result<(), Error> {
-    let hooks = recipes::hooks(db).claim_ttl(Duration::from_secs(600));
+    let hooks = recipes::hooks(db).claim_ttl(Duration::from_mins(10));
     let enqueue = |hook: &str| hooks.enqueue_with(&hook.to_owned(), &recipes::options(hook)).wait();
     assert!(!enqueue("a3")?.is_new, "the unique key is free");
     assert!(enqueue("b3")?.is_new);
@@ -93,7 +94,7 @@ pub(super) fn check_indexes(db: &Client) -> Result<(), Error> {
     let long = mails.find_range("length", 16_u64.., PageQuery::first(10)).wait()?;
     assert_eq!(names(long), ["carol", "marked"]);
     let taken = mails.put("other", &"ann@one.example".to_owned()).wait();
-    assert!(matches!(taken, Err(Error::Recipe(RecipeError::NotUnique { .. }))), "{taken:?}");
+    assert_matches!(taken, Err(Error::Recipe(RecipeError::NotUnique { .. })));
 
     let status = mails.index_status().wait()?;
     let states = status.iter().map(|it| (&*it.name, it.is_ready, it.duplicates.len()));

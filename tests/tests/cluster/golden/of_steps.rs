@@ -22,7 +22,7 @@ fn jobs_go_on_after_their_stored_steps_and_sleeps() {
 }
 
 async fn check_jobs(db: &Client) -> Result<(), Error> {
-    let payments = steps::payments(db).claim_ttl(Duration::from_secs(600));
+    let payments = steps::payments(db).claim_ttl(Duration::from_mins(10));
     let done = db.get("id of done").await?.expect("it was stored").value;
     let result = payments.result(&String::from_utf8_lossy(&done)).await?;
     assert_eq!(result, JobResult::Done(("first".to_owned(), 1)));
@@ -32,7 +32,7 @@ async fn check_jobs(db: &Client) -> Result<(), Error> {
         let job = payments.claim_within(WAIT_MAX).await?.expect("a job is due");
         let (receipt, number) = steps::charge(&job, "second").await?;
         if job.payload() == "asleep" {
-            job.sleep("pause", Duration::from_secs(3_600)).await?;
+            job.sleep("pause", Duration::from_hours(1)).await?;
         }
         found.push(format!("{} {receipt} {number}, attempt {}", job.payload(), job.attempt()));
         job.acknowledge().await?;

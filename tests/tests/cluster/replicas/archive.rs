@@ -4,7 +4,7 @@ use std::future::pending;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
-use std::{fs, thread};
+use std::{assert_matches, fs, thread};
 
 use futures_util::future::abortable;
 use quorate::auth::{Access, Permission};
@@ -107,7 +107,7 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
     db.auth().grant_role("reports", "reader").wait().unwrap();
     db.set_limits("orders/", PrefixLimits::default().keys(1)).wait().unwrap();
     Delivery::new(&db, "billing", "orders/").create().wait().unwrap();
-    let lease = db.lease(Duration::from_secs(600)).wait().unwrap().id();
+    let lease = db.lease(Duration::from_mins(10)).wait().unwrap().id();
     former.put("orders/1", "placed").wait().unwrap();
     former.put_with(put("orders/1", "paid").lease(lease)).wait().unwrap();
     fleet.stop(0);
@@ -116,12 +116,12 @@ fn users_limits_leases_and_deliveries_outlast_all_replicas_and_a_worker_connects
     fleet.start_with(0, with_workers);
     let worker = connect(&fleet);
     let ended = former.get("orders/1").wait();
-    assert!(matches!(ended, Err(Error::Remote(RemoteError::HistoryLost))), "{ended:?}");
+    assert_matches!(ended, Err(Error::Remote(RemoteError::HistoryLost)));
     let reports = fleet.client(0).as_user("reports");
     assert_eq!(reports.get("orders/1").wait().unwrap().unwrap().lease, lease);
     assert!(reports.put("orders/1", "").wait().unwrap_err().is_permission_denied());
     let second = worker.put("orders/2", "").wait();
-    assert!(matches!(second, Err(Error::Refused(KvError::LimitExceeded { .. }))), "{second:?}");
+    assert_matches!(second, Err(Error::Refused(KvError::LimitExceeded { .. })));
     let delivery = Delivery::new(&worker, "billing", "orders/");
     let (sender, values) = mpsc::channel();
     thread::scope(|scope| {
@@ -141,7 +141,7 @@ fn a_returning_folder_serves_nothing_without_the_claim() {
     fs::create_dir(&path).unwrap();
     let mut fleet = fleet_at(&path, 1);
     fleet.start(0);
-    let lease = fleet.client(0).lease(Duration::from_secs(600)).wait().unwrap();
+    let lease = fleet.client(0).lease(Duration::from_mins(10)).wait().unwrap();
     fleet.stop(0);
     fs::rename(&path, &away).unwrap();
     fleet.start(0);
@@ -153,7 +153,7 @@ fn a_returning_folder_serves_nothing_without_the_claim() {
         member.range(Range::prefix("k")).wait().err(),
         member.lease_keep_alive(lease.id()).wait().err(),
     ] {
-        assert!(matches!(refusal, Some(Error::Refused(KvError::Frozen))), "{refusal:?}");
+        assert_matches!(refusal, Some(Error::Refused(KvError::Frozen)));
     }
     fs::rename(&away, &path).unwrap();
     fleet.await_roles([1, 0, 0]);
@@ -321,7 +321,7 @@ fn the_last_replica_reports_the_loss_and_the_next_one_its_empty_start() {
     fleet.start(0);
     eventually(|| files(backups.path(), ".backup"), |all| !all.is_empty());
     let stopped = fleet.replica(0).shutdown().wait();
-    assert!(matches!(stopped, Err(Error::Stopped(StopCause::NotHandedOver { .. }))), "{stopped:?}");
+    assert_matches!(stopped, Err(Error::Stopped(StopCause::NotHandedOver { .. })));
     fs::remove_dir_all(fleet.path(0)).unwrap();
     fleet.start(0);
     eventually(

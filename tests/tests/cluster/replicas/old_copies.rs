@@ -1,7 +1,7 @@
 //! A quorum of replicas that is set back to old copies of its folders.
 
-use std::fs;
 use std::process::Command;
+use std::{assert_matches, fs};
 
 use quorate::Error;
 use quorate::error::RemoteError;
@@ -54,7 +54,7 @@ fn restart(fleet: &mut Fleet) {
 /// Checks that a replica stops because its client has seen another history, and starts it again.
 fn restart_after_loss(fleet: &mut Fleet, pod: usize) {
     let stopped = fleet.replica(pod).on_stop().wait_timeout(WAIT_MAX);
-    assert!(matches!(stopped, Some(Err(Error::Remote(RemoteError::HistoryLost)))), "{stopped:?}");
+    assert_matches!(stopped, Some(Err(Error::Remote(RemoteError::HistoryLost))));
     fleet.kill(pod);
     fleet.start(pod);
 }

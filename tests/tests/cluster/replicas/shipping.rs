@@ -4,7 +4,7 @@ use std::future::pending;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
-use std::{fs, thread};
+use std::{assert_matches, fs, thread};
 
 use futures_util::future::abortable;
 use quorate::error::KvError;
@@ -74,7 +74,7 @@ fn the_loss_of_all_replicas_keeps_awaited_writes_with_their_history_results_and_
     let cached = db.cached("orders/").wait().unwrap().at_least(lost).wait().err();
     let changes = db.history("orders/").until(lost).into_iter().find_map(Result::err);
     for error in [read, awaited, local, cached, changes] {
-        assert!(matches!(error, Some(Error::Refused(KvError::Compacted { .. }))), "{error:?}");
+        assert_matches!(error, Some(Error::Refused(KvError::Compacted { .. })));
     }
 
     let audit = Delivery::new(&db, "audit", "orders/");
@@ -142,7 +142,7 @@ fn a_replay_through_several_generations_makes_the_same_state() {
     let work = |fleet: &Fleet, pod, name: &'static str| {
         let db = fleet.client(pod);
         db.txn().then(add("paid", 5)).run_once(name).wait().unwrap();
-        let lease = db.lease(Duration::from_secs(600)).wait().unwrap().id();
+        let lease = db.lease(Duration::from_mins(10)).wait().unwrap().id();
         db.put_with(put(name, "").lease(lease)).wait().unwrap();
         save(fleet, pod, "k", name)
     };

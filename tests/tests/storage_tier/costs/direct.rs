@@ -34,7 +34,7 @@ impl DirectBackend {
         let subject = Subject::new(kind).into();
         let backend =
             Arc::new(Self { subject, traffic: Mutex::default(), limits: Limits::default() });
-        (Client::over(backend.clone(), node.runtime(), Duration::from_secs(600)), backend)
+        (Client::over(backend.clone(), node.runtime(), Duration::from_mins(10)), backend)
     }
 
     /// Starts the new timers, as a leader does ten times a second.

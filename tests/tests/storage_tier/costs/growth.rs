@@ -186,7 +186,7 @@ impl Filled {
             let job = jobs.claim_within(Duration::ZERO).wait()?.expect("jobs are ready");
             job.acknowledge().wait().map(|_| 1)
         });
-        let session = Session::start(&self.db, Duration::from_secs(600)).wait().expect(WORKS);
+        let session = Session::start(&self.db, Duration::from_mins(10)).wait().expect(WORKS);
         self.note("a free lock", 1, |_| {
             Mutex::new(&session, "locks/own").lock().wait()?.unlock().wait().map(|_| 1)
         });

@@ -183,7 +183,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A hash reads the whole source. The copy also removes its garbage then.
-const VERIFICATION_INTERVAL: Duration = Duration::from_secs(600);
+const VERIFICATION_INTERVAL: Duration = Duration::from_mins(10);
 
 /// A source without a write for this long counts as stopped.
 const QUIET: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use crate::client::base::refusals;
 /// A request in flight. Await it on any runtime, or block on it with [`Self::wait`] or
 /// [`Self::wait_timeout`].
 ///
-/// The request was sent when this handle was created. Dropping the handle does not cancel the
+/// The request set out when this handle was created. Dropping the handle does not cancel the
 /// request: a write may still take place. Awaiting a read may read from the disk for a moment
 /// inside `poll`. A read that needs no other member may be ready at once. A loop of such reads
 /// lets other tasks run after about 2 ms.

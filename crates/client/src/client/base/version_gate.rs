@@ -51,15 +51,24 @@ struct HeldWrite {
 
 /// The task that sends or fails the held writes. It runs while there are any.
 struct GateKeeper {
-    /// The handle of the first of them.
+    /// The handle of one of them.
     client: Client,
+    /// How often its question was refused.
+    refused_count: usize,
     has_finished: bool,
 }
 
 impl Client {
+    /// Opens the gate whatever the version is, so that a simulation can write as an old release
+    /// does. Applications must not use it.
+    #[doc(hidden)]
+    pub fn open_version_gate(&self) {
+        self.local.gate.is_open.store(true, Ordering::Release);
+    }
+
     /// Proposes a valid command as soon as the cluster has the version for it.
     pub(crate) fn submit(&self, command: Command) -> Pending<Response> {
-        if self.local.gate.is_open.load(Ordering::Acquire) || command.leaves_data_unchanged() {
+        if self.local.gate.is_open.load(Ordering::Acquire) || command.passes_version_gate() {
             return self.backend.submit(command, self.timeout);
         }
         self.submit_at_gate(command)
@@ -91,7 +100,10 @@ impl Client {
         let has_keeper = std::mem::replace(&mut queue.has_keeper, true);
         drop(queue);
         if !has_keeper {
-            in_background(self, GateKeeper { client: self.clone(), has_finished: false }.run());
+            in_background(
+                self,
+                GateKeeper { client: self.clone(), refused_count: 0, has_finished: false }.run(),
+            );
         }
         Pending::steps(self.runtime(), async move {
             has_passed.await?;
@@ -109,8 +121,7 @@ impl Client {
 impl GateKeeper {
     async fn run(mut self) {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
-        // It brings the backend up to date, and names the member that holds the version down.
-        let mut question: Option<Pending<MembersResponse>> = None;
+        let mut question = None;
         let mut refusal = Error::TimedOut;
         while !self.finish_if_empty() {
             if self.client.has_writable_version() {
@@ -118,18 +129,16 @@ impl GateKeeper {
                 continue;
             }
             let Some(deadline_first) = self.fail_overdue(&refusal) else { continue };
-            let client = &self.client;
+            let client = &self.client.clone();
             let now = client.now();
             let until = deadline_first.min(now + backoff.next_pause());
-            let asked = question.get_or_insert_with(|| {
-                // It ends before the write, which so learns why no member responds.
-                let client = client.with_timeout(deadline_first.saturating_since(now) * 3 / 4);
-                client.query(Query::Members, Response::into_command)
-            });
+            // It ends before the write, which so learns why no member responds.
+            let timeout = deadline_first.saturating_since(now) * 3 / 4;
+            let asked = question.get_or_insert_with(|| old_member(&client.with_timeout(timeout)));
             let mut waited = before(client, until, asked).await;
-            if let Ok(Some(members)) = waited {
+            if let Ok(Some(response)) = waited {
                 question = None;
-                self.note_members(members, &mut refusal);
+                self.note_response(response, &mut refusal);
                 if client.has_writable_version() {
                     continue;
                 }
@@ -142,15 +151,26 @@ impl GateKeeper {
     }
 
     /// Updates the error that the held writes get at their deadline, or fails them at once.
-    fn note_members(&self, members: Result<MembersResponse, Error>, refusal: &mut Error) {
-        match members {
-            Ok(MembersResponse { members, .. }) => {
-                *refusal = KvError::of_old_member(&members).map_or(Error::TimedOut, Error::Refused);
-            }
+    fn note_response(&mut self, old_member: Result<Option<KvError>, Error>, refusal: &mut Error) {
+        match old_member {
+            Ok(cause) => *refusal = cause.map_or(Error::TimedOut, Error::Refused),
             // These say nothing about the writes.
-            Err(Error::TimedOut | Error::Overloaded | Error::Refused(_)) => {}
+            Err(Error::TimedOut | Error::Overloaded) => {}
+            Err(Error::Refused(_)) => self.ask_as_next_caller(),
             Err(error) if error.is_retryable() => *refusal = error,
             Err(error) => self.fail_all(&error),
+        }
+    }
+
+    /// Takes the rights of another held write, because the present caller may not list the members.
+    fn ask_as_next_caller(&mut self) {
+        self.refused_count += 1;
+        let queue = self.client.local.gate.queue.lock();
+        let position = self.refused_count.checked_rem(queue.writes.len());
+        let backend = position.map(|position| queue.writes[position].backend.clone());
+        drop(queue);
+        if let Some(backend) = backend {
+            self.client = self.client.with_backend(backend);
         }
     }
 
@@ -214,6 +234,16 @@ impl Drop for GateKeeper {
             self.finish_if_empty();
         }
     }
+}
+
+/// Asks which member holds the version down, and returns the refusal that names it.
+fn old_member(client: &Client) -> Pending<Option<KvError>> {
+    if client.backend.cluster_version() == 0 {
+        // Mostly there is none, so no quorum is asked. This shows only why no member responds.
+        return client.time_of_day().then(|_| Ok(None));
+    }
+    let members = client.query::<MembersResponse>(Query::Members, Response::into_command);
+    members.then(|response| Ok(KvError::of_old_member(&response.members)))
 }
 
 /// A member takes as many requests by default.

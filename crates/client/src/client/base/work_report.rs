@@ -319,4 +319,4 @@ impl WorkEntry {
 const UNUSED_MAX: usize = 1_024;
 
 /// Prometheus, too, takes a series for stale after this time.
-const UNREAD_MAX: Duration = Duration::from_secs(300);
+const UNREAD_MAX: Duration = Duration::from_mins(5);

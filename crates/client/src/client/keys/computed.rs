@@ -43,7 +43,7 @@ impl Client {
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// node.put_with_ttl("codes/7", "4711", std::time::Duration::from_secs(300)).wait()?;
+    /// node.put_with_ttl("codes/7", "4711", std::time::Duration::from_mins(5)).wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///

@@ -385,7 +385,7 @@ impl std::fmt::Debug for Watcher {
 
 /// The timeout of a single request for events. The watcher then sends the next request, unnoticed
 /// by its user.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(3_600);
+pub(crate) const IDLE_MAX: Duration = Duration::from_hours(1);
 
 /// A watch from this revision reads nothing, and only has its permission checked.
 const NEVER_REACHED: i64 = 1 << 62;

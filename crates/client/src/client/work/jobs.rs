@@ -209,8 +209,8 @@ impl JobQueue {
             folder,
             claim_ttl: Duration::from_secs(30),
             attempts_max: 10,
-            backoff: Backoff::new(Duration::from_secs(1), Duration::from_secs(600)),
-            decode_timeout: Duration::from_secs(3_600),
+            backoff: Backoff::new(Duration::from_secs(1), Duration::from_mins(10)),
+            decode_timeout: Duration::from_hours(1),
             keep_dead: None,
         }
     }

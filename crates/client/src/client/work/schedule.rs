@@ -155,7 +155,7 @@ impl Schedule {
     /// # async fn example(db: &Client) -> Result<(), Error> {
     /// # async fn remove_old_carts() -> std::io::Result<()> { Ok(()) }
     /// // Every replica runs this code, and one of them gets each tick.
-    /// let hourly = Schedule::every(db, "schedules/cleanup", Duration::from_secs(3_600));
+    /// let hourly = Schedule::every(db, "schedules/cleanup", Duration::from_hours(1));
     /// hourly.runner().run(async |_tick| remove_old_carts().await).await?;
     /// # Ok(()) }
     /// ```

@@ -16,7 +16,7 @@ fn a_user_is_shown_all_that_it_may_read_and_nothing_else() {
     node.auth().grant("app", Permission::prefix("z/", Access::Read)).wait().expect(DONE);
     let mut leases = Vec::new();
     for owner in ["app", "secret", "z"] {
-        let lease = node.lease(Duration::from_secs(600)).wait().expect(DONE).id();
+        let lease = node.lease(Duration::from_mins(10)).wait().expect(DONE).id();
         let held = put(format!("{owner}/lock/{lease:x}"), "").lease(lease);
         let hidden = put(format!("secret/of-{owner}"), "").lease(lease);
         node.txn().then(held).then(hidden).commit().wait().expect(DONE);

@@ -317,7 +317,7 @@ const MEASURED_COLUMNS: [(&str, &[usize]); 2] =
     [("endpoint status", &[3, 6, 7, 8]), ("endpoint health", &[2])];
 
 /// Longer than any step takes, even on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const POLL: Duration = Duration::from_millis(4);
 /// One look is not enough: work can move to a thread whose state has just been read.
 const QUIET_LOOKS: u32 = 3;

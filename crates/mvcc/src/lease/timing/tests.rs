@@ -247,7 +247,7 @@ fn remaining_times_are_recorded() {
     timing.set(3, Lease { remaining_ttl: Some(700), ..lease(1_000, 3) });
     assert_eq!(remaining(&timing, 3, at(400)).as_secs(), 600);
     timing.remove(2);
-    assert_eq!(timing.next(), Some(now + Duration::from_secs(300)));
+    assert_eq!(timing.next(), Some(now + Duration::from_mins(5)));
     assert_eq!(checkpointed(&timing.tick(at(601), TERM, true)), [(3, 399)]);
     timing.set(3, Lease { remaining_ttl: Some(399), ..lease(1_000, 3) });
     assert_eq!(checkpointed(&timing.tick(at(950), TERM, true)), [(3, 50)]);

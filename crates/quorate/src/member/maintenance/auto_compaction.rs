@@ -126,10 +126,10 @@ pub(super) const SLACK_PARTS: u32 = 10;
 const SAMPLE_PARTS: u32 = 100;
 
 /// As in etcd.
-pub(crate) const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
+pub(crate) const REVISIONS_INTERVAL: Duration = Duration::from_mins(5);
 
 /// As in etcd.
-const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+const INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

@@ -63,6 +63,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use quorate_mvcc::{Store, StoreError, TABLES};
@@ -100,7 +101,7 @@ mod tests {
     }
 
     fn until(node: &Node, holds: impl Fn(&Node) -> bool) {
-        let deadline = node.now() + Duration::from_secs(120);
+        let deadline = node.now() + Duration::from_mins(2);
         while !holds(node) {
             assert!(node.now() < deadline, "{:?}", node.problems());
             node.after(Duration::from_millis(5)).wait().unwrap();
@@ -172,7 +173,7 @@ mod tests {
         let alarm = AlarmType::Corrupt.into();
         until_alarms_are(node, &[AlarmMember { member_id: node.member_id().get(), alarm }]);
         let refused = node.put("k", "v").wait();
-        assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
+        assert_matches!(refused, Err(Error::Refused(KvError::Corrupt)));
         assert!(node.get("k").wait().unwrap().is_some());
         until(node, needs_backup);
     }

@@ -179,7 +179,7 @@ const RECORDS_MAX: usize = 2_000;
 const DISPUTE_WAIT: Duration = Duration::from_secs(30);
 
 /// A member that has not begun its hash before a compaction never reports.
-const WAIT_AFTER_COMPACTION_MAX: Duration = Duration::from_secs(3_600);
+const WAIT_AFTER_COMPACTION_MAX: Duration = Duration::from_hours(1);
 
 /// The time after which a proposed report counts as lost.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -189,6 +189,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_kv_api::{AlarmMember, AlarmType};
     use quorate_raft_node::core::MemberReport;
     use quorate_storage::{Engine as _, Table, WriteBatch};
@@ -275,7 +277,7 @@ mod tests {
         let undecided = AlarmMember { member_id: 0, alarm: AlarmType::Corrupt.into() };
         all.until(|node| node.alarms().wait().unwrap().alarms == [undecided]);
         let refused = all.nodes[0].put("k", "v").wait();
-        assert!(matches!(refused, Err(Error::Refused(KvError::Corrupt))), "{refused:?}");
+        assert_matches!(refused, Err(Error::Refused(KvError::Corrupt)));
         assert!(all.nodes[0].get("k").wait().unwrap().is_some());
     }
 

@@ -30,6 +30,6 @@ impl IdleClients {
 }
 
 /// How long the receipts of a client outlast its last write.
-const RECEIPTS_KEPT_FOR: Duration = Duration::from_secs(120);
+const RECEIPTS_KEPT_FOR: Duration = Duration::from_mins(2);
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);

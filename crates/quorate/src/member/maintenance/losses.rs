@@ -62,4 +62,4 @@ impl Member {
     }
 }
 
-const REPORTED_FOR: Duration = Duration::from_secs(600);
+const REPORTED_FOR: Duration = Duration::from_mins(10);

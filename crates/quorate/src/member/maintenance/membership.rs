@@ -162,9 +162,9 @@ fn raise_version(members: &Members) -> Option<Command> {
     (version > members.version()).then(|| VersionRequest { version }.into())
 }
 
-/// The version that is assumed for bootstrap members that have not reported theirs. With a lower one
-/// the cluster would take no write until all have started, and a higher one would stop a late member
-/// of the release before this one.
+/// The version that is assumed for bootstrap members that have not reported theirs. With a lower
+/// one the cluster would take no write until all have started, and a higher one would stop a late
+/// member of the release before this one.
 const ASSUMED_VERSION: u32 = COMMANDS_VERSION_MIN;
 
 /// The interval between two checks.

@@ -120,7 +120,7 @@ impl TimeSkipper<'_> {
         let mut commands = Vec::from_iter(compaction_up_to(reader, target)?.map(Command::from));
         if let Some(history) = history {
             history.mark_soon();
-            commands.extend(keep_history(self.member, history)?);
+            commands.extend(keep_history(self.member, history, true)?);
         }
         Ok(commands)
     }

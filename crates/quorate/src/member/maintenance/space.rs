@@ -119,6 +119,7 @@ impl SpaceMaintenance {
         &mut self,
         member: &Member,
         reader: &Reader,
+        leads: bool,
         now: Instant,
     ) -> Result<Instant, StoreError> {
         member.attend_to_room();
@@ -128,7 +129,6 @@ impl SpaceMaintenance {
             false if member.memory.is_quota_of_budget => QuotaSource::Budget,
             false => QuotaSource::Setting,
         };
-        let leads = member.driver.leadership().leads && member.takes_writes();
         self.leads_since = leads.then(|| self.leads_since.unwrap_or(now));
         let silent = match self.leads_since {
             Some(since) if reader.has_space_alarm() => {

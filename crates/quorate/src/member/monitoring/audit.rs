@@ -137,7 +137,7 @@ fn next_at_replica(client: &Client, queue: Arc<Mutex<AuditQueue>>) -> Pending<Au
                 return Ok(item);
             }
             // A timer fails when the replica stops.
-            let mut timer = client.after(Duration::from_secs(3_600));
+            let mut timer = client.after(Duration::from_hours(1));
             poll_fn(|context| match signal.poll(context) {
                 Poll::Ready(()) => Poll::Ready(Ok(())),
                 Poll::Pending => timer.poll_result(context),

@@ -36,7 +36,7 @@ pub enum Problem {
     OldVersion {
         /// The cluster version.
         version: u32,
-        /// The name and id of a member that holds it down, if one is known.
+        /// The name of a member that holds it down, or else its id, if one is known.
         member: Option<String>,
     },
     /// An alarm is active, which rejects writes on all members.

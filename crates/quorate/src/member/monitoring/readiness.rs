@@ -75,9 +75,9 @@ impl Operator {
 
 impl Node {
     /// Returns a future that completes when the member is ready: all members know its client URLs,
-    /// and it serves requests that need a quorum. Without a quorum, or while a member runs a release
-    /// before 0.1.4, it does not complete. Requests need not wait for this;
-    /// process managers and load balancers should.
+    /// and it serves requests that need a quorum. Without a quorum, or while a member runs a
+    /// release before 0.1.4, it does not complete. Requests need not wait for this; process
+    /// managers and load balancers should.
     ///
     /// ```
     /// let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;

@@ -428,4 +428,4 @@ const RENEWALS_MAX: u32 = 65_536;
 const CONSTRAINTS_MAX: usize = 64;
 
 /// Keeps the arithmetic of deadlines far from its limits.
-const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
+const TIMEOUT_MAX: Duration = Duration::from_hours(24);

@@ -1,5 +1,6 @@
 //! A dispatcher and a host, with a connection whose bytes the test moves or loses.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -214,7 +215,7 @@ fn the_commands_of_members_are_refused() {
     let mut network = Network::new(ClientLimits::default());
     let command = VersionRequest::default().into();
     let result = network.finish(network.client.backend().submit(command, network.client.timeout()));
-    assert!(matches!(result, Err(Error::Refused(KvError::MalformedCommand))), "{result:?}");
+    assert_matches!(result, Err(Error::Refused(KvError::MalformedCommand)));
 }
 
 #[test]
@@ -229,9 +230,9 @@ fn requests_watches_and_connections_have_limits() {
     let client = network.client.clone();
     let results =
         [2_000, 1].map(|size| client.put("k", vec![0; size])).map(|it| network.finish(it));
-    assert!(matches!(results, [Ok(_), Err(Error::Overloaded)]), "{results:?}");
+    assert_matches!(results, [Ok(_), Err(Error::Overloaded)]);
     let results = [(); 3].map(|()| client.get("k")).map(|it| network.finish(it));
-    assert!(matches!(results, [Ok(_), Ok(_), Err(Error::Overloaded)]), "{results:?}");
+    assert_matches!(results, [Ok(_), Ok(_), Err(Error::Overloaded)]);
     let watches = [(); 2].map(|()| network.finish(client.watch(quorate_client::Watch::all())));
     assert!(matches!(watches, [Ok(_), Err(Error::Refused(KvError::TooManyWatches { limit: 1 }))]));
     let mut second = network.host.connection(ClientIdentity::Application, Waker::noop().clone());
@@ -269,7 +270,7 @@ fn a_client_that_reads_nothing_is_disconnected_when_another_read_needs_the_memor
         network.step();
     }
     let mut stalled = network.disconnect();
-    let mut local = network.node.with_timeout(Duration::from_secs(600)).range(crate::Range::all());
+    let mut local = network.node.with_timeout(Duration::from_mins(10)).range(crate::Range::all());
     let mut output = Vec::new();
     while stalled.advance(&mut output).is_some() {
         assert!(local.wait_timeout(Duration::from_millis(10)).is_none(), "it waits for the memory");
@@ -293,7 +294,7 @@ fn a_cluster_that_was_created_again_ends_the_client() {
         network.disconnect();
         for _ in 0..2 {
             let result = network.finish(network.client.get("k"));
-            assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+            assert_matches!(result, Err(Error::Remote(RemoteError::HistoryLost)));
         }
     }
 }
@@ -309,7 +310,7 @@ fn a_switch_ends_when_its_cluster_goes_back_in_time() {
     client.put("k", "v").wait().unwrap();
     switch.set_route(route(&nodes[1]));
     let result = client.get("k").wait();
-    assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+    assert_matches!(result, Err(Error::Remote(RemoteError::HistoryLost)));
 }
 
 #[test]
@@ -344,7 +345,7 @@ fn a_confirmed_revision_below_a_seen_one_ends_the_client() {
     network.forge(&MemberMessage::Reply(0, Ok(header.into())));
     assert!(matches!(network.finish(network.client.put("k", "v")), Err(Error::OutcomeUnknown)));
     let result = network.finish(network.client.get("k"));
-    assert!(matches!(result, Err(Error::Remote(RemoteError::HistoryLost))), "{result:?}");
+    assert_matches!(result, Err(Error::Remote(RemoteError::HistoryLost)));
 }
 
 #[test]
@@ -394,7 +395,7 @@ fn writes_of_others_on_a_former_route_delay_nothing() {
     let node = open();
     let switch = Switch::start(Default::default()).unwrap();
     switch.set_route(Some(Route::new(node.cluster_id(), node.client(), || true)));
-    switch.client(Duration::from_secs(3_600)).put("k", "first").wait().unwrap();
+    switch.client(Duration::from_hours(1)).put("k", "first").wait().unwrap();
     switch.set_route(Some(node.route()));
     switch.client(Duration::from_secs(60)).put("k", "second").wait().unwrap();
 }

@@ -121,4 +121,4 @@ impl BackupSchedule {
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// However short the interval is, a backup may take so long.
-const TIME_MIN: Duration = Duration::from_secs(600);
+const TIME_MIN: Duration = Duration::from_mins(10);

@@ -285,8 +285,11 @@ impl ReplicaHost for ProcessHost {
     }
 
     fn old_version(&self) -> Option<String> {
-        // Its own member may still be replaying the entries of an old version.
-        let problem = Problem::of_cluster_version(self.routes.cluster_version(), None)?;
+        // Its member may still be replaying the entries of an old version, and a route that this
+        // step has chosen is not set yet. So the higher version counts.
+        let of_member = self.node.as_ref().map_or(0, |node| node.backend().cluster_version());
+        let version = self.routes.cluster_version().max(of_member);
+        let problem = Problem::of_cluster_version(version, None)?;
         let own = self.node.as_ref().and_then(|node| node.member().old_version());
         Some(own.unwrap_or(problem).to_string())
     }

@@ -100,4 +100,4 @@ impl std::fmt::Debug for Options<'_> {
 }
 
 /// No block takes longer at a sensible rate.
-const WAIT_MAX: Duration = Duration::from_secs(86_400);
+const WAIT_MAX: Duration = Duration::from_hours(24);

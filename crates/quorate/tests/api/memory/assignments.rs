@@ -11,7 +11,7 @@ use super::open;
 use crate::memory::{eventually, run_until};
 
 const BRIEF: Duration = Duration::from_millis(100);
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Waits until the replicas own equally many of all shards, and returns the tokens.
 fn spread(replicas: &[Shards], count: usize) -> BTreeSet<i64> {
@@ -127,5 +127,5 @@ fn a_replica_that_is_cut_off_is_woken_by_the_revocation() {
     let shards = eventually(|| assignment.join("a").wait().ok());
     let shard = shards.next().wait().unwrap().unwrap();
     network.isolate(nodes[0].member_id());
-    assert!(shard.revoked().wait_timeout(Duration::from_secs(120)).is_some());
+    assert!(shard.revoked().wait_timeout(Duration::from_mins(2)).is_some());
 }

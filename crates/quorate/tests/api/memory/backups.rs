@@ -1,5 +1,6 @@
 //! Backups: consistent during concurrent writes, and rejected when damaged.
 
+use std::assert_matches;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::memory::{RESPONDS, open};
 /// Returns the backup of a small store with everything that a store can have.
 fn small() -> Vec<u8> {
     let node = open();
-    let lease = node.lease(Duration::from_secs(600)).wait().expect(RESPONDS).id();
+    let lease = node.lease(Duration::from_mins(10)).wait().expect(RESPONDS).id();
     for i in 0..5 {
         node.put(format!("k{i}"), "v").wait().expect(RESPONDS);
     }
@@ -174,7 +175,7 @@ fn closing_a_member_aborts_its_backups() {
     node.close().wait().expect("the backup does not hold it up");
     goes_on.send(()).unwrap();
     let result = writing.join().unwrap();
-    assert!(matches!(result, Err(BackupError::Stopped(_))), "{result:?}");
+    assert_matches!(result, Err(BackupError::Stopped(_)));
 }
 
 #[test]
@@ -212,5 +213,5 @@ impl Write for ClosingWriter {
 fn member_closes_while_a_backup_blocks_in_its_first_write() {
     let node = open();
     let written = node.backup_source().write(ClosingWriter(Some(node)), Options::new());
-    assert!(matches!(written, Err(BackupError::Stopped(_))), "{written:?}");
+    assert_matches!(written, Err(BackupError::Stopped(_)));
 }

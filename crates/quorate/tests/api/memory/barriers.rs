@@ -1,5 +1,6 @@
 //! Barriers and double barriers.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -98,7 +99,7 @@ fn participant_lost_before_a_round_is_not_counted() {
     assert!(dying.wait_timeout(SHORT).is_none());
     node.lease_revoke(sessions[0].lease()).wait().unwrap();
     let lost = dying.wait();
-    assert!(matches!(lost, Err(Error::Recipe(RecipeError::SessionLost { .. }))), "{lost:?}");
+    assert_matches!(lost, Err(Error::Recipe(RecipeError::SessionLost { .. })));
     assert!(of(1).enter_timeout(SHORT).wait().unwrap().is_none());
     let mut entering = of(1).enter();
     assert!(entering.wait_timeout(SHORT).is_none());

@@ -81,7 +81,7 @@ fn a_member_without_a_quorum_serves_nothing_staler_than_allowed() {
     a.put("p/k", "v").wait().unwrap();
     let cached = a.cached("p/").wait().unwrap();
     let within = |staleness| Range::key("p/k").max_staleness(staleness);
-    let hour = Duration::from_secs(3_600);
+    let hour = Duration::from_hours(1);
     a.get(within(hour)).wait().unwrap();
     drop((b, c));
     let second = Duration::from_secs(1);

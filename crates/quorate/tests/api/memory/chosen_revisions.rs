@@ -97,7 +97,7 @@ fn only_the_named_keys_are_overwritten() {
 #[test]
 fn a_leased_key_is_skipped_and_is_no_conflict() {
     let (_hub, [a, _b, _c]) = open_three();
-    let lease = a.lease(Duration::from_secs(600)).wait().expect(RESPONDS).id();
+    let lease = a.lease(Duration::from_mins(10)).wait().expect(RESPONDS).id();
     let chosen = play(&a, "k=1 !k");
     a.put_with(put("k", "held").lease(lease)).wait().expect(RESPONDS);
     assert_eq!(a.undo("k", chosen.clone()).commit().wait().expect(RESPONDS).skipped, 1);

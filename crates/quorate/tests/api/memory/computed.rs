@@ -13,7 +13,7 @@ use super::{open, open_three};
 use crate::memory::{RESPONDS, eventually, refusal};
 
 const BRIEF: Duration = Duration::from_millis(300);
-const LONG: Duration = Duration::from_secs(3_600);
+const LONG: Duration = Duration::from_hours(1);
 
 fn await_expiry(db: &Client, range: impl Into<Range> + Clone) {
     eventually(|| db.get(range.clone()).wait().expect(RESPONDS).is_none().then_some(()));

@@ -1,5 +1,6 @@
 //! Ranges, compactions, watches and leases from the perspective of a caller.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use quorate::api::{
@@ -96,7 +97,7 @@ fn read_waits_for_its_minimum_revision() {
     assert_eq!(&later.wait().unwrap().kvs[0].value[..], b"w");
     let hasty = node.client().with_timeout(Duration::from_millis(20));
     let never = hasty.range(Range::key("k").at_least(written + 100)).wait();
-    assert!(matches!(never, Err(Error::TimedOut)), "{never:?}");
+    assert_matches!(never, Err(Error::TimedOut));
 }
 
 #[test]

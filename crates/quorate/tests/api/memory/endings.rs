@@ -179,7 +179,7 @@ fn dropped_handles_leave_no_tasks() {
     let lease = client.lease(Duration::from_secs(1_000_000)).wait().unwrap();
     let config = LiveConfig::from_text(&client, "k", 1).wait().unwrap();
     let keeper = lease.keep();
-    let kept: Vec<_> = (0..1_000).map(|_| client.after(Duration::from_secs(3_600))).collect();
+    let kept: Vec<_> = (0..1_000).map(|_| client.after(Duration::from_hours(1))).collect();
     let cached = client.cached("p/").wait().unwrap();
     assert!(count() >= 1_004);
     drop((kept, keeper, config, cached));
@@ -260,7 +260,7 @@ fn workers_schedules_and_shards_end_with_their_member() {
     use quorate::recipes::{Assignment, Jobs, Schedule};
     let node = crate::memory::open();
     let worker = Jobs::new(&node, "jobs").runner().run(async |_| Ok::<(), Error>(()));
-    let hourly = Schedule::every(&node, "task", Duration::from_secs(3_600));
+    let hourly = Schedule::every(&node, "task", Duration::from_hours(1));
     let task = hourly.runner().run(async |_| Ok::<(), Error>(()));
     let threads = [std::thread::spawn(|| worker.wait()), std::thread::spawn(|| task.wait())];
     let shards = Assignment::singleton(&node, "one").join("").wait().unwrap();

@@ -154,7 +154,7 @@ fn cluster_works_while_a_waker_blocks() {
         assert!(nodes.iter().all(write));
         let (release, held): (Sender<()>, Receiver<()>) = mpsc::channel();
         let (begun, begins) = mpsc::channel();
-        let client = nodes[0].with_timeout(Duration::from_secs(120));
+        let client = nodes[0].with_timeout(Duration::from_mins(2));
         let holding = std::thread::spawn(move || {
             run_at(&client, at, move || {
                 begun.send(std::thread::current().name().map(str::to_owned)).unwrap();
@@ -164,7 +164,7 @@ fn cluster_works_while_a_waker_blocks() {
         assert_eq!(begins.recv().unwrap().as_deref(), Some("quorate-wake"), "{at:?}");
         assert!(nodes.iter().all(write), "{at:?}");
         // Background tasks get their timers and responses.
-        let client = nodes[0].with_timeout(Duration::from_secs(120));
+        let client = nodes[0].with_timeout(Duration::from_mins(2));
         let (ended, ends) = mpsc::channel();
         let task = async move {
             client.after(Duration::from_millis(1)).await.unwrap();

@@ -1,6 +1,7 @@
 //! A wait that times out or is dropped leaves nothing behind, and a holder learns of a loss before
 //! the next one acquires the lock.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::api::TxnOp;
@@ -92,8 +93,8 @@ fn keys_dropped_during_a_partition_are_deleted_later() {
     nodes[0].put("k", "v").wait().expect("there is a leader");
     let limit = Duration::from_millis(500);
     let cut_off = nodes[0].client().with_timeout(limit);
-    let session = in_time(|| Session::start(&cut_off, Duration::from_secs(300)).wait());
-    let closed = in_time(|| Session::start(&cut_off, Duration::from_secs(300)).wait());
+    let session = in_time(|| Session::start(&cut_off, Duration::from_mins(5)).wait());
+    let closed = in_time(|| Session::start(&cut_off, Duration::from_mins(5)).wait());
     let registry = ServiceRegistry::new("services");
     let register = |name| {
         in_time(|| registry.register(&session, "search", &Instance::new(name, "host:1")).wait())
@@ -132,7 +133,7 @@ fn read_options_apply_in_transactions() {
     let txns: [TxnOp; 2] = [new(), nested(behind.txn().or_else(new()))];
     for read in txns {
         let response = behind.txn().then(read).commit().wait();
-        assert!(matches!(response, Err(Error::TimedOut)), "{response:?}");
+        assert_matches!(response, Err(Error::TimedOut));
     }
     hub.heal();
     let waits = nodes[2].txn().then(new()).commit().wait().unwrap();

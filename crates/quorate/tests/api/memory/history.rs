@@ -125,7 +125,7 @@ fn a_restore_is_one_revision_of_ordinary_changes() {
 #[test]
 fn a_key_does_not_come_back_without_its_lease() {
     let node = open();
-    let [kept, ended] = [(); 2].map(|()| node.lease(Duration::from_secs(600)).wait().unwrap().id());
+    let [kept, ended] = [(); 2].map(|()| node.lease(Duration::from_mins(10)).wait().unwrap().id());
     let both = node.txn().then(put("l/a", "").lease(kept)).then(put("l/b", "").lease(ended));
     let good = both.commit().wait().unwrap().header.revision;
     node.delete("l/a").wait().unwrap();
@@ -142,7 +142,7 @@ fn a_key_does_not_come_back_without_its_lease() {
 #[test]
 fn many_keys_and_large_values_span_pages() {
     let node = open();
-    let node = node.with_timeout(Duration::from_secs(300));
+    let node = node.with_timeout(Duration::from_mins(5));
     for batch in 0..120 {
         let puts = (0..100).map(|n| put(format!("many/{batch:03}/{n:02}"), "a value of some size"));
         puts.fold(node.txn(), |txn, put| txn.then(put)).commit().wait().unwrap();
@@ -195,7 +195,7 @@ fn invalid_and_forbidden_requests_are_refused() {
 
 #[test]
 fn history_is_kept_for_its_duration_and_size() {
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     for (duration, size) in [(Duration::from_secs(1), ByteSize::gib(1)), (day, ByteSize::kib(10))] {
         let config = Config::in_memory(&MemoryData::new()).keep_history(duration, size);
         let node = Node::open(config).expect(OPENED);

@@ -129,7 +129,7 @@ fn requests_of_release_0_1_2_and_later_ones_repeat_each_other() {
 }
 
 #[test]
-fn a_user_that_needs_a_member_to_start_learns_its_name() {
+fn a_user_needs_no_grant_for_its_results_while_a_member_is_late() {
     let hub = quorate::hub::Hub::new();
     let start = |name| {
         let config = Config::in_memory(&MemoryData::new()).named(name).in_process(&hub);
@@ -138,8 +138,7 @@ fn a_user_that_needs_a_member_to_start_learns_its_name() {
     };
     let nodes = ["a", "b"].map(start);
     let db = user(&nodes[0], "a", "/n/", Access::ReadWrite);
-    let error = pay(&db).unwrap_err();
-    assert!(error.is_retryable() && error.to_string().contains("late"), "{error}");
+    assert_eq!(pay(&db).unwrap(), [1; 2]);
     let _late = start("late");
-    assert_eq!((0..12).find_map(|_| pay(&db).ok()), Some([1; 2]));
+    assert_eq!(pay(&db).unwrap(), [1; 2]);
 }

@@ -13,7 +13,7 @@ use quorate::{Client, Config, Error, MemoryData, Node, Range, put};
 use super::{RESPONDS, eventually, open};
 
 fn numbers(db: &Client) -> Indexed<u32> {
-    let numbers = db.with_timeout(Duration::from_secs(120)).typed::<u32>("n/").indexed("by/");
+    let numbers = db.with_timeout(Duration::from_mins(2)).typed::<u32>("n/").indexed("by/");
     numbers.expect("the prefixes differ").index("rest", |it| (it % 3).to_string())
 }
 
@@ -134,7 +134,7 @@ fn a_put_that_lacks_the_index_conflicts_with_a_find() {
 fn entries_end_with_their_values_and_no_earlier() {
     let node = open();
     let ttl = Duration::from_secs(1);
-    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
+    let lease = node.lease(Duration::from_mins(10)).wait().unwrap().id();
     node.put_with(put("n/leased", "1").lease(lease)).wait().unwrap();
     node.typed("n/").put_with_ttl("plain", &1, ttl).wait().unwrap();
     for name in ["stays", "ends"] {

@@ -40,7 +40,7 @@ fn a_value_that_becomes_permanent_keeps_its_entries() {
         tx.put(&users, "at once", &mail("at once")).await
     });
     at_once.wait().unwrap();
-    let lease = node.lease(Duration::from_secs(3_600)).wait().unwrap().id();
+    let lease = node.lease(Duration::from_hours(1)).wait().unwrap().id();
     node.put_with(put("users/leased", "\"leased\"").lease(lease)).wait().unwrap();
     users.reindex().wait().unwrap();
     users.put("leased", &"leased".to_owned()).wait().unwrap();
@@ -75,7 +75,7 @@ fn a_build_gives_old_entries_the_end_of_their_values() {
 #[test]
 fn a_restore_and_an_undo_make_an_equal_value_permanent_again() -> Result<(), Error> {
     let node = open();
-    let long = Duration::from_secs(3_600);
+    let long = Duration::from_hours(1);
     let permanent = node.txn().then(put("a", "1")).then(put("b", "1")).commit().wait()?;
     node.put_with_ttl("a", "1", BRIEF).wait()?;
     assert_eq!(node.restore("a", permanent.header.revision).wait()?.put, 1);
@@ -97,7 +97,7 @@ fn a_restore_and_an_undo_make_an_equal_value_permanent_again() -> Result<(), Err
 #[test]
 fn an_undo_conflicts_with_a_later_put_that_only_changes_the_expiry() -> Result<(), Error> {
     let node = open();
-    let long = Duration::from_secs(3_600);
+    let long = Duration::from_hours(1);
     let first = node.put_with_ttl("confirmed", "1", long).wait()?.header.revision;
     node.put("expiring", "1").wait()?;
     let last = node.put("repeated", "1").wait()?.header.revision;
@@ -115,7 +115,7 @@ fn an_undo_conflicts_with_a_later_put_that_only_changes_the_expiry() -> Result<(
 #[test]
 fn an_undo_conflicts_with_a_change_of_the_expiry_between_its_revisions() -> Result<(), Error> {
     let node = open();
-    let long = Duration::from_secs(3_600);
+    let long = Duration::from_hours(1);
     let first = node.put_with_ttl("confirmed", "1", long).wait()?.header.revision;
     node.put("repeated", "1").wait()?;
     let put_both = |value| node.txn().then(put("confirmed", value)).then(put("repeated", value));

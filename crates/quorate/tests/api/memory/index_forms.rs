@@ -19,7 +19,7 @@ const COUNT: i64 = 300;
 const FORMS: [&str; 4] = ["index", "unique", "sorted", "sorted unique"];
 
 fn users(db: &Client, form: &str) -> Indexed<String> {
-    let users = db.with_timeout(Duration::from_secs(120)).typed::<String>("app/users/");
+    let users = db.with_timeout(Duration::from_mins(2)).typed::<String>("app/users/");
     let users = users.indexed("app/by/").expect("the prefixes differ");
     match form {
         "index" => users.index("mail", String::clone),
@@ -94,7 +94,7 @@ fn a_removal_in_a_full_store_never_costs_the_unique_form() {
         }
         node.raise_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
         // Sessions use up the reserve, of which the flags of a removal need a part.
-        let open_session = || Session::start(&node, Duration::from_secs(300)).wait().ok();
+        let open_session = || Session::start(&node, Duration::from_mins(5)).wait().ok();
         let sessions: Vec<Session> = std::iter::from_fn(open_session).collect();
         if !has_record {
             assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);

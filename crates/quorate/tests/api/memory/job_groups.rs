@@ -10,7 +10,7 @@ use quorate::{Error, Range, put_next};
 
 use super::open;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Adds jobs whose first letter is their group.
 fn enqueue(jobs: &Jobs, names: &'static str, concurrency: u32) -> Vec<String> {

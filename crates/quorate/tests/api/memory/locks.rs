@@ -1,5 +1,6 @@
 //! Locks and elections.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::recipes::{Election, Mutex, RecipeError, Session};
@@ -33,7 +34,7 @@ fn lock_is_held_by_one_session_at_a_time() {
 fn partitioned_member_does_not_confirm_a_lost_lock() {
     let (hub, nodes) = open_three();
     let [first, second] =
-        [0, 1].map(|slot| Session::start(&nodes[slot], Duration::from_secs(300)).wait().unwrap());
+        [0, 1].map(|slot| Session::start(&nodes[slot], Duration::from_mins(5)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let cut_off = nodes[0].client().with_timeout(Duration::from_millis(300));
     assert!(nodes[0].txn().when(guard.held()).commit().wait().unwrap().succeeded);
@@ -42,7 +43,7 @@ fn partitioned_member_does_not_confirm_a_lost_lock() {
     let next = Mutex::new(&second, "lock").lock().wait().unwrap();
     assert!(next.token() > guard.token());
     let response = cut_off.txn().when(guard.held()).commit().wait();
-    assert!(matches!(response, Err(Error::TimedOut)), "{response:?}");
+    assert_matches!(response, Err(Error::TimedOut));
     let local = cut_off.txn().when(guard.held()).then(Range::key(guard.key().to_owned()).local());
     assert!(local.commit().wait().unwrap().succeeded, "reads that may be stale still are");
     hub.heal();

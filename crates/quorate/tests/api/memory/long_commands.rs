@@ -9,7 +9,7 @@ use quorate_types::SplitMix64;
 use crate::memory::{OPENED, attempts, eventually};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const SERVED: &str = "a quorum runs";
 
 fn config(hub: &Hub, data: &MemoryData, name: &str) -> Config {
@@ -28,7 +28,7 @@ fn fill(client: &Client, count: usize, value: &[u8]) {
 fn renewals_pass_a_large_deletion_at_every_member() {
     let hub = Hub::new();
     let nodes = NAMES.map(|name| Node::open(config(&hub, &MemoryData::new(), name)).expect(OPENED));
-    let lease = nodes[0].lease(Duration::from_secs(600)).wait().expect(SERVED).id();
+    let lease = nodes[0].lease(Duration::from_mins(10)).wait().expect(SERVED).id();
     let positions = |node: &Node| {
         let consensus = node.status().wait().expect(SERVED).consensus.expect(SERVED);
         (consensus.applied.index, consensus.commit)
@@ -68,7 +68,7 @@ fn member_that_waits_for_a_snapshot_renews_leases() {
         Node::open(config.flush_after_size(ByteSize::kib(64))).expect(OPENED)
     };
     let [first, second, behind] = [0, 1, 2].map(open);
-    let lease = behind.lease(Duration::from_secs(600)).wait().expect(SERVED).id();
+    let lease = behind.lease(Duration::from_mins(10)).wait().expect(SERVED).id();
     let consensus = |node: &Node| node.status().wait().expect(SERVED).consensus.expect(SERVED);
     behind.kill();
     let mut random = SplitMix64::new(1);

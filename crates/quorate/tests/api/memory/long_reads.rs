@@ -1,6 +1,7 @@
 //! Reads of many records: they yield to other tasks, respect their timeout, and return one
 //! consistent result.
 
+use std::assert_matches;
 use std::future::Future as _;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ fn long_read_respects_its_timeout() {
     let node = open_with(9_000);
     let hurried: Client = node.client().with_timeout(Duration::ZERO);
     let found = hurried.range(Range::all().local()).wait().map(|found| found.count);
-    assert!(matches!(found, Err(Error::TimedOut)), "{found:?}");
+    assert_matches!(found, Err(Error::TimedOut));
 
     // A wait that has timed out can be resumed.
     let mut pending = node.range(Range::all().local());

@@ -1,5 +1,6 @@
 //! Membership changes during writes.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -119,7 +120,7 @@ fn removed_member_stops_with_a_cause() {
     let left = nodes[staying].members().wait().unwrap().members;
     assert_eq!((left.len(), voters(&left)), (2, 2));
     let again = nodes[staying].remove_member(leader).wait();
-    assert!(matches!(again, Err(Error::Refused(KvError::MemberNotFound { .. }))), "{again:?}");
+    assert_matches!(again, Err(Error::Refused(KvError::MemberNotFound { .. })));
 }
 
 #[test]
@@ -165,7 +166,7 @@ fn no_member_is_removed_right_after_another_one_crashed() {
         let Err(Error::UnsafeChange { missing }) = &refused else { panic!("{refused:?}") };
         assert_eq!(missing[..], [dead]);
         let refused = nodes[asked].change_members([MemberChange::Demote(removed)]).wait();
-        assert!(matches!(refused, Err(Error::UnsafeChange { .. })), "{refused:?}");
+        assert_matches!(refused, Err(Error::UnsafeChange { .. }));
     }
     nodes[0].put("by", "two of three").wait().unwrap();
     nodes[0].remove_member(dead).wait().unwrap();

@@ -171,7 +171,7 @@ fn slow_requests_are_logged_with_their_phases() {
     listen();
     let config = Config::in_memory(&MemoryData::new())
         .cluster(Cluster::of_names("slow", ["default"]))
-        .request_timeout(Duration::from_secs(120))
+        .request_timeout(Duration::from_mins(2))
         .slow_request(Duration::from_millis(1));
     let begun = Instant::now();
     let node = Node::open(config).expect("it opens");
@@ -225,7 +225,7 @@ fn prometheus_page_has_no_duplicate_lines() {
 #[test]
 fn long_running_work_reports_its_progress() {
     let config = Config::in_memory(&MemoryData::new()).hash_check_interval(Duration::from_secs(1));
-    let node = Node::open(config.request_timeout(Duration::from_secs(120))).expect("it opens");
+    let node = Node::open(config.request_timeout(Duration::from_mins(2))).expect("it opens");
     let mut collects = false;
     let mut hashes = false;
     // The work may begin and end while this thread does not run. Then there is new work.

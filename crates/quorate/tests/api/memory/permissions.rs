@@ -59,7 +59,7 @@ fn nested_transactions_need_permissions_in_all_branches() {
 fn previous_values_and_leases_reveal_nothing() {
     let node = open();
     let app = user(&node, "app", &[Permission::prefix("app/", Write)]);
-    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
+    let lease = node.lease(Duration::from_mins(10)).wait().unwrap().id();
     app.put_with(put("app/own", "").lease(lease)).wait().unwrap();
     app.lease_keep_alive(lease).wait().unwrap();
     node.put_with(put("secret", "").lease(lease)).wait().unwrap();
@@ -112,7 +112,7 @@ fn role_for_all_keys_reads_all_and_nothing_is_open_after_a_restart() {
 #[test]
 fn all_members_decide_a_write_alike_while_its_permission_changes() {
     let (_hub, nodes) = open_three();
-    let nodes = nodes.each_ref().map(|node| node.with_timeout(Duration::from_secs(120)));
+    let nodes = nodes.each_ref().map(|node| node.with_timeout(Duration::from_mins(2)));
     user(&nodes[0], "app", &[Permission::prefix("", Write)]);
     let mut written = 0;
     for round in 0..50 {
@@ -166,7 +166,7 @@ fn recipes_need_only_their_own_keys() {
     let node = open();
     let app = node.restricted_to("app/", ReadWrite).namespaced("app/");
     let [one, two] =
-        [(); 2].map(|()| Session::start(&app, Duration::from_secs(600)).wait().unwrap());
+        [(); 2].map(|()| Session::start(&app, Duration::from_mins(10)).wait().unwrap());
     let held = Mutex::new(&one, "lock").lock().wait().unwrap();
     let mut second = Mutex::new(&two, "lock").lock();
     assert!(second.wait_timeout(Duration::from_millis(50)).is_none());
@@ -176,7 +176,7 @@ fn recipes_need_only_their_own_keys() {
     let queue = Queue::new(&app, "queue");
     queue.add("item").wait().unwrap();
     assert_eq!(queue.take().wait().unwrap(), "item");
-    let outside = Session::start(&node.restricted_to("app/", ReadWrite), Duration::from_secs(600))
+    let outside = Session::start(&node.restricted_to("app/", ReadWrite), Duration::from_mins(10))
         .wait()
         .unwrap();
     assert!(refused(Mutex::new(&outside, "other").lock().wait()).is_denial());

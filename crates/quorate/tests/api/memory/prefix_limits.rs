@@ -51,7 +51,7 @@ fn usage_of_nested_prefixes_survives_a_restart_and_is_in_the_metrics() {
     for prefix in ["", "t/", "t/a/", "t/b/"] {
         node.set_limits(prefix, PrefixLimits::default().keys(9)).wait().unwrap();
     }
-    let lease = node.lease(Duration::from_secs(600)).wait().unwrap().id();
+    let lease = node.lease(Duration::from_mins(10)).wait().unwrap().id();
     node.put_with(put("t/a/leased", "v").lease(lease)).wait().unwrap();
     for key in ["t/a/1", "t/b/1", "t/c", "z"] {
         node.put(key, "a value of some size").wait().unwrap();
@@ -130,7 +130,7 @@ fn tenants_read_their_usage_and_cannot_change_their_limits() {
 #[test]
 fn prefixes_are_limited_in_size_and_number() {
     let node = open();
-    let node = node.with_timeout(std::time::Duration::from_secs(300));
+    let node = node.with_timeout(std::time::Duration::from_mins(5));
     let set = |prefix: String| node.set_limits(prefix, PrefixLimits::default());
     let too_long = refusal(set("p".repeat(1_025)).wait());
     assert_eq!(too_long, KvError::KeyTooLarge { size: 1_025, limit: 1_024 });

@@ -15,7 +15,7 @@ use crate::memory::{RESPONDS, eventually, refusal};
 const VALUE_SIZE: usize = 10_000;
 
 fn config(quota_mib: u64) -> Config {
-    let config = Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_secs(120));
+    let config = Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(2));
     config.space_quota(ByteSize::mib(quota_mib))
 }
 
@@ -85,7 +85,7 @@ fn consumers_seeks_and_compactions_work_in_a_full_store() {
 #[test]
 fn a_stopped_delivery_does_not_fill_the_quota() {
     for (key, is_overtaken) in [("other", false), ("p/k", true)] {
-        let config = config(8).keep_history(Duration::from_secs(3_600), ByteSize::mib(1));
+        let config = config(8).keep_history(Duration::from_hours(1), ByteSize::mib(1));
         let node = Node::open(config).unwrap();
         let delivery = Delivery::new(&node, "d", "p/");
         delivery.create().wait().unwrap();
@@ -135,7 +135,7 @@ fn restores_of_large_values_stay_within_the_quota() {
 
 #[test]
 fn a_stopped_delivery_does_not_block_another_tenant() {
-    let config = config(4).keep_history(Duration::from_secs(3_600), ByteSize::kib(256));
+    let config = config(4).keep_history(Duration::from_hours(1), ByteSize::kib(256));
     let node = Node::open(config).unwrap();
     Delivery::new(&node, "a/delivery", "a/").create().wait().unwrap();
     node.put("a/waits", "").wait().unwrap();

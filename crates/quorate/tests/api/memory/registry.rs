@@ -175,7 +175,7 @@ fn watch_overtaken_by_a_compaction_lists_again() {
 #[test]
 fn a_known_loss_is_still_reported_without_a_member() {
     let node = open();
-    let session = Session::start(&node, Duration::from_secs(600)).wait().expect(RESPONDS);
+    let session = Session::start(&node, Duration::from_mins(10)).wait().expect(RESPONDS);
     let updated = register(&session, "a", "host:1");
     let asked = register(&session, "b", "host:2");
     let leads = Election::new("s/leader").campaign(&session, "").wait().expect(RESPONDS);

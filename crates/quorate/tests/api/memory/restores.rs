@@ -45,7 +45,7 @@ fn received(node: &Node, from: i64) -> Result<WatchResponse, quorate::Error> {
 #[test]
 fn restore_keeps_everything_except_the_old_membership() {
     let node = open();
-    let lease = node.lease(Duration::from_secs(600)).wait().expect(RESPONDS).id();
+    let lease = node.lease(Duration::from_mins(10)).wait().expect(RESPONDS).id();
     for i in 0..10 {
         node.put(format!("k{i}"), format!("{i}")).wait().expect(RESPONDS);
     }

@@ -90,7 +90,7 @@ fn outcome(db: &Client, seen: Result<Vec<Option<Bytes>>, Error>) -> Outcome {
 fn random_sequences_give_the_results_and_errors_of_single_requests() {
     let node = open();
     let db = node.namespaced("shop/");
-    let lease = db.lease(Duration::from_secs(3_600)).wait().unwrap().id();
+    let lease = db.lease(Duration::from_hours(1)).wait().unwrap().id();
     let mut random = SplitMix64::new(1);
     for round in 0..1_500 {
         let reset = || {
@@ -133,7 +133,7 @@ fn several_additions_to_one_key_conflict_with_nothing() {
 #[test]
 fn additions_keep_the_first_time_to_live() {
     let node = open();
-    let (brief, long) = (Duration::from_millis(200), Duration::from_secs(3_600));
+    let (brief, long) = (Duration::from_millis(200), Duration::from_hours(1));
     let written = node.transact(async |tx| {
         tx.write(add("brief/added", 1));
         tx.write(add("brief/added", 1).ttl(brief));

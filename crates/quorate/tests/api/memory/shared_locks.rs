@@ -1,5 +1,6 @@
 //! Locks for readers and writers, and semaphores.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -68,7 +69,7 @@ fn lost_session_releases_its_locks() {
     writer.lost().wait().unwrap();
     assert!(writer.is_lost() && !next.is_lost());
     let lost = waiting.wait();
-    assert!(matches!(lost, Err(Error::Recipe(RecipeError::SessionLost { .. }))), "{lost:?}");
+    assert_matches!(lost, Err(Error::Recipe(RecipeError::SessionLost { .. })));
 }
 
 #[test]
@@ -119,7 +120,7 @@ fn users_of_a_semaphore_must_agree_on_its_permits() {
     let session = Session::start(&node, Duration::from_secs(10)).wait().unwrap();
     let of = |permits| Semaphore::new(&session, "slots", permits);
     let none = of(0).acquire().wait();
-    assert!(matches!(none, Err(Error::Recipe(RecipeError::ZeroCount { .. }))), "{none:?}");
+    assert_matches!(none, Err(Error::Recipe(RecipeError::ZeroCount { .. })));
     let guard = of(12).acquire().wait().unwrap();
     for other in [1, 2, 11, 13, 120, 3] {
         match of(other).try_acquire().wait() {

@@ -27,7 +27,7 @@ const RATE: u64 = 100;
 fn limited_shop(node: &Node) -> Client {
     let limits = PrefixLimits::default().writes_per_second(RATE);
     node.set_limits("shop/", limits).wait().expect(RESPONDS);
-    node.namespaced("shop/").with_timeout(Duration::from_secs(120))
+    node.namespaced("shop/").with_timeout(Duration::from_mins(2))
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_transaction_that_misses_its_requirement_counts_too() {
 #[test]
 fn a_transaction_that_reads_many_keys_gets_its_turn() {
     let node = open();
-    let db = node.with_timeout(Duration::from_secs(120));
+    let db = node.with_timeout(Duration::from_mins(2));
     let key = |number: u64| format!("accounts/{number:03}/a-name-of-ordinary-length");
     let is_done = Cell::new(false);
     let runs = Cell::new(0);
@@ -103,13 +103,13 @@ fn the_leases_of_a_tenant_leave_room_for_the_keys_of_others() {
     let node = Node::open(config).unwrap();
     let tenant = node.restricted_to("a/", Access::ReadWrite);
     let grant_many = |_| {
-        let grants = Vec::from_iter((0..200).map(|_| tenant.lease(Duration::from_secs(3_600))));
+        let grants = Vec::from_iter((0..200).map(|_| tenant.lease(Duration::from_hours(1))));
         grants.into_iter().find_map(|grant| grant.wait().err())
     };
     let refused = (0..1_000).find_map(grant_many).unwrap();
     assert_eq!(refusal::<()>(Err(refused)), KvError::NoSpace);
     node.put("b/k", vec![0; 50_000]).wait().unwrap();
-    node.lease(Duration::from_secs(3_600)).wait().unwrap();
+    node.lease(Duration::from_hours(1)).wait().unwrap();
     assert_eq!(node.alarms().wait().unwrap().alarms, []);
 }
 
@@ -145,7 +145,7 @@ fn record_indexes(db: &Client, prefix: &str, numbers: Range<usize>) -> Result<()
         details.indexes.push(KeptIndex { record, ops: Vec::new(), layout });
     }
     request.details = Some(Box::new(details));
-    db.backend().submit(request.into(), Duration::from_secs(120)).wait().map(drop)
+    db.backend().submit(request.into(), Duration::from_mins(2)).wait().map(drop)
 }
 
 #[test]

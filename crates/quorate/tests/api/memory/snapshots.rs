@@ -9,8 +9,7 @@ use bytes::Bytes;
 use quorate::error::TransportError;
 use quorate::hub::Hub;
 use quorate::monitoring::Progress;
-use quorate::transport::Transport;
-use quorate::transport::{BulkSink, Inbox, PeerAddress};
+use quorate::transport::{BulkSink, Inbox, PeerAddress, Transport};
 use quorate::{ByteSize, Cluster, Config, MemberId, MemoryData, Node, Range};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -107,7 +106,7 @@ fn bring_back(breaks: bool, rate_max: Option<ByteSize>) -> Vec<(u64, Duration)> 
             .heartbeat_interval(Duration::from_millis(20))
             // A new leader would send the snapshot again, and a slow machine takes long for it.
             .election_timeout(Duration::from_secs(2))
-            .request_timeout(Duration::from_secs(120))
+            .request_timeout(Duration::from_mins(2))
             .log_keep_entries(0)
             .flush_after_size(ByteSize::kib(64))
             .snapshot_rate_max(rate_max);

@@ -18,7 +18,7 @@ fn now(client: &Client) -> i64 {
 }
 
 fn session(client: &Client) -> Session {
-    Session::start(client, Duration::from_secs(600)).wait().expect(RESPONDS)
+    Session::start(client, Duration::from_mins(10)).wait().expect(RESPONDS)
 }
 
 /// Lets one session hold a lock while another one waits, and both finish. Returns the locks, and
@@ -101,7 +101,7 @@ fn an_unlock_is_no_loss() {
 fn a_key_returns_to_a_lease_only_with_the_permission_of_a_put() {
     let node = open();
     let [one, other] = ["a/", "b/"].map(|it| node.restricted_to(it, Access::ReadWrite));
-    let lease = one.lease(Duration::from_secs(600)).wait().unwrap().id();
+    let lease = one.lease(Duration::from_mins(10)).wait().unwrap().id();
     let good = one.put_with(put("a/k", "").lease(lease)).wait().unwrap().header.revision;
     one.delete("a/k").wait().unwrap();
     other.put_with(put("b/lock", "").lease(lease)).wait().unwrap();

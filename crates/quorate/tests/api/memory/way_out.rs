@@ -9,13 +9,14 @@ use quorate::limits::PrefixLimits;
 use quorate::monitoring::Problem;
 use quorate::recipes::{Assignment, Delivery, Jobs, Mutex, RwLock, Schedule, Semaphore, Session};
 use quorate::{ByteSize, Client, Config, Error, MemoryData, Node, add, delete, delete_prefix, put};
+use quorate_kv_api::{Command, DeleteRangeRequest, PutRequest, TxnRequest};
 
 use crate::memory::{RESPONDS, eventually, refusal};
 
 const QUOTA: ByteSize = ByteSize::mib(1);
 
 fn config() -> Config {
-    Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_secs(120))
+    Config::in_memory(&MemoryData::new()).request_timeout(Duration::from_mins(2))
 }
 
 /// Runs a test in a store at its quota, and in a namespace that is far beyond its limits. Each has
@@ -181,13 +182,13 @@ fn sessions_that_end_give_their_reserve_back() {
     let node = Node::open(config().space_quota(QUOTA)).unwrap();
     fill(&node);
     let mut sessions = Vec::new();
-    while let Ok(session) = Session::start(&node, Duration::from_secs(300)).wait() {
+    while let Ok(session) = Session::start(&node, Duration::from_mins(5)).wait() {
         sessions.push(session);
     }
     assert_eq!(sessions.len(), 512);
     sessions.pop().unwrap().close().wait().unwrap();
     assert!(
-        lacks_room(Session::start(&node, Duration::from_secs(3_600)).wait()),
+        lacks_room(Session::start(&node, Duration::from_hours(1)).wait()),
         "a long one gets only half"
     );
     Session::start(&node, Duration::from_secs(60)).wait().unwrap();
@@ -200,6 +201,18 @@ fn requests_of_etcd_are_refused_as_in_etcd() {
     eventually(|| node.alarms().wait().ok()?.alarms.pop());
     assert!(lacks_room(node.lease(Duration::from_secs(10)).wait()));
     assert!(lacks_room(node.txn().or_else(put("k", "v")).commit().wait()));
+}
+
+#[test]
+fn the_rules_of_a_full_store_wait_for_the_cluster_version() {
+    let node = Node::open(config().space_quota(QUOTA).pretend_version(7)).unwrap();
+    let as_old_worker = |command: Command| node.backend().submit(command, node.timeout()).wait();
+    let ballast = |number: u32| PutRequest::new(format!("ballast/{number}"), vec![0; 50_000]);
+    (0..).find(|number| as_old_worker(ballast(*number).into()).is_err());
+    let success =
+        vec![DeleteRangeRequest::key("ballast/0").into(), PutRequest::new("k", "v").into()];
+    let txn = TxnRequest { success, ..TxnRequest::default() };
+    assert_eq!(refusal(as_old_worker(txn.into())), KvError::NoSpace);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A member that has lost its quorum.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::hub::Hub;
@@ -10,7 +11,7 @@ use quorate::{Cluster, Config, Error, MemoryData, Node};
 use crate::memory::{OPENED, open_three};
 
 /// Long enough that no response can come from a request that has timed out.
-const NEVER: Duration = Duration::from_secs(3_000);
+const NEVER: Duration = Duration::from_mins(50);
 
 /// Much less than [`NEVER`], and more than a slow machine takes.
 const SOON: Duration = Duration::from_secs(60);
@@ -52,7 +53,7 @@ fn last_member_reports_what_it_knows_about_the_cluster() {
     }
     let add = MemberChange::Add(NewMember::at("d"));
     let refused = client.change_members([add]).wait_timeout(SOON).expect("it does not wait");
-    assert!(matches!(refused, Err(Error::NoLeader)), "{refused:?}");
+    assert_matches!(refused, Err(Error::NoLeader));
 }
 
 #[test]

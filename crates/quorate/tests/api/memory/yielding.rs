@@ -70,7 +70,7 @@ fn a_select_of_two_ready_reads_yields_and_keeps_its_order() {
 #[test]
 fn a_loss_is_ready_also_at_the_end_of_a_slice() {
     let node = filled();
-    let session = Session::start(&node, Duration::from_secs(600)).wait().unwrap();
+    let session = Session::start(&node, Duration::from_mins(10)).wait().unwrap();
     pollster::block_on(repeat(async || {
         let guard = Mutex::new(&session, "lock").lock().await.unwrap();
         node.delete(guard.key().to_owned()).await.unwrap();

@@ -65,7 +65,7 @@ impl TermHorizon {
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// Longer than any candidate waits before it asks again.
-const REFUSING_TIME: Duration = Duration::from_secs(3_600);
+const REFUSING_TIME: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

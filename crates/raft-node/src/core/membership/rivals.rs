@@ -242,7 +242,7 @@ fn gives_way(own: Seniority, other: Seniority) -> bool {
 const IS_SECOND_CLUSTER: u32 = 5;
 
 /// How long a new cluster gives way. Later it may hold more of value than the older one.
-const YOUNG_FOR: Duration = Duration::from_secs(600);
+const YOUNG_FOR: Duration = Duration::from_mins(10);
 
 /// How long a copy or another cluster is reported after its last sign.
 const REPORTED_FOR: Duration = Duration::from_secs(60);

@@ -183,7 +183,7 @@ impl SnapshotParts {
 }
 
 /// A member tries at least this often, because the state of the others may have shrunk.
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_MAX: Duration = Duration::from_mins(10);
 
 /// A pause takes at most 31 times as long as the attempt before it.
 const PERIOD_FACTOR_MAX: u32 = 32;

@@ -1,5 +1,6 @@
 //! Tests that a member which fails keeps its cause, and that each waiting caller can read it.
 
+use std::assert_matches;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ fn a_write_in_the_step_in_which_the_core_fails_finds_the_cause() {
             target: Some(Arc::new(with_other_data)),
         });
         let cause = cause_at_end(&driver, driver.propose("test", "four".into(), TIMEOUT));
-        assert!(matches!(cause, Some(StopCause::Core(CoreError::DataLost))), "{cause:?}");
+        assert_matches!(cause, Some(StopCause::Core(CoreError::DataLost)));
     });
 }
 
@@ -79,7 +80,7 @@ fn callers_of_a_flush_that_fails_find_the_cause() {
             let driver = open_on(MemoryLog::new(), Some(Arc::new(BrokenDisk)));
             let mut calls = vec![driver.flush(), driver.flush()];
             let cause = cause_at_end(&driver, calls.remove(position));
-            assert!(matches!(cause, Some(StopCause::Flush(_))), "{cause:?}");
+            assert_matches!(cause, Some(StopCause::Flush(_)));
         });
     }
 }
@@ -96,6 +97,6 @@ fn a_member_whose_log_fails_does_not_count_as_closed() {
         let writes = [(); 4].map(|()| write());
         assert!(writes.into_iter().all(|mut written| written.wait().is_err()));
         let cause = driver.stop_cause();
-        assert!(matches!(cause, Some(StopCause::Log(_))), "{cause:?}");
+        assert_matches!(cause, Some(StopCause::Log(_)));
     });
 }

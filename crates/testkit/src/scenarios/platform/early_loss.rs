@@ -75,6 +75,9 @@ fn log_state(pod: usize) -> quorate_storage::LogState {
 async fn member(env: Env) -> ServiceResult {
     let Some(member) = open(config(&env)).await else { return std::future::pending().await };
     let db = member.with_timeout(secs(2));
+    if !devices::REGISTERS.get() {
+        db.open_version_gate();
+    }
     let writing = async {
         loop {
             tokio::time::sleep(up_to(millis(120))).await;

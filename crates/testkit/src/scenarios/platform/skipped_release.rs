@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::error::KvError;
-use quorate::{Client, Error, MemberId, Operator, Range, put};
-use quorate_kv_api::extended::{ExtendedRequest, PutOptions};
-use quorate_kv_api::{COMMANDS_VERSION_MIN, Command, PutRequest, TxnRequest};
+use quorate::{Client, Error, MemberId, Operator, Range, add, put, version};
+use quorate_kv_api::COMMANDS_VERSION_MIN;
 
 use super::fixed_members::{self, PODS};
 use super::pods::{self, chance, up_to};
@@ -30,6 +29,8 @@ struct UpdateRecord {
     is_last_gone: bool,
     write_count: u64,
     acknowledged: BTreeSet<u64>,
+    /// The acknowledged writes whose timers go on, also after an addition.
+    ending: BTreeSet<u64>,
     /// The writes that must not exist.
     refused: BTreeSet<u64>,
     /// The pods at which a write has failed with the name of an old member.
@@ -104,19 +105,18 @@ async fn member(env: Env) -> ServiceResult {
 
 /// Writes plain keys, and keys with the timers of the old version.
 async fn write_as_old_release(member: &Operator) -> ServiceResult {
+    let db = member.with_timeout(secs(2));
+    db.open_version_gate();
     loop {
         tokio::time::sleep(up_to(millis(200))).await;
         let number = next_number();
-        let request = PutRequest::new(key(number), "");
-        let command: Command = if number.is_multiple_of(4) {
-            let ttl_ms = Some(TIMER_TTL.as_millis() as u64);
-            let txn = TxnRequest { success: vec![request.into()], ..TxnRequest::default() };
-            let options = vec![PutOptions { ttl_ms, ..PutOptions::default() }];
-            ExtendedRequest { txn, options, ..ExtendedRequest::default() }.into()
-        } else {
-            request.into()
+        let written = match number.is_multiple_of(4) {
+            true => db.put_with_ttl(key(number), "0", TIMER_TTL).await.map(drop),
+            false => db.put(key(number), "").await.map(drop),
         };
-        if member.backend().submit(command, secs(2)).await.is_ok() {
+        if written.is_ok() && number.is_multiple_of(8) {
+            record(|it| it.ending.insert(number));
+        } else if written.is_ok() {
             record(|it| it.acknowledged.insert(number));
         }
         if member.status().await?.is_leader() {
@@ -181,7 +181,8 @@ async fn remove_last(db: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes the keys with old timers permanent, and compares all keys when those would have ended.
+/// Makes some keys with old timers permanent, and adds to the others, which keeps their timers.
+/// Compares all keys when those have ended.
 async fn audit(db: &Client) -> Result<(), Error> {
     let (acknowledged, refused) = record(|it| (it.acknowledged.clone(), it.refused.clone()));
     let timed = acknowledged.iter().filter(|number| number.is_multiple_of(4));
@@ -191,11 +192,18 @@ async fn audit(db: &Client) -> Result<(), Error> {
             db.after(millis(200)).await?;
         }
     }
-    db.after(TIMER_TTL + secs(1)).await?;
+    let ending = record(|it| it.ending.clone());
+    for number in &ending {
+        let exists = version(key(*number)).greater(0);
+        let _may_fail = db.txn().when(exists).then(add(key(*number), 1)).commit().await;
+    }
+    db.after(TIMER_TTL + secs(10)).await?;
     let stored = db.list(Range::prefix("write/")).await?;
     let exists = |number: &u64| stored.iter().any(|kv| kv.key == key(*number));
     let lost = acknowledged.iter().find(|number| !exists(number));
     ensure(lost.is_none(), "an acknowledged write outlasts the update", lost);
+    let lasting = ending.iter().find(|number| exists(number));
+    ensure(lasting.is_none(), "a timer of the old version ends its key", lasting);
     let applied = refused.iter().find(|number| exists(number));
     ensure(applied.is_none(), "a write that fails at the gate is never applied", applied);
     record(|it| it.is_audited = true);

@@ -266,6 +266,6 @@ const ENDED_WITHIN: Duration = secs(1);
 const A_WHILE: Duration = millis(300);
 
 /// Long enough that no session expires.
-const SESSION_TTL: Duration = Duration::from_secs(120);
+const SESSION_TTL: Duration = Duration::from_mins(2);
 
 const ITEMS: u64 = 8;

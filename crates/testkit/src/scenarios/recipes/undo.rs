@@ -210,6 +210,10 @@ fn keys(me: &Actor) -> Keys {
         0 => Keys::all(),
         1 => Keys::key(format!("{}{}", pick(me, PREFIXES), me.random(0..6))),
         2 => Keys::prefix(pick(me, PREFIXES)).including_leased(),
+        3 => {
+            let prefix = pick(me, PREFIXES);
+            Keys::between(format!("{prefix}1").into(), format!("{prefix}4").into())
+        }
         _ => Keys::prefix(pick(me, PREFIXES)),
     }
 }

@@ -186,7 +186,7 @@ fn certify(
 }
 
 /// How long a certificate is used. A stolen one expires soon, and does not contain the secret.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
+const RENEWAL_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The largest tolerated difference between the clocks of two members. Members need the correct
 /// time for nothing else.

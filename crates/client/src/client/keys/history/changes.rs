@@ -24,7 +24,7 @@ use crate::client::keys::request::Range;
 /// ```
 /// use std::time::{Duration, SystemTime};
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-/// let an_hour_ago = SystemTime::now() - Duration::from_secs(3_600);
+/// let an_hour_ago = SystemTime::now() - Duration::from_hours(1);
 /// for change in node.history("config/").after(an_hour_ago).newest_first().take(20) {
 ///     let change = change?;
 ///     println!("{:?} {:?} by {:?} at {:?}", change.key, change.kind(), change.user, change.time);

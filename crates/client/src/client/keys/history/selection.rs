@@ -51,7 +51,7 @@ impl Keys {
     /// ```
     /// use quorate::{history::Keys, put};
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let lease = node.lease(std::time::Duration::from_secs(600)).wait()?.id();
+    /// let lease = node.lease(std::time::Duration::from_mins(10)).wait()?.id();
     /// let good = node.put_with(put("carts/7", "milk").lease(lease)).wait()?.header.revision;
     /// node.delete("carts/7").wait()?;
     /// assert_eq!(node.restore("carts/", good).wait()?.skipped, 1);

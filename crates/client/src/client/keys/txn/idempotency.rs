@@ -16,7 +16,7 @@ use crate::client::keys::computed::whole_millis;
 /// no further permission. The result is a key with a time to live, which counts for the quota.
 ///
 /// ```
-/// let day = std::time::Duration::from_secs(86_400);
+/// let day = std::time::Duration::from_hours(24);
 /// let key = quorate::IdempotencyKey::new("7f3a").under("shop/requests/").kept_for(day);
 /// ```
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,4 +77,4 @@ fn digest(request: &[u8]) -> Bytes {
 }
 
 const PREFIX: &str = "/quorate/requests/";
-const KEPT_FOR: Duration = Duration::from_secs(3_600);
+const KEPT_FOR: Duration = Duration::from_hours(1);

@@ -40,4 +40,4 @@ async fn longest_wait(delivery: &Delivery) -> Result<Duration, Error> {
 
 /// The search for the next change may read much history of other keys.
 const DATING_INTERVAL: Duration = Duration::from_secs(60);
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const WAIT_MAX: Duration = Duration::from_mins(10);

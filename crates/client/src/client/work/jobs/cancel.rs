@@ -22,7 +22,7 @@ impl<T> Jobs<T> {
     /// # let db = Node::open(Config::in_memory(&MemoryData::new()))?;
     /// # pollster::block_on(async {
     /// let reminders = Jobs::new(&db, "jobs/reminders");
-    /// let tomorrow = quorate::recipes::JobOptions::default().delay(Duration::from_secs(86_400));
+    /// let tomorrow = quorate::recipes::JobOptions::default().delay(Duration::from_hours(24));
     /// let id = reminders.enqueue_with(&"invoice-17".into(), &tomorrow).await?.id;
     /// // The invoice is paid before the day is over.
     /// assert!(reminders.cancel(&id).await?);

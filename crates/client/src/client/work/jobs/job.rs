@@ -250,7 +250,7 @@ impl<T> Job<T> {
     /// # use quorate::recipes::Job;
     /// # async fn example(job: &Job, status: u16) -> Result<(), Error> {
     /// if status == 429 {
-    ///     return job.retry_after(Duration::from_secs(120), "the provider limits our rate").await;
+    ///     return job.retry_after(Duration::from_mins(2), "the provider limits our rate").await;
     /// }
     /// # Ok(()) }
     /// ```

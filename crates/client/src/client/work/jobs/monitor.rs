@@ -102,4 +102,4 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The oldest job is sought among so many of the next ones.
 const DATED_MAX: usize = 100;
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const WAIT_MAX: Duration = Duration::from_mins(10);

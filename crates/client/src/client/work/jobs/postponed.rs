@@ -115,4 +115,4 @@ const CLAIMS_PER_RETURN: u64 = 4;
 const JOBS_MAX: usize = 10_000;
 
 /// A job may go to other processes many times before it returns here.
-const KEPT_FOR: Duration = Duration::from_secs(3_600);
+const KEPT_FOR: Duration = Duration::from_hours(1);

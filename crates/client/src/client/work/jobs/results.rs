@@ -50,7 +50,7 @@ impl<T> Job<T> {
     /// let squares = Jobs::<u32>::json(&db, "squares");
     /// let id = squares.enqueue(&7).wait()?;
     /// let job = squares.claim().wait()?;
-    /// job.leave_result(&job.payload().pow(2), Duration::from_secs(3_600))?;
+    /// job.leave_result(&job.payload().pow(2), Duration::from_hours(1))?;
     /// job.acknowledge().wait()?;
     /// assert_eq!(squares.result(&id).wait()?, JobResult::Done(49));
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -38,7 +38,7 @@ impl<T> Job<T> {
     /// # use quorate::Error;
     /// # use quorate::recipes::Job;
     /// # async fn example(job: &Job) -> Result<(), Error> {
-    /// job.sleep("cooling-off", Duration::from_secs(3_600)).await?;
+    /// job.sleep("cooling-off", Duration::from_hours(1)).await?;
     /// println!("an hour has passed");
     /// # Ok(()) }
     /// ```

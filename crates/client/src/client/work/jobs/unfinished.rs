@@ -158,5 +158,5 @@ fn page(queue: &JobQueue, kind: &str, from: Bytes) -> Range {
 
 /// With their errors, they have at most a few hundred kB.
 const PAGE_COUNT: i64 = 500;
-const FAILING_MAX: Duration = Duration::from_secs(600);
-const RUNNING_MAX: Duration = Duration::from_secs(3_600);
+const FAILING_MAX: Duration = Duration::from_mins(10);
+const RUNNING_MAX: Duration = Duration::from_hours(1);

@@ -216,4 +216,4 @@ const RUNS_ALONE: &str = "a job runs alone, because its process may have crashed
 const UNCOMMITTED: &str = "the transaction with the acknowledgement has not succeeded";
 
 /// An error that is only presumed to pass may last, so its job must die in the end.
-const PRESUMED_FOR: Duration = Duration::from_secs(3_600);
+const PRESUMED_FOR: Duration = Duration::from_hours(1);

@@ -91,7 +91,7 @@ impl SkipWatch {
 const WAKING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The next tick may be a month away, and the alert must not last so long.
-const REPORTED_FOR: Duration = Duration::from_secs(600);
+const REPORTED_FOR: Duration = Duration::from_mins(10);
 
 /// Finding a tick of an expression takes microseconds.
 const COUNTED_MAX: u64 = 10_000;

@@ -81,7 +81,7 @@ impl Tick {
     /// # async fn example(tick: &Tick) -> Result<(), Error> {
     /// # async fn write_report(_: std::ops::Range<SystemTime>) -> Result<(), Error> { Ok(()) }
     /// // A late or repeated attempt reports on the same day.
-    /// let day = tick.time() - Duration::from_secs(86_400)..tick.time();
+    /// let day = tick.time() - Duration::from_hours(24)..tick.time();
     /// write_report(day).await?;
     /// # Ok(()) }
     /// ```
@@ -246,4 +246,4 @@ impl std::fmt::Debug for Tick {
     }
 }
 
-const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
+const BACKOFF_MAX: Duration = Duration::from_hours(1);

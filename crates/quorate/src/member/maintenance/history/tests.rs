@@ -10,7 +10,7 @@ use quorate_types::{
 
 use super::*;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 const KEPT: KeptHistory =
     KeptHistory { duration: Duration::from_secs(100 * 3_600), size: ByteSize::gib(1) };
 

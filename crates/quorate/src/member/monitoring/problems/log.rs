@@ -113,4 +113,4 @@ impl Member {
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A person who reads only the end of the log still finds it.
-const REPETITION_INTERVAL: Duration = Duration::from_secs(600);
+const REPETITION_INTERVAL: Duration = Duration::from_mins(10);

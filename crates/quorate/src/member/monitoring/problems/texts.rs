@@ -39,7 +39,8 @@ impl Problem {
                 let holder =
                     member.as_ref().map_or("a member".to_owned(), |it| format!("member {it}"));
                 format!(
-                    "{holder} keeps the cluster at version {version}, at which this release takes no writes"
+                    "{holder} keeps the cluster at version {version}, at which this release \
+                     takes no writes"
                 )
             }
             Self::Waiting { cause, .. } => format!("the replica is waiting: {cause}"),

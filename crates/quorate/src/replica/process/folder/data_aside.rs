@@ -66,7 +66,7 @@ fn fills_disk(size: u64, free: u64, capacity: u64) -> bool {
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The files in those folders change only by the hand of a person.
-const COUNT_INTERVAL: Duration = Duration::from_secs(600);
+const COUNT_INTERVAL: Duration = Duration::from_mins(10);
 
 #[cfg(test)]
 mod tests {
