@@ -1,7 +1,9 @@
 //! The connection to the port of the replicas, and the commands that also work with a gateway.
 
+use std::time::{Duration, Instant};
+
 use quorate::RemoteClients;
-use quorate::replicas::{Readiness, ReplicaRole};
+use quorate::replicas::{Readiness, ReplicaRole, WaitCause};
 use serde_json::json;
 
 use crate::ports::free_port;
@@ -95,7 +97,13 @@ fn a_replica_without_data_is_passed_over_and_named_if_it_is_alone() {
 #[test]
 fn a_write_to_a_cluster_with_an_old_version_names_the_member_and_the_way() {
     let service =
-        Service::with(1, |_, config, replicas| (config.pretend_version(7), replicas.voters(1)));
+        Service::unready(1, |_, config, replicas| (config.pretend_version(7), replicas.voters(1)));
+    let replica = &service.replicas[0];
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !matches!(replica.readiness(), Readiness::Waiting(WaitCause::OldVersion { .. })) {
+        assert!(Instant::now() < deadline, "it stays {}", replica.readiness());
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
     let put = format!("put {} key value", service.access());
     service.site.refuses(&put, 1, &["keeps the cluster", "0.1.4"]);
 }

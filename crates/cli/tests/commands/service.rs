@@ -23,6 +23,18 @@ impl Service {
         count: usize,
         change: impl Fn(&Site, Config, Replicas) -> (Config, Replicas),
     ) -> Self {
+        let service = Self::unready(count, change);
+        for replica in &service.replicas {
+            replica.on_ready().wait().expect(WORKS);
+        }
+        service
+    }
+
+    /// Starts the replicas, and does not wait for them.
+    pub(crate) fn unready(
+        count: usize,
+        change: impl Fn(&Site, Config, Replicas) -> (Config, Replicas),
+    ) -> Self {
         let site = Site::new();
         std::fs::write(site.path("secret"), format!("{SECRET}\n")).expect(WORKS);
         let addresses = Vec::from_iter((0..count).map(|_| format!("127.0.0.1:{}", free_port())));
@@ -32,9 +44,6 @@ impl Service {
             let config = config.at(address).over_tcp(Security::shared_secret(SECRET));
             let (config, list) = change(&site, config, Replicas::list(&addresses));
             replicas.push(Replica::start(config, list).expect(WORKS));
-        }
-        for replica in &replicas {
-            replica.on_ready().wait().expect(WORKS);
         }
         Self { site, replicas, addresses }
     }

@@ -149,6 +149,7 @@ fn unsimulated(api: &[Function]) -> Vec<String> {
         sources("testkit/src/scenarios/recipes").into_values().collect();
     simulations.push(source("testkit/src/scenarios/recipes.rs"));
     simulations.push(source("testkit/src/actors/background_tests.rs"));
+    simulations.push(source("testkit/src/scenarios/platform/skipped_release.rs"));
     let is_simulated = |function: &&Function| {
         known.contains(function.call.as_str())
             || simulations.iter().any(|code| calls(code, function, api))
