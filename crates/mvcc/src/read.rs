@@ -268,16 +268,20 @@ impl Reader {
     /// majority nor an alarm has settled that.
     pub fn open_dispute(&self) -> Option<Vec<u64>> {
         let members = self.members();
-        let comparison = self.shared.comparison.lock();
-        comparison.open_dispute(&members).filter(|_| members.version() >= since::HASH_MAJORITY)
+        if members.version() < since::HASH_MAJORITY {
+            return None;
+        }
+        self.shared.comparison.lock().open_dispute(&members)
     }
 
     /// Returns the mark and the members without a report, if the hashes of the others differ
     /// without a majority.
     pub fn deciders(&self) -> Option<(HashMark, Vec<u64>)> {
         let members = self.members();
-        let comparison = self.shared.comparison.lock();
-        comparison.deciders(&members).filter(|_| members.version() >= since::HASH_MAJORITY)
+        if members.version() < since::HASH_MAJORITY {
+            return None;
+        }
+        self.shared.comparison.lock().deciders(&members)
     }
 
     /// Returns a snapshot of the current state, to be sent to another member or kept as a backup.

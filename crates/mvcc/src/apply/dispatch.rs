@@ -21,7 +21,7 @@ impl Execution<'_, '_> {
             Err(refused) => return Ok(Err(refused)),
         };
         // Earlier versions ignore the tag, and all members must decide alike.
-        let tag = tag.filter(|_| self.follows(since::RECEIPTS));
+        let tag = if self.follows(since::RECEIPTS) { tag } else { None };
         if let Some(tag) = &tag {
             if let Some(settled) = self.cluster.receipts.settled(tag) {
                 return Ok(settled);

@@ -38,7 +38,10 @@ impl LogHistoryCheck {
 
     /// Follows replies with the member's tip.
     pub(super) fn send_tip(&mut self, host: &ClientHost, queue: &mut FrameQueue) {
-        let tip = host.writes.lineage().tip().filter(|_| self.unproven.is_none());
+        if self.unproven.is_some() {
+            return;
+        }
+        let tip = host.writes.lineage().tip();
         if let Some(tip) = tip.filter(|tip| self.sent.replace(*tip) != Some(*tip)) {
             queue.push(Lane::Quick, &MemberMessage::Tip(tip));
         }
