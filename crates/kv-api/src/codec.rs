@@ -50,6 +50,7 @@ proto_enum! {
         3 => RevisionAt(1: time_us),
         4 => Usage { 1: prefix, 2: with_nested },
         5 => Delivery(1: key),
+        6 => Ttl(1: key),
     }
     AuthQuery {
         1 => Status,
@@ -79,6 +80,7 @@ proto_enum! {
         15 => Done,
         16 => TimeOfDay(1: time),
         17 => Gateway(1: result),
+        18 => Ttl(1: ttl_ms),
     }
     CommandResponse {
         1 => Header(1: header),

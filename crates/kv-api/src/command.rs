@@ -285,6 +285,20 @@ impl Command {
         first_field(payload).is_some_and(|field| field.urgency() == Urgency::Urgent)
     }
 
+    /// Returns whether this command is [urgent](Self::is_urgent).
+    pub fn overtakes(&self) -> bool {
+        self.field().0.urgency() == Urgency::Urgent
+    }
+
+    /// Returns whether it can give a key a time to live.
+    pub fn may_start_timers(&self) -> bool {
+        match self {
+            Self::Extended(request) => request.receipt.is_some() || !request.options.is_empty(),
+            Self::Group(_) | Self::Job(_) | Self::Renew(_) | Self::GuardedRestore(_) => true,
+            _ => false,
+        }
+    }
+
     /// Returns whether it changes nothing that a restore keeps, and so passes in a frozen cluster.
     pub fn leaves_data_unchanged(&self) -> bool {
         matches!(

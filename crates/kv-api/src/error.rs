@@ -292,7 +292,7 @@ pub enum KvError {
         limit: u64,
     },
     /// The sum of an addition would pass one of its bounds.
-    #[error("cannot add {delta} to {value} in \"{}\": the bound is {bound}", key.escape_ascii())]
+    #[error("cannot add {delta} to \"{}\": the bound is {bound}", key.escape_ascii())]
     OutOfBounds {
         /// The whole key, including the prefix of a namespace.
         key: Vec<u8>,
@@ -304,7 +304,7 @@ pub enum KvError {
         bound: i64,
     },
     /// The sum of an addition does not fit into an `i64`.
-    #[error("cannot add {delta} to {value} in \"{}\": the sum overflows", key.escape_ascii())]
+    #[error("cannot add {delta} to \"{}\": the sum overflows", key.escape_ascii())]
     Overflow {
         /// The whole key, including the prefix of a namespace.
         key: Vec<u8>,
@@ -348,6 +348,17 @@ pub enum KvError {
          reached that within loss_max"
     )]
     Frozen,
+    /// A transaction has read a value with a lease or a time to live, and its plain put would have
+    /// made that value permanent.
+    #[error(
+        "the value \"{}\" expires, which a plain put would end: use put_keeping_expiry, \
+         put_with_ttl or put_permanent",
+        key.escape_ascii()
+    )]
+    WouldEndExpiry {
+        /// The whole key, including the prefix of a namespace.
+        key: Vec<u8>,
+    },
     /// A refusal that only a later release knows. Applications must not match on it.
     #[doc(hidden)]
     #[error(transparent)]
@@ -448,6 +459,7 @@ impl KvError {
             Self::OutOfBounds { .. } | Self::Overflow { .. } => "sum is out of range",
             Self::NotANumber { .. } => "value is not a number",
             Self::InvalidTtl { .. } => "invalid time to live",
+            Self::WouldEndExpiry { .. } => "put would end the expiry of its key",
             Self::IdempotencyKeyReused { .. } => "idempotency key was used for another request",
         }
     }
@@ -467,6 +479,7 @@ impl KvError {
             | Self::HoldTooLong { .. }
             | Self::InvalidTtl { .. }
             | Self::IdempotencyKeyReused { .. }
+            | Self::WouldEndExpiry { .. }
             | Self::InvalidMember
             | Self::KeyTooLarge { .. }
             | Self::ValueTooLarge { .. }

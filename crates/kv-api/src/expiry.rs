@@ -26,10 +26,19 @@ pub struct TickRequest {
     /// After an outage: the further time of each due claim of a job or a tick that has had none.
     #[prost(uint64, tag = "4")]
     pub grace_ms: u64,
+    /// The time of day at the new reading, in milliseconds since 1970; 0 if it is not known.
+    #[prost(uint64, tag = "5")]
+    pub time_of_day_ms: u64,
+    /// The part of the advance in which no member ran. It does not count for claims.
+    #[prost(uint64, tag = "6")]
+    pub downtime_ms: u64,
 }
 
 impl CommandRequest for TickRequest {
     fn since(&self) -> u32 {
+        if self.time_of_day_ms > 0 || self.downtime_ms > 0 {
+            return since::DOWNTIME;
+        }
         if self.grace_ms > 0 { since::JOB_CLAIMS } else { 0 }
     }
 }

@@ -107,6 +107,10 @@ pub struct PutOptions {
     /// to live neither before nor after it. Its response is empty then.
     #[prost(bool, tag = "8")]
     pub unless_equal: bool,
+    /// Whether the command is refused with [`KvError::WouldEndExpiry`] if the key has a lease or a
+    /// time to live.
+    #[prost(bool, tag = "9")]
+    pub unless_expiring: bool,
 }
 
 /// A change of a decimal number.
@@ -413,6 +417,9 @@ impl CommandRequest for ExtendedRequest {
     }
 
     fn since(&self) -> u32 {
+        if self.options.iter().any(|options| options.unless_expiring) {
+            return since::GUARDED_EXPIRIES;
+        }
         if self.queue_rank_size().is_some() || self.queue_name_size().is_some() {
             return since::QUEUE_TAKES;
         }

@@ -7,7 +7,7 @@ use crate::{CommandRequest, CommandRow as _, KvError, Limits, ResponseHeader};
 
 /// The newest command version that this build supports, and so the highest version of a cluster
 /// that it can join. [`since`](quorate_types::since) has the rules of each version.
-pub const COMMANDS_VERSION: u32 = 8;
+pub const COMMANDS_VERSION: u32 = 9;
 
 /// The lowest cluster version at which this build writes data: that of the release before it. Below
 /// it, a member still applies the log and serves reads, and the members can change.

@@ -28,6 +28,9 @@ pub struct Proposal {
     pub tag: Option<WriteTag>,
     /// The mark of a member that knows of no room.
     pub full: Option<FullStore>,
+    /// The time of day at which a member has proposed it, in milliseconds since 1970; 0 if that is
+    /// not known, or if the command starts no timer.
+    pub proposed_ms: u64,
 }
 
 impl Command {
@@ -38,20 +41,24 @@ impl Command {
 
     /// Does the same for a command that may have a tag.
     pub fn to_tagged_payload(&self, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {
-        self.to_payload_in(caller, tag, &mut BytesMut::new())
+        self.to_payload_in(caller, tag, 0, &mut BytesMut::new())
     }
 
-    /// Does the same in the memory of the empty `block`, if that has room.
+    /// Does the same with [`Proposal::proposed_ms`], and in the memory of the empty `block` if that
+    /// has room.
     pub fn to_payload_in(
         &self,
         caller: &Caller,
         tag: Option<&WriteTag>,
+        proposed_ms: u64,
         block: &mut BytesMut,
     ) -> Bytes {
         let tag_size = tag.map_or(0, |tag| message::encoded_len(TAG, tag));
         let caller = Some(caller).filter(|caller| !caller.is_application());
         let caller_size = caller.map_or(0, |caller| message::encoded_len(CALLER, caller));
-        let size = self.encoded_len() + caller_size + tag_size;
+        let time_size =
+            if proposed_ms > 0 { message::encoded_len(PROPOSED, &proposed_ms) } else { 0 };
+        let size = self.encoded_len() + caller_size + tag_size + time_size;
         let mut payload = match size <= block.capacity() {
             true => {
                 block.resize(size, 0);
@@ -59,7 +66,11 @@ impl Command {
             }
             false => BytesMut::zeroed(size),
         };
-        self.encode(caller, tag, &mut payload);
+        let (fields, mut time) = payload.split_at_mut(size - time_size);
+        self.encode(caller, tag, fields);
+        if proposed_ms > 0 {
+            message::encode(PROPOSED, &proposed_ms, &mut time);
+        }
         payload.freeze()
     }
 
@@ -124,7 +135,8 @@ impl Proposal {
         if let Some((_, [])) = split_field(payload, PUT_FIELD_KEY) {
             let (command, since) =
                 read_fields(payload.clone(), CommandField::Top).ok_or(KvError::MalformedCommand)?;
-            return Ok(Self { command, since, caller: Caller::default(), tag: None, full: None });
+            let caller = Caller::default();
+            return Ok(Self { command, since, caller, tag: None, full: None, proposed_ms: 0 });
         }
         check_parts(payload)?;
         Self::decode(payload).ok_or(KvError::MalformedCommand)
@@ -137,6 +149,7 @@ impl Proposal {
         let mut later = None;
         let mut tag = None;
         let mut full = None;
+        let mut proposed_ms = 0;
         // Most of these fields are copied, because the state keeps parts of them in memory.
         for_each_message(payload, |number, field| {
             match number {
@@ -155,13 +168,14 @@ impl Proposal {
                 CALLER => caller = Caller::decode(field).ok().filter(Caller::is_known)?,
                 TAG => tag = WriteTag::decode(field).ok(),
                 FULL => full = FullStore::decode(field).ok(),
+                PROPOSED => proposed_ms = u64::decode(field).unwrap_or(0),
                 _ => {}
             }
             Some(())
         })?;
         // Earlier versions skip these fields, so one counts only in a payload that they refuse.
         let command = first.or(later.filter(|command| since >= command.since()));
-        Some(Self { command, since, caller, tag, full })
+        Some(Self { command, since, caller, tag, full, proposed_ms })
     }
 }
 
@@ -225,6 +239,9 @@ const TAG: u32 = 3002;
 /// The field number of the mark of a full store.
 const FULL: u32 = 3003;
 
+/// The field number of the time of day of the proposal.
+const PROPOSED: u32 = 3004;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -246,7 +263,14 @@ mod tests {
         let command = Some(command);
         assert_eq!(
             read,
-            Proposal { command, since: since::USERS, caller: user(), tag: None, full: None }
+            Proposal {
+                command,
+                since: since::USERS,
+                caller: user(),
+                tag: None,
+                full: None,
+                proposed_ms: 0
+            }
         );
     }
 
@@ -296,7 +320,7 @@ mod tests {
             });
             let mut expected = Vec::new();
             put.encode_field(&mut expected);
-            let payload = put.to_payload_in(Caller::application(), None, &mut block);
+            let payload = put.to_payload_in(Caller::application(), None, 0, &mut block);
             assert_eq!(payload, expected);
             assert_eq!(Proposal::from_payload(&payload).ok(), Proposal::decode(&payload));
             assert_eq!(Command::put_key(&payload), has(0).then_some(&key[..]));

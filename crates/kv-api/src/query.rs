@@ -73,6 +73,10 @@ pub enum ViewQuery {
     },
     /// The state of the delivery that has this key.
     Delivery(Bytes),
+    /// The time to live of this key. Members below [`since::GUARDED_EXPIRIES`] do not know it.
+    ///
+    /// [`since::GUARDED_EXPIRIES`]: quorate_types::since::GUARDED_EXPIRIES
+    Ttl(Bytes),
 }
 
 impl ViewQuery {
@@ -84,6 +88,7 @@ impl ViewQuery {
             Self::RevisionAt(_) => "RevisionAt",
             Self::Usage { .. } => "Usage",
             Self::Delivery(_) => "Delivery",
+            Self::Ttl(_) => "Ttl",
         }
     }
 
@@ -94,7 +99,7 @@ impl ViewQuery {
                 Some(span.clone())
             }
             Self::RevisionAt(_) => None,
-            Self::Delivery(key) => Some(KeySpan::Key(key.clone())),
+            Self::Delivery(key) | Self::Ttl(key) => Some(KeySpan::Key(key.clone())),
             Self::Usage { prefix, .. } if prefix.is_empty() => Some(KeySpan::From("\0".into())),
             Self::Usage { prefix, .. } => Some(KeySpan::new(prefix, &prefix_end(prefix))),
         }
@@ -130,6 +135,8 @@ pub enum Response {
     Usage(Vec<Usage>),
     /// The state of a delivery; `None` if it does not exist.
     Delivery(Option<DeliveryState>),
+    /// The whole time to live of a key in milliseconds; 0 if it has no timer.
+    Ttl(u64),
     /// A response to [`Query::Known`] that no quorum has confirmed.
     Unconfirmed(Box<Response>),
     /// A time of day.
@@ -158,6 +165,7 @@ impl Response {
             | Self::RevisionAt(_)
             | Self::Usage(_)
             | Self::Delivery(_)
+            | Self::Ttl(_)
             | Self::TimeOfDay(_)
             | Self::Gateway(_)
             | Self::Done => None,
@@ -181,6 +189,7 @@ impl Response {
             | Self::RevisionAt(_)
             | Self::Usage(_)
             | Self::Delivery(_)
+            | Self::Ttl(_)
             | Self::TimeOfDay(_)
             | Self::Gateway(_)
             | Self::Done => None,

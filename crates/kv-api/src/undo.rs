@@ -89,11 +89,11 @@ struct UndoneKey {
     is_interrupted: bool,
     /// The mod revision of the key after its last chosen change; 0 if that has deleted it.
     left_revision: i64,
-    /// Whether it has gained or lost its time to live since then.
+    /// Whether it has got another time to live since then, or lost it.
     has_newer_expiry: bool,
 }
 
-/// Where a key has gained or lost a time to live, around one range of revisions. A field is false
+/// Where the time to live of a key has changed, around one range of revisions. A field is false
 /// unless [`needs_expiry_check`] holds for its two versions.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpiryChanges {

@@ -37,7 +37,8 @@ impl Query {
                 ViewQuery::Diff(_)
                 | ViewQuery::RevisionAt(_)
                 | ViewQuery::Usage { .. }
-                | ViewQuery::Delivery(_),
+                | ViewQuery::Delivery(_)
+                | ViewQuery::Ttl(_),
             )
             | Self::Hash(_)
             | Self::LeaseTimeToLive(_)

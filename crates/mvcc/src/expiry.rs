@@ -13,13 +13,15 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use quorate_kv_api::KeyValue;
 use quorate_kv_api::expiry::{TIMERS_PER_TICK_MAX, TickRequest};
+use quorate_kv_api::{KeyValue, jobs};
 use quorate_storage::{Direction, Engine, KeyRange, View, WriteBatch};
 
 pub use self::records::ExpiryClock;
-use self::records::{CLOCK_KEY, SlotRow, TimerLayout, decode, slot_key};
-pub(crate) use self::records::{EXPIRY_PREFIX, KeyTimer, check_record};
+pub(crate) use self::records::{
+    CLOCK_KEY, EXPIRY_PREFIX, KeyTimer, check_record, without_times_of_day,
+};
+use self::records::{SlotRow, TimerLayout, decode, slot_key};
 use crate::keys::record::KeyTtl;
 use crate::keys::rows::{KEPT_ROWS_MAX, RowChanges};
 use crate::tables::meta::Head;
@@ -100,9 +102,44 @@ impl ExpiryTable {
     /// Gives a timer that is due a further time.
     pub(crate) fn spare(&mut self, key: &[u8], timer: KeyTimer, grace_ms: u64) {
         let deadline_ms = self.clock.time_ms.saturating_add(grace_ms);
-        self.remove(key, timer);
-        self.insert(key, KeyTimer { deadline_ms, is_spared: true, ..timer });
-        self.clock.due_ms = self.clock.due_ms.into_iter().chain([deadline_ms]).min();
+        self.reschedule(key, timer, KeyTimer { deadline_ms, is_spared: true, ..timer });
+    }
+
+    /// Returns the downtime since a timer got its deadline; 0 unless its key may be a claim.
+    pub(crate) fn downtime_of(&self, key: &[u8], timer: &KeyTimer) -> u64 {
+        if !may_be_claim(key, timer) {
+            return 0;
+        }
+        self.clock.downtime_ms.saturating_sub(timer.downtime_ms)
+    }
+
+    /// Moves the deadline of a claim by that downtime, in which its worker could not renew it.
+    pub(crate) fn skip_downtime(&mut self, key: &[u8], timer: KeyTimer) {
+        let deadline_ms = timer.deadline_ms.saturating_add(self.downtime_of(key, &timer));
+        let downtime_ms = self.clock.downtime_ms;
+        self.reschedule(key, timer, KeyTimer { deadline_ms, downtime_ms, ..timer });
+    }
+
+    fn reschedule(&mut self, key: &[u8], old: KeyTimer, new: KeyTimer) {
+        self.remove(key, old);
+        self.insert(key, new);
+        self.clock.due_ms = self.clock.due_ms.into_iter().chain([new.deadline_ms]).min();
+    }
+
+    /// Notes when the command was proposed that has just ended, if it has created timers. If all
+    /// members crash before the next tick, those timers count from that time.
+    pub(crate) fn note_proposal(&mut self, before: &ExpiryClock, proposed_ms: u64) {
+        if self.clock.serial_last == before.serial_last {
+            return;
+        }
+        let has_older = before.count > 0 && self.clock.serial_started < before.serial_last;
+        self.clock.proposed_ms = match (has_older, before.proposed_ms.min(proposed_ms)) {
+            (false, _) => proposed_ms,
+            // A timer of unknown age must not count from the time of an older one.
+            (true, 0) => 0,
+            (true, _) => before.proposed_ms.max(proposed_ms),
+        };
+        self.clock_before = self.clock;
     }
 
     /// Adds a new timer, or one that the running command has removed.
@@ -143,6 +180,8 @@ impl ExpiryTable {
         }
         self.clock.time_ms = tick.time_ms;
         self.clock.member = member;
+        self.clock.time_of_day_ms = tick.time_of_day_ms;
+        self.clock.downtime_ms = self.clock.downtime_ms.saturating_add(tick.downtime_ms);
         let last = tick.serial_last.min(self.clock.serial_last).max(self.clock.serial_started);
         let new = self.batch(engine, (0, self.clock.serial_started + 1), (0, last))?;
         let rest = new.next.filter(|slot| *slot <= (0, last));
@@ -150,9 +189,8 @@ impl ExpiryTable {
         for (key, timer) in new.timers {
             // Readings are rounded down, so one more keeps the key for its whole time.
             let deadline_ms = tick.time_ms.saturating_add(timer.ttl_ms).saturating_add(1);
-            self.remove(&key, timer);
-            self.insert(&key, KeyTimer { deadline_ms, ..timer });
-            self.clock.due_ms = self.clock.due_ms.into_iter().chain([deadline_ms]).min();
+            let downtime_ms = if may_be_claim(&key, &timer) { self.clock.downtime_ms } else { 0 };
+            self.reschedule(&key, timer, KeyTimer { deadline_ms, downtime_ms, ..timer });
         }
         let Some(due_ms) = self.clock.due_ms.filter(|due_ms| *due_ms <= tick.time_ms) else {
             return Ok(Vec::new());
@@ -228,17 +266,20 @@ impl ExpiryTable {
     }
 }
 
-/// Returns whether a version that is current in a view has a timer.
-pub(crate) fn has_timer(view: &dyn View, kv: &KeyValue) -> Result<bool, StoreError> {
-    Ok(timer_of(view, kv)?.is_some())
-}
-
 /// Returns the timer of a version that is current in a view.
 pub(crate) fn timer_of(view: &dyn View, kv: &KeyValue) -> Result<Option<KeyTimer>, StoreError> {
     let clock = ExpiryClock::read(view)?;
     let row = clock.layout_at(kv.mod_revision).timer_key(&kv.key);
     let Some(record) = view.get(META, &row)? else { return Ok(None) };
     Ok(Some(decode::<KeyTimer>(&row, &record)?).filter(|timer| timer.revision == kv.mod_revision))
+}
+
+/// Returns whether a key can be the claim of a job or a tick. Only its value shows the second.
+fn may_be_claim(key: &[u8], timer: &KeyTimer) -> bool {
+    match timer.is_job {
+        true => jobs::split(key, jobs::TAKEN).is_some(),
+        false => key.ends_with(b"/claim"),
+    }
 }
 
 #[derive(Default)]

@@ -319,3 +319,9 @@ seed! { in need:
 
 // usage/reserve.rs
 seed! { in repay: mutant!(M495, self.current.saturating_sub(size), self.current) }
+
+// apply/extended.rs
+seed! { in check_permanent: mutant!(M520, self.timer(key, &current)?.is_some(), false) }
+
+// history/differences.rs
+seed! { in has_other_expiry: Ok(mutant!(M521, one != other, one.is_some() != other.is_some())) }

@@ -4,9 +4,9 @@
 //! when it replays the log of an old release. So no rule is ever deleted. The commands that a
 //! version adds are in the table of `quorate-kv-api`, which has the version in each row.
 //!
-//! | cluster version | 2 | 5 | 6 | 7 | 8 |
-//! |---|---|---|---|---|---|
-//! | release | 0.1.0 | 0.1.1 | 0.1.2 | 0.1.3 | 0.1.4 |
+//! | cluster version | 2 | 5 | 6 | 7 | 8 | 9 |
+//! |---|---|---|---|---|---|---|
+//! | release | 0.1.0 | 0.1.1 | 0.1.2 | 0.1.3 | 0.1.4 | 0.2.0 |
 
 // Version 1.
 
@@ -92,3 +92,17 @@ pub const MERGED_TURNS: u32 = 8;
 /// The log goes to the archive in segments. Generations have a lease and the phase *forked*, and
 /// revisions may have gaps.
 pub const SEGMENTS: u32 = 8;
+
+// Version 9.
+
+/// A put can ask to be refused if its key has a lease or a time to live, and members report the
+/// time to live of a key.
+pub const GUARDED_EXPIRIES: u32 = 9;
+/// A key that keeps its value but gets a time to live of another length counts as changed: for
+/// differences, restores and undos. Exports have the times to live of old versions.
+pub const COMPARED_TTLS: u32 = 9;
+/// The expiry clock records times of day, and a tick can add the time in which no member ran.
+pub const DOWNTIME: u32 = 9;
+/// The deletion of a user deletes the results of its idempotency keys, so that a new user of that
+/// name cannot read them.
+pub const DELETED_RESULTS: u32 = 9;

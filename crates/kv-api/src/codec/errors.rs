@@ -63,6 +63,7 @@ proto_error! {
         54 => MemberNotStarted { 1: member, 2: name },
         55 => Frozen,
         56 => MemberNotUpdated { 1: member, 2: name },
+        57 => WouldEndExpiry { 1: key },
     }
 }
 

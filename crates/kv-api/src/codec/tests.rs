@@ -83,6 +83,7 @@ fn responses() -> Vec<Response> {
         Response::Diff(DiffPage { differences: vec![difference], next: Some("n".into()) }),
         Response::Usage(vec![Usage { keys: 1, bytes: 2, old_bytes: 3, ..Usage::default() }]),
         Response::Delivery(Some(state)),
+        Response::Ttl(5_000),
         Response::Unconfirmed(Box::new(Response::Done)),
     ]
 }

@@ -67,6 +67,7 @@ impl KvError {
             | Self::UnknownTime { .. }
             | Self::HoldTooLong { .. }
             | Self::InvalidTtl { .. }
+            | Self::WouldEndExpiry { .. }
             | Self::IdempotencyKeyReused { .. } => ErrorKind::FixRequest,
             Self::KeyNotFound
             | Self::Compacted { .. }

@@ -16,10 +16,11 @@ impl Execution<'_, '_> {
         payload: &Bytes,
         journal: &mut Journal,
     ) -> Result<Result<CommandResponse, KvError>, StoreError> {
-        let Proposal { command, since, caller, tag, full } = match Proposal::from_payload(payload) {
+        let proposal = match Proposal::from_payload(payload) {
             Ok(proposal) => proposal,
             Err(refused) => return Ok(Err(refused)),
         };
+        let Proposal { command, since, caller, tag, full, proposed_ms } = proposal;
         // Earlier versions ignore the tag, and all members must decide alike.
         let tag = if self.follows(since::RECEIPTS) { tag } else { None };
         if let Some(tag) = &tag {
@@ -35,12 +36,16 @@ impl Execution<'_, '_> {
         let version = self.cluster.members().version();
         self.room = self.room.at_cluster_version(version);
         let is_open = self.cluster.members().generation.is_open();
+        let clock = self.cluster.expiry.clock();
         let result = match command {
             Some(Command::Group(group)) if since <= version && is_open => {
                 Ok(self.group(group, journal)?.into())
             }
             other => self.run(other.as_ref(), since, journal)?,
         };
+        if version >= since::DOWNTIME {
+            self.cluster.expiry.note_proposal(&clock, proposed_ms);
+        }
         if let Some(tag) = &tag {
             self.cluster.receipts.record(tag, self.head.applied.index.get(), &result, version);
         }

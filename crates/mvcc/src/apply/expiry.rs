@@ -100,7 +100,8 @@ impl Execution<'_, '_> {
     }
 
     fn expire(&mut self, key: &Bytes, timer: KeyTimer, grace_ms: u64) -> Result<(), RequestError> {
-        let may_stay = grace_ms > 0 && !timer.is_spared;
+        let has_downtime = self.cluster.expiry.downtime_of(key, &timer) > 0;
+        let may_stay = has_downtime || (grace_ms > 0 && !timer.is_spared);
         let (current, record) = self.old(key, timer.is_job || may_stay)?;
         let Some(current) = current.filter(|current| current.revision.main == timer.revision)
         else {
@@ -108,7 +109,10 @@ impl Execution<'_, '_> {
             return Ok(());
         };
         if may_stay && is_job_or_tick_claim(key, &current.value(&record), timer.is_job) {
-            self.cluster.expiry.spare(key, timer, grace_ms);
+            match has_downtime {
+                true => self.cluster.expiry.skip_downtime(key, timer),
+                false => self.cluster.expiry.spare(key, timer, grace_ms),
+            }
             return Ok(());
         }
         self.cluster.expiry.remove(key, timer);

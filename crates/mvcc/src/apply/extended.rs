@@ -165,6 +165,10 @@ impl Execution<'_, '_> {
                         {
                             own.ttl_ms = self.share_expiry(put, &compare.key)?;
                         }
+                        // Without further options, the put then needs no second look at its key.
+                        if std::mem::take(&mut own.unless_expiring) {
+                            self.check_permanent(&put.key)?;
+                        }
                         if own.unless_equal && self.changes_nothing(put, &own)? {
                             op.request = None;
                         } else {
@@ -175,6 +179,16 @@ impl Execution<'_, '_> {
                     Some(OpRequest::Range(_) | OpRequest::DeleteRange(_)) | None => {}
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Refuses a key that has a lease or a timer.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M520))]
+    fn check_permanent(&self, key: &[u8]) -> Result<(), RequestError> {
+        let Some(current) = self.changeset.live_header(key)? else { return Ok(()) };
+        if current.attributes.lease != 0 || self.timer(key, &current)?.is_some() {
+            return Err(KvError::WouldEndExpiry { key: key.to_vec() }.into());
         }
         Ok(())
     }

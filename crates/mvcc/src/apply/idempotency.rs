@@ -220,8 +220,12 @@ fn key_of_owner(handle: &Caller, key: &[u8]) -> Bytes {
             _ => {}
         }
     }
-    let path = [&escaped(first.as_bytes())[..], &further.join(&b','), key].join(&b'/');
-    [OWNED_PREFIX.as_bytes(), &path].concat().into()
+    [&results_prefix(first)[..], &further.join(&b','), b"/", key].concat().into()
+}
+
+/// Returns the start of the keys with the results of a user.
+pub(super) fn results_prefix(user: &str) -> Vec<u8> {
+    [OWNED_PREFIX.as_bytes(), &escaped(user.as_bytes()), b"/"].concat()
 }
 
 /// Encodes the separators in the name of an owner as a URL does.

@@ -112,7 +112,7 @@ impl Execution<'_, '_> {
         Ok(undone)
     }
 
-    /// Returns whether two versions of a key are equal, except that only one has a time to live.
+    /// Returns whether two versions of a key are equal, except for their times to live.
     fn has_other_expiry(
         &self,
         one: &Option<KeyValue>,
@@ -241,7 +241,7 @@ impl Execution<'_, '_> {
         let timer = |kv: &KeyValue| self.cluster.expiry.get(engine, &kv.key, kv.mod_revision);
         read(&DiffRules {
             has_hold: &|key| Ok(self.cluster.holds.all.contains_key(key)),
-            has_timer: &|kv| Ok(timer(kv)?.is_some()),
+            timer: &timer,
             cluster_version: self.cluster.members().version(),
         })
     }

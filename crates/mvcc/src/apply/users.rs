@@ -1,13 +1,23 @@
 //! Commands about users, roles and the limits of prefixes. No alarm blocks them: root must be able
 //! to log in to clear one.
 
-use quorate_kv_api::{AuthChange, ResponseHeader, SetLimitsRequest};
+use quorate_kv_api::{
+    Api, AuthAction, AuthChange, DeleteRangeRequest, ResponseHeader, SetLimitsRequest,
+};
+use quorate_types::since;
 
 use crate::RequestError;
 use crate::apply::execute::{Execute, Execution};
+use crate::apply::idempotency::results_prefix;
 
 impl Execute for AuthChange {
     fn execute(&self, execution: &mut Execution<'_, '_>) -> Result<ResponseHeader, RequestError> {
+        // This comes first, because only the keys are taken back if the change is refused.
+        if self.api() == Api::V3 && execution.follows(since::DELETED_RESULTS) {
+            for step in self.steps.iter().filter(|step| step.action() == AuthAction::DeleteUser) {
+                DeleteRangeRequest::prefix(results_prefix(&step.user)).execute(execution)?;
+            }
+        }
         execution.cluster.auth.change(self)?;
         Ok(execution.header())
     }

@@ -10,7 +10,7 @@ use crate::{META, StoreError};
 /// The start of the keys of all these records.
 pub(crate) const EXPIRY_PREFIX: &[u8] = b"@ttl/";
 
-pub(super) const CLOCK_KEY: &[u8] = b"@ttl/clock";
+pub(crate) const CLOCK_KEY: &[u8] = b"@ttl/clock";
 const TIMERS_BY_KEY: &[u8] = b"@ttl/key/";
 const TIMERS_BY_REVISION: &[u8] = b"@ttl/rev/";
 const SLOTS: &[u8] = b"@ttl/due/";
@@ -21,8 +21,7 @@ const WITH_TIMER: u8 = 1;
 const ROWS_OVERHEAD_MAX: usize = TIMERS_BY_REVISION.len() + 8 + SLOT_SIZE + 2;
 const BLOCK_SIZE: usize = 4 << 10;
 
-/// The clock by which keys expire. It counts only time that a leader has measured. Not for
-/// applications.
+/// The clock by which keys expire. Only ticks advance it. Not for applications.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ExpiryClock {
     /// The reading of the last tick.
@@ -46,9 +45,23 @@ pub struct ExpiryClock {
     /// The first revision whose timers are stored by revision; `None` below cluster version 8.
     #[prost(int64, optional, tag = "7")]
     pub appended_from: Option<i64>,
+    /// The time of day at `time_ms`, in milliseconds since 1970; 0 if it is not known.
+    #[prost(uint64, tag = "8")]
+    pub time_of_day_ms: u64,
+    /// The time of day by which all timers without a deadline were proposed; 0 if it is not known.
+    #[prost(uint64, tag = "9")]
+    pub proposed_ms: u64,
+    /// The part of `time_ms` in which no member ran.
+    #[prost(uint64, tag = "10")]
+    pub downtime_ms: u64,
 }
 
 impl ExpiryClock {
+    /// Returns whether some timers may have no deadline yet.
+    pub fn has_new_timers(&self) -> bool {
+        self.count > 0 && self.serial_started < self.serial_last
+    }
+
     pub(super) fn read(view: &dyn View) -> Result<Self, StoreError> {
         decode(CLOCK_KEY, &view.get(META, CLOCK_KEY)?.unwrap_or_default())
     }
@@ -107,6 +120,9 @@ pub(crate) struct KeyTimer {
     /// For a claim of a job that was not renewed yet: the number that its request has named.
     #[prost(fixed32, tag = "8")]
     pub(crate) claimant: u32,
+    /// For a key that may be a claim: [`ExpiryClock::downtime_ms`] when it got its deadline.
+    #[prost(uint64, tag = "9")]
+    pub(super) downtime_ms: u64,
 }
 
 impl KeyTimer {
@@ -139,7 +155,7 @@ impl KeyTimer {
             ],
             TimerLayout::ByRevision(revision) => {
                 let row = joined(block, &[TIMERS_BY_REVISION, &revision.to_be_bytes(), key]);
-                let timer_size = u8::try_from(timer.len()).expect("eight numbers take 80 bytes");
+                let timer_size = u8::try_from(timer.len()).expect("nine numbers take 91 bytes");
                 let copy = joined(block, &[&[timer_size], &timer, key]);
                 [(row, timer), (joined(block, &[&slot, &[WITH_TIMER]]), copy)]
             }
@@ -194,6 +210,13 @@ fn joined(block: &mut BytesMut, parts: &[&[u8]]) -> Bytes {
 
 pub(super) fn decode<T: Message + Default>(row: &[u8], record: &[u8]) -> Result<T, StoreError> {
     T::decode(record).map_err(|_| malformed(row))
+}
+
+/// Returns the record of a clock without its times of day, so that the next members go on from its
+/// reading, however much time has passed.
+pub(crate) fn without_times_of_day(record: &[u8]) -> Result<Bytes, StoreError> {
+    let clock = ExpiryClock { time_of_day_ms: 0, proposed_ms: 0, ..decode(CLOCK_KEY, record)? };
+    Ok(clock.encode_to_vec().into())
 }
 
 /// Checks a record whose key starts with [`EXPIRY_PREFIX`].

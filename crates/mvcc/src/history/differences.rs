@@ -11,6 +11,7 @@ use quorate_types::since;
 use super::PAGE_SIZE;
 use crate::StoreError;
 use crate::budget::Budget;
+use crate::expiry::KeyTimer;
 use crate::keys::net_changes::NetChanges;
 use crate::keys::record::{Revision, decode_live, key_value};
 use crate::keys::response::{put_at, visit_current};
@@ -21,13 +22,14 @@ use crate::keys::versions::{OldKey, OldVersions, superseded};
 pub(crate) struct DiffRules<'a> {
     /// Returns whether a key has a hold.
     pub(crate) has_hold: &'a dyn Fn(&[u8]) -> Result<bool, StoreError>,
-    /// Returns whether a current version has a timer.
-    pub(crate) has_timer: &'a dyn Fn(&KeyValue) -> Result<bool, StoreError>,
+    /// Returns the timer of a current version.
+    pub(crate) timer: &'a dyn Fn(&KeyValue) -> Result<Option<KeyTimer>, StoreError>,
     pub(crate) cluster_version: u32,
 }
 
 impl DiffRules<'_> {
-    /// Returns whether only one of two versions of a key has a time to live.
+    /// Returns whether two versions of a key have different times to live, or only one has any.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M521))]
     pub(crate) fn has_other_expiry(
         &self,
         source: &dyn Source,
@@ -37,11 +39,18 @@ impl DiffRules<'_> {
         if self.cluster_version < since::COMPARED_EXPIRIES {
             return Ok(false);
         }
-        let expires = |kv| match superseded(source, kv)? {
-            Some(version) => Ok(version.ttl.is_some()),
-            None => (self.has_timer)(kv),
+        let ttl_ms = |kv| -> Result<Option<u64>, StoreError> {
+            let ttl = match superseded(source, kv)? {
+                Some(version) => version.ttl,
+                None => (self.timer)(kv)?.map(|timer| timer.ttl()),
+            };
+            Ok(ttl.map(|ttl| ttl.ttl_ms))
         };
-        Ok(expires(one)? != expires(other)?)
+        let [one, other] = [ttl_ms(one)?, ttl_ms(other)?];
+        if self.cluster_version < since::COMPARED_TTLS {
+            return Ok(one.is_some() != other.is_some());
+        }
+        Ok(one != other)
     }
 }
 

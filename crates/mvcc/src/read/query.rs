@@ -1,12 +1,14 @@
 //! Queries of the history and of usage. Each reads a bounded page from one view.
 
+use quorate_kv_api::KeyValue;
 use quorate_kv_api::{Response, ViewQuery};
 
-use crate::expiry::has_timer;
+use crate::expiry::timer_of;
 use crate::history::changes::{self};
 use crate::history::differences::{self, DiffRules};
 use crate::history::holds::{Hold, delivery_state};
 use crate::history::{check_readable, timeline};
+use crate::keys::source::Source as _;
 use crate::keys::source::ViewSource;
 use crate::tables::meta::Head;
 use crate::usage::accounts::{read_usage, usage_of};
@@ -53,13 +55,21 @@ impl QueryView {
                 // Three scans share the work, and each difference needs further lookups.
                 let rules = DiffRules {
                     has_hold: &|key| Ok(Hold::read(view, key)?.is_some()),
-                    has_timer: &|kv| has_timer(view, kv),
+                    timer: &|kv| timer_of(view, kv),
                     cluster_version: *cluster_version,
                 };
                 let page = differences::read_page(source, &rules, query, records_max / 10)?;
                 Response::Diff(page)
             }
             ViewQuery::Delivery(key) => Response::Delivery(delivery_state(source, head, key)?),
+            ViewQuery::Ttl(key) => {
+                let mut timer = None;
+                if let Some(current) = source.live_header(key)? {
+                    timer =
+                        timer_of(view, &KeyValue { key: key.clone(), ..current.without_value() })?;
+                }
+                Response::Ttl(timer.map_or(0, |timer| timer.ttl().ttl_ms))
+            }
             ViewQuery::RevisionAt(time_us) => {
                 Response::RevisionAt(timeline::revision_at(view, head, *time_us)?)
             }

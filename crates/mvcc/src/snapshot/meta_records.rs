@@ -53,6 +53,9 @@ pub(crate) fn check_record(
 /// Returns whether a record belongs to the timeline, a timer, a hold, an index or a limit.
 /// These stay with the keys when the keys move to another cluster.
 pub(crate) fn is_native_record(key: &[u8]) -> bool {
-    let prefixes = [STRETCH_PREFIX, HOLD_PREFIX, INDEX_PREFIX, LIMIT_PREFIX];
-    key == TIMELINE_KEY || prefixes.iter().any(|prefix| key.starts_with(prefix))
+    key == TIMELINE_KEY || NATIVE_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
+
+/// The prefixes of those records. The first one also has the timers.
+pub(crate) const NATIVE_PREFIXES: [&[u8]; 4] =
+    [STRETCH_PREFIX, HOLD_PREFIX, INDEX_PREFIX, LIMIT_PREFIX];

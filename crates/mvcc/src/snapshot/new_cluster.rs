@@ -11,6 +11,7 @@ use quorate_storage::{Direction, Engine, KeyRange, Restore, Table, WriteBatch};
 use quorate_types::{LogIndex, LogPosition, Term, since};
 
 use crate::auth::rows::AUTH_PREFIX;
+use crate::expiry::{CLOCK_KEY, without_times_of_day};
 use crate::history::timeline::STRETCH_PREFIX;
 use crate::keys::bump::BUMP_KEY;
 use crate::lease::{Lease, decode_lease};
@@ -34,6 +35,9 @@ pub struct NewCluster {
     /// The amount by which the revision is increased. Unless it is 0, all earlier revisions count
     /// as compacted.
     pub revision_bump: u64,
+    /// Whether times to live go on from the moment of the data. Otherwise the time since then
+    /// counts, as after a restart.
+    pub ignores_downtime: bool,
 }
 
 impl NewCluster {
@@ -52,6 +56,11 @@ impl NewCluster {
         batch.delete_range(META, after_timeline);
         if self.revision_bump > 0 {
             batch.delete_range(NODE_EVENTS, KeyRange::all());
+        }
+        if self.ignores_downtime
+            && let Some(clock) = view.get(META, CLOCK_KEY)?
+        {
+            batch.put(META, CLOCK_KEY, without_times_of_day(&clock)?);
         }
         for (key, value) in self.meta_rows(&before, generation)? {
             batch.put(META, key, value);
@@ -132,6 +141,9 @@ impl ClusterRewrite {
             SESSIONS => {}
             META if !key.starts_with(STRETCH_PREFIX) => {
                 self.meta.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            }
+            META if key == CLOCK_KEY && self.cluster.ignores_downtime => {
+                restore.put(table, key, &without_times_of_day(value)?)?;
             }
             LEASES | NODE_TTLS => restore.put(table, key, &with_full_time(table, key, value)?)?,
             // Watchers of these events would see indexes decrease.

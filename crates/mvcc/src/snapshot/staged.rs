@@ -301,7 +301,7 @@ mod tests {
         let start = [head(FORMAT, 7)];
         let with_k = [start[0].clone(), rows(1, "history", &[(b"k", b"")])];
         check(&[], &rows(0, "live", &[]), "missing head block");
-        check(&[], &head(12, 7), "format 12, this version supports formats up to 11");
+        check(&[], &head(13, 7), "format 13, this version supports formats up to 12");
         check(&start, &rows(1, "others", &[]), "unknown table");
         check(&start, &rows(1, "live", &[(b"k", b""), (b"k", b"")]), "keys are out of order");
         check(&with_k, &rows(2, "history", &[(b"k", b"")]), "keys are out of order");

@@ -23,10 +23,14 @@ use crate::{META, StoreError};
 /// | 9 | the state of deliveries in their holds; the old versions of a prefix; receipts |
 /// | 10 | receipts and the results of idempotency keys in protobuf; eras |
 /// | 11 | the use of the reserves; gaps between revisions; the rules of cluster version 8 |
+/// | 12 | times of day in the expiry clock; the rules of cluster version 9 |
 ///
 /// Each cluster version needs a format of its own. An earlier release then refuses a snapshot or a
 /// backup at its head, and does not take the unknown version in its rows for damage.
-pub(crate) const FORMAT: u32 = 11;
+pub(crate) const FORMAT: u32 = 12;
+
+/// The format while some members do not count the time in which no member ran.
+const SEGMENTS_FORMAT: u32 = 11;
 
 /// The format while some members take a key with another expiry for unchanged.
 const ERAS_FORMAT: u32 = 10;
@@ -227,6 +231,7 @@ pub(crate) fn members_format(version: u32) -> Bytes {
         since::HISTORY_COMMANDS => NATIVE_FORMAT,
         since::GUARDED_RESTORES => GUARDED_FORMAT,
         since::ERAS => ERAS_FORMAT,
+        since::SEGMENTS => SEGMENTS_FORMAT,
         _ => FORMAT,
     };
     Bytes::copy_from_slice(&format.to_be_bytes())
@@ -315,8 +320,8 @@ mod tests {
             let record = Bytes::copy_from_slice(&known.to_be_bytes());
             assert_eq!(check_format(Some(record)).unwrap(), known);
         }
-        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 12])));
-        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 12, supported: 11 })));
+        let newer = check_format(Some(Bytes::from_static(&[0, 0, 0, 13])));
+        assert!(matches!(newer, Err(StoreError::NewerFormat { found: 13, supported: 12 })));
         for bad in [None, Some(Bytes::new()), Some(Bytes::from_static(&[0; 4]))] {
             assert!(matches!(check_format(bad), Err(StoreError::Corrupt { .. })));
         }

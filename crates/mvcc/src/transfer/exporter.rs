@@ -6,7 +6,7 @@ use quorate_kv_api::{
     StoredRow,
 };
 use quorate_storage::{KeyRange, Table};
-use quorate_types::LogPosition;
+use quorate_types::{LogPosition, since};
 
 use super::is_plain_row;
 use crate::auth::rows::AuthRows;
@@ -32,7 +32,8 @@ pub struct Exporter {
     /// Whether `history` may contain records that the last compaction has made unreachable.
     has_garbage: bool,
     reads_values: bool,
-    /// The tables that are not read completely.
+    exported: &'static [Table],
+    /// Those of them that are not read completely.
     tables: &'static [Table],
     /// The next key of the first of them.
     next: Bytes,
@@ -52,12 +53,16 @@ impl Reader {
         let collected = meta::read_collected(source.view.get(META, COLLECTED_KEY)?, &head)?;
         let has_garbage = collected < head.compact_revision;
         let bump = bump::read(&*source.view)?;
+        // Release 0.1.4 refuses a file with rows of `versions`, and must read those of its format.
+        let has_old_ttls = self.members().version() >= since::COMPARED_TTLS;
+        let exported = if has_old_ttls { EXPORTED } else { &EXPORTED[..EXPORTED.len() - 1] };
         Ok(Exporter {
             source,
             head,
             has_garbage,
             reads_values: true,
-            tables: EXPORTED,
+            exported,
+            tables: exported,
             next: Bytes::new(),
             bump,
             is_bump_returned: false,
@@ -112,7 +117,7 @@ impl Exporter {
     /// place of values, which saves a lookup for each.
     pub fn restart(&mut self, reads_values: bool) {
         self.reads_values = reads_values;
-        self.tables = EXPORTED;
+        self.tables = self.exported;
         self.is_bump_returned = false;
         self.next = Bytes::new();
     }
@@ -172,11 +177,20 @@ impl Exporter {
                 let value = Hold::decode(&key, &value)?.export(self.head.revision).encode().into();
                 Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
             }
+            VERSIONS if !self.has_exported_ttl(&key, &value)? => None,
             _ if is_plain_row(table, &key) => {
                 Some(Stored::Row(StoredRow { table: table.0.to_owned(), key, value }))
             }
             _ => None,
         })
+    }
+
+    /// Returns whether a row of `versions` has the time to live of a version that can be restored.
+    /// The other rows follow from the changes.
+    fn has_exported_ttl(&self, row: &[u8], value: &[u8]) -> Result<bool, StoreError> {
+        let version = OldVersion::decode(row, value);
+        let version = version.map_err(|detail| StoreError::corrupt(VERSIONS, row, detail))?;
+        Ok(version.ttl.is_some() && version.ended > self.head.compact_revision)
     }
 
     fn change(&self, row: &[u8], record: Bytes) -> Result<Option<StoredChange>, StoreError> {
@@ -219,7 +233,7 @@ impl Exporter {
     }
 }
 
-const EXPORTED: &[Table] = &[HISTORY, LEASES, NODES, NODE_EVENTS, NODE_TTLS, META];
+const EXPORTED: &[Table] = &[HISTORY, LEASES, NODES, NODE_EVENTS, NODE_TTLS, META, VERSIONS];
 
 /// A step reads about as much as a block of a snapshot has.
 const RECORDS_MAX: usize = 256;

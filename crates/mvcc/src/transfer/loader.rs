@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_kv_api::{
     AlarmMember, KeyValue, Limits, Stored, StoredAuth, StoredChange, StoredLease, StoredRow,
+    prefix_end,
 };
 use quorate_storage::{Direction, Engine, KeyRange, WriteBatch};
 use quorate_types::{LogIndex, LogPosition};
@@ -14,18 +15,20 @@ use crate::auth::stored::replace_stored;
 use crate::history::timeline::{TIMELINE_KEY, TimelineHead};
 use crate::keys::bump::{self, BUMP_KEY};
 use crate::keys::record::{
-    Attributes, HistoryRecord, KeyChange, LiveRecord, Revision, decode_live, encode_version_key,
+    Attributes, HistoryRecord, KeyChange, LiveRecord, OldVersion, Revision, decode_live,
+    encode_version_key,
 };
 use crate::keys::rows::{RowContent as _, VersionRow};
 use crate::lease::{Lease, attached_key, attachment, attachments, lease_key};
 use crate::members::alarm::replace_alarms;
 use crate::members::membership::{MEMBERS_KEY, Members};
-use crate::snapshot::meta_records::check_record;
+use crate::snapshot::meta_records::{NATIVE_PREFIXES, check_record};
 use crate::tables::meta::{FORMAT, FORMAT_KEY, HEAD_KEY, Head, REVISION_MAX};
 use crate::usage::accounts::{LIMIT_PREFIX, without_usage};
 use crate::v2::NodeTimer;
 use crate::{
-    HISTORY, LEASE_KEYS, LEASES, LIVE, META, NODE_TTLS, Store, StoreError, TABLES, VERSIONS,
+    HISTORY, LEASE_KEYS, LEASES, LIVE, META, NODE_EVENTS, NODE_TTLS, NODES, Store, StoreError,
+    TABLES, VERSIONS,
 };
 
 /// Writes records into an engine with the revisions that they have. No [`Store`] may be open on the
@@ -121,6 +124,9 @@ impl Loader {
             }
             Stored::Change(change) => self.add_change(&mut batch, change)?,
             Stored::Lease(lease) => add_lease(&mut batch, lease),
+            // etcd may have compacted the version since, or an import may leave its key out.
+            Stored::Row(row)
+                if row.table == VERSIONS.0 && self.engine.get(VERSIONS, &row.key)?.is_none() => {}
             Stored::Row(row) => add_row(&mut batch, row)?,
         }
         Ok(self.engine.write(&batch)?)
@@ -184,6 +190,23 @@ impl Loader {
             })?;
         }
         Ok(())
+    }
+
+    /// Removes the plain rows that later changes outdate: timers, time marks, holds, limits,
+    /// tracked indexes and the v2 store.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Storage`].
+    pub fn clear_plain_rows(&mut self) -> Result<(), StoreError> {
+        self.write(|batch| {
+            for table in [NODES, NODE_EVENTS, NODE_TTLS] {
+                batch.delete_range(table, KeyRange::all());
+            }
+            for prefix in NATIVE_PREFIXES {
+                batch.delete_range(META, KeyRange::new(prefix.to_vec(), prefix_end(prefix)));
+            }
+        })
     }
 
     /// Removes all leases, but not their keys.
@@ -346,6 +369,10 @@ fn add_row(batch: &mut WriteBatch, row: &StoredRow) -> Result<(), StoreError> {
             let (_, mut timer) = NodeTimer::decode_row(key, value)?;
             timer.lease.remaining_ttl = None;
             batch.put(NODE_TTLS, key, timer.encode());
+        }
+        VERSIONS => {
+            OldVersion::decode(key, value).map_err(|detail| invalid("an old version", detail))?;
+            batch.put(VERSIONS, key, value);
         }
         table => batch.put(table, key, value),
     }

@@ -72,8 +72,8 @@ fn open_with(table: Table, key: &'static str, value: &'static [u8]) -> Result<St
 
 #[test]
 fn invalid_tables_are_refused() {
-    let newer = open_with(META, "format", &[0, 0, 0, 12]).err();
-    assert_matches!(newer, Some(StoreError::NewerFormat { found: 12, supported: 11 }));
+    let newer = open_with(META, "format", &[0, 0, 0, 13]).err();
+    assert_matches!(newer, Some(StoreError::NewerFormat { found: 13, supported: 12 }));
     let others = [Table("sessions"), Table("leases")].map(|table| (table, "bad"));
     for (table, key) in [(META, "format"), (META, "head")].into_iter().chain(others) {
         let error = open_with(table, key, b"?").err();

@@ -22,7 +22,9 @@ fn expiring(ttl_ms: u64) -> PutOptions {
 fn tick(store: &mut TestStore, time_ms: u64) {
     let clock = store.store.reader().expiry_clock();
     let (previous_ms, serial_last) = (clock.time_ms, clock.serial_last);
-    store.apply(TickRequest { previous_ms, time_ms, serial_last, grace_ms: 0 }).expect("it ticks");
+    store
+        .apply(TickRequest { previous_ms, time_ms, serial_last, ..Default::default() })
+        .expect("it ticks");
 }
 
 /// Returns the numbers of timers by key, by revision and by deadline.

@@ -374,6 +374,7 @@ fn new_clusters_keep_the_nodes_and_continue_at_a_later_index() {
     for revision_bump in [0, 1_000] {
         let member = Member { id: 7, name: "b".into(), ..Member::default() };
         let cluster = NewCluster {
+            ignores_downtime: true,
             members: vec![member],
             membership: Bytes::from_static(b"m"),
             revision_bump,

@@ -5,12 +5,14 @@ mod of_jobs;
 mod of_orders;
 mod of_reads;
 mod of_shipping;
+mod of_values;
 
 use self::declare::mutants;
 use self::of_jobs::with_bugs_of_jobs;
 use self::of_orders::with_bugs_of_orders;
 use self::of_reads::with_bugs_of_reads;
 use self::of_shipping::with_bugs_of_shipping;
+use self::of_values::with_bugs_of_values;
 
 with_bugs_of_shipping! {
     /// The applied position is written before the data that it covers.

@@ -3,7 +3,7 @@
 /// Declares the given bugs, and these after them.
 macro_rules! with_bugs_of_orders {
     ($($others:tt)*) => {
-        mutants! {
+        with_bugs_of_values! {
             $($others)*
             /// An insert overlooks a value that has its unique term without an entry.
             M515,
