@@ -118,6 +118,15 @@ impl Client {
         }
     }
 
+    /// Creates a handle as of another process, whose backend leads into the namespace of this one.
+    /// Applications must not use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn apart(&self, backend: Arc<dyn Backend>) -> Self {
+        let namespace = self.namespace.clone();
+        Self { namespace, ..Self::over(backend, self.runtime(), self.timeout) }
+    }
+
     /// Returns where the requests of this handle go. Applications must not use it.
     #[doc(hidden)]
     pub fn backend(&self) -> &Arc<dyn Backend> {

@@ -41,9 +41,11 @@ pub use client::base::streamed::Streamed;
 #[doc(inline)]
 pub use client::keys::cached::{Cached, CachedView};
 #[doc(inline)]
-pub use client::keys::computed::{add, put_next, put_with_ttl};
+pub use client::keys::computed::{add, put_keeping_expiry, put_next, put_with_ttl};
 #[doc(inline)]
 pub use client::keys::lease::{Lease, LeaseKeeper};
+#[doc(inline)]
+pub use client::keys::prefix::Prefix;
 #[doc(inline)]
 pub use client::keys::request::{
     Range, create_revision, delete, delete_prefix, lease, mod_revision, put, range, value, version,
@@ -78,7 +80,9 @@ pub mod api {
     pub use crate::client::keys::range_parts::RangeParts;
     pub use crate::client::keys::request::{Comparand, TxnOp};
     pub use crate::client::keys::scan::Scan;
-    pub use crate::client::keys::txn::TxnOutcome;
+    pub use crate::client::keys::txn::{
+        Compared, Condition, Conditional, Fence, IntoCondition, TxnOutcome, Unconditional,
+    };
     pub use crate::client::keys::watch::{Events, WatchResponse};
 }
 

@@ -39,7 +39,7 @@ seed! { in has_writable_version: >= mutant!(M519, COMMANDS_VERSION_MIN, COMMANDS
 seed! { in take: mutant!(M155, watch.from_revision(revision + 1), watch) }
 seed! { in put_back: if mutant!(M117, is_over, !matches!(error, Error::TimedOut)) }
 seed! { in take_or_revision: let mut names_item = mutant!(M89, false, true) }
-seed! { in request: mutant!(M89, txn.when(untaken), txn) }
+seed! { in request: mutant!(M89, txn.comparing(untaken), txn) }
 
 // client/locks/ownership.rs
 seed! { in check_lost: mutant!(M261, self.is_gone(found), false) }
@@ -71,7 +71,7 @@ seed! { in take: mutant!(M104, semaphore.permits, semaphore.permits + 1) }
 seed! { in close: mutant!(M108, self.shared.keeper.lose(), ()) }
 
 // client/transactions/transact/request.rs
-seed! { in request: mutant!(M115, txn.when(is_unchanged), txn) }
+seed! { in request: mutant!(M115, txn.comparing(is_unchanged), txn) }
 
 // client/transactions/transact/ranges.rs
 seed! { in fetch_page:
@@ -144,7 +144,7 @@ seed! { in add: if mutant!(M453, draft.has_unknown_writes(), false) }
 seed! { in settle: *it <= mutant!(M452, self.ticket_last_current, u64::MAX) }
 
 // client/work/schedule/record.rs
-seed! { in updating: mutant!(M437, unchanged.into_iter().fold(txn, Txn::when), txn) }
+seed! { in updating: mutant!(M437, unchanged.into_iter().fold(txn, Txn::comparing), txn) }
 
 // client/work/runner/claim.rs
 seed! { in keep_renewing: mutant!(M482, RETRY_INTERVAL.min(interval), *timeout) }
@@ -167,7 +167,7 @@ seed! { in drop: mutant!(M483, self.end.take(), None) }
 
 // client/work/assignment/participant.rs
 seed! { in send_moves:
-    mutant!(M438, client.txn().when(version(key(number)).equals(0)), client.txn())
+    mutant!(M438, client.txn().comparing(version(key(number)).equals(0)), client.txn())
 }
 
 // remote/switch.rs
@@ -183,4 +183,24 @@ seed! { in advance: from_revision(mutant!(M461, next, next + 1)) }
 seed! { in guard: match mutant!(M485, state.is_hidden, true) }
 
 // client/typed/fields.rs
-seed! { in merged: mutant!(M486, self.round_trip, None) }
+seed! { in merged: let Some(merged) = mutant!(M486, merged, None::<Bytes>) else }
+
+// client/keys/origin.rs
+seed! { in fault_in: if mutant!(M523, *own != client.namespace, false) }
+
+// client/keys/txn/fences.rs
+seed! { in add_to: if mutant!(M524, !compare.is_empty(), false) }
+
+// client/locks/queue_scope.rs
+seed! { in counts: if mutant!(M525, self == Self::WholePrefix, true) }
+
+// client/typed/storing.rs
+seed! { in put_of_value: if mutant!(M526, draft.has_shown(&key), false) }
+
+// client/typed/index/comparison.rs
+seed! { in differs: let example = mutant!(M527, self.sample(view, state).await?, None) }
+
+// client/typed/index/writing.rs
+seed! { in without_entries:
+    if mutant!(M528, state.is_built() && !state.has_work(), !state.is_built() || !state.has_work())
+}

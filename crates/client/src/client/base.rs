@@ -7,6 +7,7 @@ pub(crate) mod claim_endings;
 pub(crate) mod conversions;
 pub mod error;
 mod error_kind;
+pub(crate) mod forks;
 pub(crate) mod http_status;
 #[cfg(feature = "serde")]
 pub(crate) mod json;

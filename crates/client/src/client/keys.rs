@@ -31,5 +31,7 @@ pub(crate) mod compaction;
 
 mod confirmation;
 pub(crate) mod mirror;
+pub(crate) mod origin;
+pub(crate) mod prefix;
 pub mod request;
 pub(crate) mod staleness;

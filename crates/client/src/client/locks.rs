@@ -18,6 +18,7 @@ pub(crate) mod ownership;
 pub(crate) mod queue;
 pub(crate) mod queue_entry;
 pub(crate) mod queue_key;
+pub(crate) mod queue_scope;
 pub(crate) mod registry;
 pub(crate) mod rw_lock;
 pub(crate) mod semaphore;

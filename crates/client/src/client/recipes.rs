@@ -13,8 +13,8 @@
 //!
 //! A lock, permit or leadership is held through keys attached to the lease of a [`Session`]. A
 //! process that is suspended or disconnected cannot know that its lease has ended. Therefore, pass
-//! the [fencing token](Guard::token) along with every action outside of the store, and add
-//! [`Guard::held`] to every transaction that needs the lock.
+//! the [fencing token](Guard::token) along with every action outside of the store, and
+//! [fence](crate::Txn::fenced) every transaction that needs the lock.
 //!
 //! | type | keys |
 //! |---|---|
@@ -34,14 +34,15 @@
 //! | [`RateLimit`] | `NAME/WINDOW/SUBJECT` |
 //! | [`LiveConfig`] | the given key |
 //!
-//! Except for the first row, every object needs a name of its own, and no name may be the beginning
-//! of another one up to a slash.
+//! Except for the first row, every object needs a name of its own. A name may continue another one,
+//! as `planner/eu` does `planner`, except with a word of this table, such as `item`. etcd's clients
+//! and the gateway count the keys of both as those of `planner`.
 
 #[cfg(feature = "serde")]
 pub use super::work::jobs::JobResult;
 pub use crate::client::base::recipe_error::RecipeError;
 pub use crate::client::base::work_report::{WorkFault, WorkProblem, WorkReport};
-pub use crate::client::locks::barrier::Barrier;
+pub use crate::client::locks::barrier::{Barrier, BarrierVerdict};
 pub use crate::client::locks::double_barrier::{DoubleBarrier, Participation};
 pub use crate::client::locks::election::{Election, Leadership, Observer};
 pub use crate::client::locks::guard::Guard;
@@ -50,6 +51,8 @@ pub use crate::client::locks::mutex::Mutex;
 pub use crate::client::locks::queue::{PriorityQueue, Queue};
 #[doc(hidden)]
 pub use crate::client::locks::queue_key::QueueKey;
+#[doc(hidden)]
+pub use crate::client::locks::queue_scope::QueueScope;
 pub use crate::client::locks::registry::{
     Instance, InstanceChange, Instances, Registration, ServiceRegistry,
 };

@@ -6,10 +6,10 @@ mod decoding;
 mod encoding;
 mod feed;
 mod fields;
-mod finite;
 mod index;
 mod indexed;
 mod inserting;
+mod operations;
 mod page;
 mod query;
 mod removal;
@@ -22,7 +22,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{Compare, DeleteRangeRequest, KeyValue, PutRequest, PutResponse};
+use quorate_kv_api::{KeyValue, PutRequest, PutResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -30,8 +30,11 @@ pub use changes::{Change, Changes};
 pub use collection::Collection;
 pub use encoding::{Encoding, Json};
 pub use feed::{Feed, FeedUpdate};
-use fields::FieldRules;
+use fields::watching::{self, FieldUse};
+use fields::writing::delete_in_order;
+use fields::{CollectionId, FieldRules};
 pub use indexed::Indexed;
+pub use operations::Overwrite;
 pub use page::{MalformedValue, Page, PageQuery};
 pub use query::TxnPage;
 pub use status::{DuplicateTerm, IndexStatus};
@@ -39,13 +42,13 @@ pub use term::{IndexTerm, IndexTerms, TermRange};
 
 use crate::client::Client;
 use crate::client::base::error::Error;
+use crate::client::base::json::encode_readable;
 use crate::client::base::lazy_request::LazyRequest;
 pub use crate::client::base::malformed::Malformed;
 use crate::client::base::malformed::malformed;
 use crate::client::base::pending::Pending;
-use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::cached::Cached;
-use crate::client::keys::request::{Range, mod_revision, version};
+use crate::client::keys::request::Range;
 use crate::client::keys::watch::Watch;
 use crate::client::locks::live_config::LiveConfig;
 
@@ -62,8 +65,9 @@ impl Client {
     /// ```
     pub fn typed<T>(&self, prefix: impl Into<String>) -> Typed<T> {
         let client = self.clone();
-        let prefix = prefix.into();
-        Typed { client, prefix, encoding: Json, fields: FieldRules::default(), values: PhantomData }
+        let prefix: String = prefix.into();
+        let fields = FieldRules::new(CollectionId::new(self, &prefix, std::any::type_name::<T>()));
+        Typed { client, prefix, encoding: Json, fields, values: PhantomData }
     }
 }
 
@@ -89,11 +93,22 @@ impl Client {
 /// let found = limits.get("search").wait()?.expect("it was put");
 /// let raised = Limits { requests: found.value.requests * 2 };
 /// // Only if it has not changed in the meantime:
-/// let txn = node.txn().when(limits.unchanged(&found)).then(limits.putting("search", &raised)?);
+/// let txn = node.txn().when(limits.unchanged(&found)).then(limits.putting(&found, &raised)?);
 /// assert!(txn.commit().wait()?.succeeded);
 /// # assert_eq!(limits.get("search").wait()?.unwrap().value, raised);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// # Unknown fields
+///
+/// Another version of the application may store fields that `T` lacks. A put keeps them, at any
+/// depth, wherever the stored value is read anyway: in a transaction that has read it, with
+/// indexes, and in [`Self::putting`]. Once this process has met such a field in the collection, all
+/// its puts read first, and keep them too.
+///
+/// Such a put fails with [`Error::Malformed`] if it changes an item of a list that has unknown
+/// fields and no `id`. To erase fields, remove them in [`Self::convert`], or use
+/// [`Self::overwriting`].
 pub struct Typed<T, E = Json> {
     client: Client,
     prefix: String,
@@ -103,7 +118,7 @@ pub struct Typed<T, E = Json> {
 }
 
 /// A value with its name and revision.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Serialize)]
 pub struct Entry<T> {
     /// The name: the key without the prefix.
     pub name: String,
@@ -111,6 +126,25 @@ pub struct Entry<T> {
     pub value: T,
     /// The revision of its last put.
     pub revision: i64,
+    /// The value as it is stored; empty if it has nothing that `value` lacks.
+    #[serde(skip)]
+    stored: Bytes,
+}
+
+impl<T: PartialEq> PartialEq for Entry<T> {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, &self.value, self.revision) == (&other.name, &other.value, other.revision)
+    }
+}
+
+impl<T: Eq> Eq for Entry<T> {}
+
+impl<T: std::fmt::Debug> std::fmt::Debug for Entry<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { name, value, revision, .. } = self;
+        let mut fields = f.debug_struct("Entry");
+        fields.field("name", name).field("value", value).field("revision", revision).finish()
+    }
 }
 
 impl<T, E> Typed<T, E> {
@@ -152,43 +186,15 @@ impl<T, E> Typed<T, E> {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn delete(&self, name: &str) -> Pending<bool> {
+        if self.fields.reads_first(&self.client) {
+            return delete_in_order(&self.client, self.key(name).into());
+        }
         self.client.delete(self.key(name)).then(|deleted| Ok(deleted.deleted > 0))
-    }
-
-    /// Returns a request that deletes a value, for a transaction.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let sizes = node.typed::<u64>("sizes/");
-    /// node.txn().then(sizes.deleting("pool")).then(sizes.deleting("cache")).commit().wait()?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn deleting(&self, name: &str) -> DeleteRangeRequest {
-        DeleteRangeRequest::key(self.key(name))
-    }
-
-    /// Returns a comparison for a transaction: the value was neither put nor deleted since `entry`
-    /// was read.
-    pub fn unchanged(&self, entry: &Entry<T>) -> Compare {
-        mod_revision(self.key(&entry.name)).equals(entry.revision)
-    }
-
-    /// Returns a comparison for a transaction: there is no value called `name`.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let sizes = node.typed::<u64>("sizes/");
-    /// let create = node.txn().when(sizes.absent("pool")).then(sizes.putting("pool", &8)?);
-    /// assert!(create.or_else(sizes.deleting("pool")).commit().wait()?.succeeded);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn absent(&self, name: &str) -> Compare {
-        version(self.key(name)).equals(0)
     }
 }
 
-impl<T: Serialize, E: Encoding> Typed<T, E> {
-    /// Stores a value.
+impl<T: Serialize + DeserializeOwned, E: Encoding> Typed<T, E> {
+    /// Stores a value, which is permanent from then on. See [Unknown fields](Self#unknown-fields).
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -225,41 +231,16 @@ impl<T: Serialize, E: Encoding> Typed<T, E> {
     fn store(&self, name: &str, value: &T, ttl: Option<Duration>) -> Pending<PutResponse> {
         match (self.encode(name, value), ttl) {
             (Err(error), _) => Pending::ready(Err(error)),
-            (Ok(put), _) if self.fields.keeps_unknown() => {
-                self.fields.put_merged(&self.client, put, ttl)
-            }
+            (Ok(put), _) if self.put_reads_first(&put.key) => self.field_keeper().put(put, ttl),
             (Ok(put), Some(ttl)) => self.client.put_with_ttl(put.key, put.value, ttl),
             (Ok(put), None) => self.client.put_with(put),
         }
     }
 
-    /// Returns a request that stores a value, for a transaction or to attach a lease.
-    ///
-    /// ```
-    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
-    /// let sizes = node.typed::<u64>("sizes/");
-    /// node.txn().then(sizes.putting("pool", &8)?).commit().wait()?;
-    /// assert_eq!(node.get("sizes/pool").wait()?.unwrap().value, "8");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Malformed`] with revision 0 if the value cannot be encoded, and
-    /// [`RecipeError::InvalidSetting`] with [`Self::keep_unknown_fields`], which has to read.
-    pub fn putting(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
-        if self.fields.keeps_unknown() {
-            return Err(RecipeError::invalid(
-                "put",
-                "`putting` would erase unknown fields; use `transact`",
-            ));
-        }
-        self.encode(name, value)
-    }
-
     fn encode(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
         let key = self.key(name);
-        match self.encoding.encode(value) {
+        let encoded = if E::IS_JSON { encode_readable(value) } else { self.encoding.encode(value) };
+        match encoded {
             Ok(value) => Ok(PutRequest::new(key, value)),
             Err(cause) => Err(malformed(key.into(), 0, cause)),
         }
@@ -288,7 +269,15 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
 
     fn read(&self, key: Range) -> Pending<Option<Entry<T>>> {
         let reader = self.reader();
-        self.client.get(key).then(move |found| found.map(|kv| reader.read(kv)).transpose())
+        self.client.get(key).then(move |found| {
+            let Some(kv) = found else { return Ok(None) };
+            let key = kv.key.clone();
+            let entry = reader.read(kv)?;
+            if !entry.stored.is_empty() {
+                FieldRules::note_unjudged(&reader.client, &key, &entry.stored);
+            }
+            Ok(Some(entry))
+        })
     }
 
     /// Reads all values, sorted by name. They must fit into memory.
@@ -392,7 +381,20 @@ struct ValueDecoder<E> {
 
 impl<E: Encoding> ValueDecoder<E> {
     fn decode<T: DeserializeOwned>(&self, stored: &[u8]) -> Result<T, Malformed> {
-        self.encoding.decode(&self.fields.converted(stored)?)
+        Ok(self.decode_watching(stored)?.0)
+    }
+
+    fn decode_watching<T: DeserializeOwned>(
+        &self,
+        stored: &[u8],
+    ) -> Result<(T, FieldUse), Malformed> {
+        let converted = self.fields.converted(stored)?;
+        if !E::IS_JSON {
+            return Ok((self.encoding.decode(&converted)?, FieldUse::Unsure));
+        }
+        let (value, used) = watching::decode(&converted)?;
+        self.fields.note_use(&self.client, used);
+        Ok((value, used))
     }
 
     fn name(&self, key: &Bytes, revision: i64) -> Result<String, Error> {
@@ -403,8 +405,11 @@ impl<E: Encoding> ValueDecoder<E> {
     fn read<T: DeserializeOwned>(&self, kv: KeyValue) -> Result<Entry<T>, Error> {
         let revision = kv.mod_revision;
         let name = self.name(&kv.key, revision)?;
-        match self.decode(&kv.value) {
-            Ok(value) => Ok(Entry { name, value, revision }),
+        match self.decode_watching(&kv.value) {
+            Ok((value, FieldUse::Whole)) => {
+                Ok(Entry { name, value, revision, stored: Bytes::new() })
+            }
+            Ok((value, _)) => Ok(Entry { name, value, revision, stored: kv.value }),
             Err(cause) => {
                 let error = malformed(kv.key, revision, cause);
                 self.client.note_bad_value(&error);

@@ -90,7 +90,7 @@ impl Backend for RemoteBackend {
     fn submit(&self, command: Command, timeout: Duration) -> Pending<Response> {
         let body = match command.renews() {
             true => Body::Renewal(command.to_payload()),
-            false => Body::write(shared_payload(&command, Caller::application(), None)),
+            false => Body::write(shared_payload(&command, Caller::application(), None, 0)),
         };
         self.start(body, Duration::ZERO, timeout)
     }

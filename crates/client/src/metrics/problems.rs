@@ -244,6 +244,10 @@ problems! {
         "Two values have the same term in a unique index",
         "change or delete one of them with `quorate put` or `quorate delete`; `quorate status \
          ADDRESS` names it";
+    IndexDiffers: "index_differs", Warning after 0,
+        "An index was built with another function, so its queries and unique checks fail",
+        "deploy the index under a new name; or call `reindex` of its collection once all processes \
+         have the new function";
     BadValues: "bad_values", Warning after 0,
         "Values cannot be decoded, so reads of them fail, and indexes lack them",
         "correct or delete them with `quorate put` or `quorate delete`; `quorate status ADDRESS` \

@@ -174,6 +174,7 @@ proto_enum! {
         17 => StepRepeated { 1: name },
         18 => Asleep { 1: name },
         19 => AlreadyExists { 1: key },
+        20 => IndexDiffers { 1: index },
     }
     Progress {
         1 => CatchingUp { 1: applied, 2: commit },

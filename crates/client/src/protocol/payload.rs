@@ -7,7 +7,12 @@ use quorate_kv_api::receipts::WriteTag;
 use quorate_kv_api::{Caller, Command};
 
 /// Encodes a command. The short commands of one thread share their allocations.
-pub fn shared_payload(command: &Command, caller: &Caller, tag: Option<&WriteTag>) -> Bytes {
+pub fn shared_payload(
+    command: &Command,
+    caller: &Caller,
+    tag: Option<&WriteTag>,
+    proposed_ms: u64,
+) -> Bytes {
     thread_local! {
         static BLOCK: Cell<BytesMut> = Cell::default();
     }
@@ -16,7 +21,7 @@ pub fn shared_payload(command: &Command, caller: &Caller, tag: Option<&WriteTag>
     if block.capacity() < SHORT_SIZE_MAX {
         block = BytesMut::with_capacity(BLOCK_SIZE);
     }
-    let payload = command.to_payload_in(caller, tag, &mut block);
+    let payload = command.to_payload_in(caller, tag, proposed_ms, &mut block);
     let _is_gone = BLOCK.try_with(|kept| kept.set(block));
     payload
 }

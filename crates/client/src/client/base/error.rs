@@ -8,6 +8,7 @@ use quorate_types::MemberId;
 use quorate_types::errors::{StopCause, StoreError};
 use thiserror::Error;
 
+use crate::client::base::malformed::description;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::remote_error::RemoteError;
 
@@ -83,13 +84,14 @@ pub enum Error {
         behind: Option<u64>,
     },
     /// A value could not be decoded, or could not be encoded and was not stored.
-    #[error("invalid value of {} {}: {cause}", key.escape_ascii(), at(*revision))]
+    #[error("invalid value of {} {}: {}", key.escape_ascii(), at(*revision), description(&**cause))]
     Malformed {
         /// The key.
         key: Bytes,
         /// The revision of its put; 0 if the value was not stored.
         revision: i64,
-        /// The error of the encoding.
+        /// The error of the encoding. It may quote the value, so the text of this error has only
+        /// its position and the expected type.
         cause: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// The work of a [step](crate::recipes::Job::step) has returned an error.

@@ -72,7 +72,7 @@ fn of_recipe(cause: &RecipeError) -> ErrorKind {
         | RecipeError::TakenOver { .. }
         | RecipeError::ClaimLost { .. }
         | RecipeError::Asleep { .. } => ErrorKind::StopWork,
-        RecipeError::BadValue { .. } => ErrorKind::Investigate,
+        RecipeError::BadValue { .. } | RecipeError::IndexDiffers { .. } => ErrorKind::Investigate,
     }
 }
 

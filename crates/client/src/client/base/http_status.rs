@@ -10,7 +10,7 @@ impl Error {
     ///
     /// | status | [kind](Self::kind) | causes |
     /// |---|---|---|
-    /// | 400 | `FixRequest` | an empty key; an invalid name, time to live, revision or cursor |
+    /// | 400 | `FixRequest` | an empty key; an invalid name, time to live, revision or page |
     /// | 403 | `GetPermission` | a missing permission |
     /// | 409 | `ReadAgain` | a duplicate term, a bound of a number, a failed requirement or undo |
     /// | 410 | `ReadAgain` | a compacted revision |
@@ -67,7 +67,11 @@ fn of_refusal(cause: &KvError) -> Option<u16> {
 fn of_recipe(cause: &RecipeError) -> Option<u16> {
     Some(match cause {
         RecipeError::InvalidName { .. } => 400,
-        RecipeError::InvalidSetting { setting, .. } if setting == CURSOR_SETTING => 400,
+        RecipeError::InvalidSetting { setting, .. }
+            if [CURSOR_SETTING, PAGE_SETTING].contains(&&**setting) =>
+        {
+            400
+        }
         RecipeError::NotUnique { .. }
         | RecipeError::AlreadyExists { .. }
         | RecipeError::RequirementFailed { .. }
@@ -79,5 +83,6 @@ fn of_recipe(cause: &RecipeError) -> Option<u16> {
     })
 }
 
-/// The one setting that comes from the caller of a service.
+/// The settings that come from the caller of a service.
 pub(crate) const CURSOR_SETTING: &str = "cursor";
+pub(crate) const PAGE_SETTING: &str = "size of a page";

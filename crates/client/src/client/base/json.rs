@@ -1,10 +1,54 @@
-//! JSON whose numbers keep all their digits.
+//! JSON that can be read back, and a tree of it whose numbers keep all their digits.
+
+mod losses;
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use super::malformed::Malformed;
+use self::losses::JsonLosses;
+use super::malformed::{Malformed, fault};
+
+/// Encodes a value, unless a part of it may not be read back.
+pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Malformed> {
+    let (json, losses) = encode_with_losses(value)?;
+    check_options(losses.option_count == 0)?;
+    Ok(json)
+}
+
+/// Does the same, but accepts a `Some(None)` that the type reads back with a function of its own.
+pub(crate) fn encode_readable<T>(value: &T) -> Result<Vec<u8>, Malformed>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let (json, losses) = encode_with_losses(value)?;
+    if losses.option_count > 0 {
+        check_options(JsonLosses::of(&serde_json::from_slice::<T>(&json)?)? == losses)?;
+    }
+    Ok(json)
+}
+
+fn encode_with_losses(value: &impl Serialize) -> Result<(Vec<u8>, JsonLosses), Malformed> {
+    let json = serde_json::to_vec(value)?;
+    let mut losses = JsonLosses::default();
+    if str::from_utf8(&json)?.contains("null") {
+        losses = JsonLosses::of(value)?;
+    }
+    if losses.number_count > 0 {
+        return Err(fault("JSON has no NaN and no infinite number"));
+    }
+    check_depth(&json)?;
+    Ok((json, losses))
+}
+
+fn check_options(are_kept: bool) -> Result<(), Malformed> {
+    if are_kept {
+        return Ok(());
+    }
+    Err(fault("JSON would read `Some(None)` or `Some(())` back as `None`; use an enum instead"))
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum JsonNode<'a> {
@@ -49,7 +93,7 @@ impl<'a> JsonNode<'a> {
     }
 }
 
-impl serde::Serialize for JsonNode<'_> {
+impl Serialize for JsonNode<'_> {
     fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Object(fields) => fields.serialize(out),
@@ -75,7 +119,7 @@ pub(crate) fn canonical_json(json: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Refuses more levels than `serde_json` reads.
-pub(crate) fn check_depth(json: &[u8]) -> Result<(), Malformed> {
+fn check_depth(json: &[u8]) -> Result<(), Malformed> {
     let mut depth = 0;
     let mut is_text = false;
     let mut bytes = json.iter();
@@ -88,7 +132,7 @@ pub(crate) fn check_depth(json: &[u8]) -> Result<(), Malformed> {
             _ => {}
         }
         if depth > DEPTH_MAX {
-            return Err(format!("it has more than {DEPTH_MAX} levels").into());
+            return Err(fault(format!("it has more than {DEPTH_MAX} levels")));
         }
     }
     Ok(())

@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use crate::client::base::malformed::description_of_text;
+
 /// The reason why a recipe failed although its requests succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -63,13 +65,14 @@ pub enum RecipeError {
         lease: i64,
     },
     /// A stored value is invalid.
-    #[error("invalid value of {key:?} at revision {revision}: {reason}")]
+    #[error("invalid value of {key:?} at revision {revision}: {}", description_of_text(reason))]
     BadValue {
         /// The key.
         key: String,
         /// The revision that put it.
         revision: i64,
-        /// The error of the parser.
+        /// The error of the parser. It may quote the value, so the text of this error has at most
+        /// its position and the expected type.
         reason: String,
     },
     /// A delivery has no position: it was not created, or it was removed.
@@ -86,8 +89,9 @@ pub enum RecipeError {
         /// The compared key.
         key: Vec<u8>,
     },
-    /// Another value has the same term in a unique index.
-    #[error("{term:?} in the unique index {index:?} already belongs to {owner:?}")]
+    /// Another value has the same term in a unique index. The text names neither, so it may be sent
+    /// to the caller of a service.
+    #[error("another value has the same term in the unique index {index:?}")]
     NotUnique {
         /// The name of the index.
         index: String,
@@ -112,8 +116,9 @@ pub enum RecipeError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A transaction was given a collection or jobs from a handle with another namespace.
-    #[error("the collection or queue has another namespace than the transaction")]
+    /// A transaction was given a collection, a queue, an operation, a comparison or a fence from a
+    /// handle with another namespace.
+    #[error("a part of the transaction comes from a handle with another namespace")]
     OtherNamespace,
     /// An index cannot give a complete result yet.
     #[error("the index {index:?} is not ready: {reason}")]
@@ -141,6 +146,16 @@ pub enum RecipeError {
         /// The prefix of the collection, and the name.
         key: String,
     },
+    /// Stored values lack the entries that this handle derives from them, so a query would miss
+    /// them. Usually the function of the index has changed, and its name has not.
+    #[error(
+        "the index {index:?} was built with another function: give it a new name, or call \
+         `reindex` once all processes have this function"
+    )]
+    IndexDiffers {
+        /// The name of the index.
+        index: String,
+    },
 }
 
 impl RecipeError {
@@ -153,11 +168,6 @@ impl RecipeError {
     /// Returns whether the call may have taken effect: always `false`.
     pub fn is_outcome_unknown(&self) -> bool {
         false
-    }
-
-    /// Returns the error for a transaction with an insert that is used as an operation.
-    pub(crate) fn nested_insert() -> crate::Error {
-        Self::invalid("transaction", "one with an insert cannot be nested in another one")
     }
 
     pub(crate) fn invalid(setting: &str, reason: impl std::fmt::Display) -> crate::Error {

@@ -20,6 +20,7 @@ use crate::client::Client;
 use crate::client::base::backend::{Backend, ResponsePromise};
 use crate::client::base::background::{before, in_background};
 use crate::client::base::error::Error;
+use crate::client::base::forks;
 use crate::client::base::pending::Pending;
 
 /// The gate of all handles that are derived from one.
@@ -69,7 +70,7 @@ impl Client {
     /// Proposes a valid command as soon as the cluster has the version for it.
     pub(crate) fn submit(&self, command: Command) -> Pending<Response> {
         if self.local.gate.is_open.load(Ordering::Acquire) || command.passes_version_gate() {
-            return self.backend.submit(command, self.timeout);
+            return forks::submit(&*self.backend, command, self.timeout);
         }
         self.submit_at_gate(command)
     }
@@ -81,7 +82,7 @@ impl Client {
         if has_version && !queue.has_keeper {
             gate.is_open.store(true, Ordering::Release);
             drop(queue);
-            return self.backend.submit(command, self.timeout);
+            return forks::submit(&*self.backend, command, self.timeout);
         }
         let size = queue.size + command.encoded_len();
         if queue.writes.len() >= HELD_COUNT_MAX || size > HELD_SIZE_MAX {
@@ -197,7 +198,7 @@ impl GateKeeper {
                 ended(Err(Error::TimedOut));
                 continue;
             }
-            let request = backend.submit(command, left);
+            let request = forks::submit(&*backend, command, left);
             *sent.lock() = Some(request);
             ended(Ok(Response::Done));
         }

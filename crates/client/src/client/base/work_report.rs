@@ -77,6 +77,8 @@ pub enum WorkFault {
     /// So many ticks were too late for their schedule, and none has run since. It lasts for ten
     /// minutes after the latest one.
     SkippedTicks(u64),
+    /// Values lack the entries that the function of an index derives from them in this process.
+    OtherTerms,
 }
 
 /// The entries of all runners of a process. Applications must not use it.

@@ -2,7 +2,6 @@
 
 pub(crate) mod password;
 
-use bytes::Bytes;
 use quorate_kv_api::{
     Access, Api, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, Constraint, Permission,
     Query, Response, ResponseHeader,
@@ -13,11 +12,13 @@ use quorate_kv_api::{AuthError, KvError};
 use self::password::PasswordHash;
 use crate::client::Client;
 use crate::client::base::pending::Pending;
+use crate::client::keys::prefix::Prefix;
 use crate::client::keys::request::Range;
 
 impl Client {
     /// Returns a handle that has only `access`, and only to the keys that start with `prefix`. It
-    /// needs no user, and keys keep their full names.
+    /// needs no user, and keys keep their full names. If the prefix
+    /// [ends in a letter or a digit](Prefix), each request of the handle is refused.
     ///
     /// The restriction holds for clones, watches, sessions and recipes, and further restrictions
     /// only narrow it. The handle may grant leases, and use those whose keys it may all write. It
@@ -33,8 +34,10 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
-    pub fn restricted_to(&self, prefix: impl Into<Bytes>, access: Access) -> Self {
-        self.narrowed(Constraint::Keys(Permission::prefix(prefix, access)))
+    pub fn restricted_to(&self, prefix: impl Into<Prefix>, access: Access) -> Self {
+        let prefix: Prefix = prefix.into();
+        let permission = Permission::prefix(prefix.bytes.clone(), access);
+        self.narrowed(Constraint::Keys(permission)).unless_refused(&prefix)
     }
 
     /// Returns a handle that may do only what the roles of `user` permit at the time of each

@@ -162,7 +162,10 @@ impl Client {
         range: Range,
         pick: impl FnOnce(RangeResponse) -> T + Send + 'static,
     ) -> Pending<T> {
-        let Range { request: range, at_least, by_clock, is_counted, staleness_max } = range;
+        if let Some(fault) = range.fault() {
+            return Pending::ready(Err(fault.into()));
+        }
+        let Range { request: range, at_least, by_clock, is_counted, staleness_max, .. } = range;
         let is_part = !is_counted && !range.count_only;
         let read = Read { range, at_least, by_clock, is_part };
         match staleness_max.filter(|_| !read.range.serializable) {

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{Addition, PutOptions};
 use quorate_kv_api::{PutRequest, PutResponse};
 
+use crate::client::base::forks;
+use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
-use crate::client::keys::request::TxnOp;
+use crate::client::keys::request::{Range, TxnOp};
 use crate::client::{Client, IN_KIND};
 
 impl Client {
@@ -58,6 +60,27 @@ impl Client {
     ) -> Pending<PutResponse> {
         let txn = self.txn().then(put_with_ttl(key, value, ttl));
         txn.commit().then(|txn| Ok(PutResponse { header: txn.header, prev_kv: None }))
+    }
+
+    /// Returns how a key expires, in words; `None` if it is permanent. Before cluster version 9, a
+    /// time to live is not known. For the program and the console; applications must not use it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::get`].
+    #[doc(hidden)]
+    pub fn describe_expiry(&self, key: Bytes) -> LazyRequest<Option<String>> {
+        let client = self.clone();
+        LazyRequest::new(self.runtime(), async move {
+            let Some(found) = client.get(Range::key(key.clone()).keys_only()).await? else {
+                return Ok(None);
+            };
+            if found.lease != 0 {
+                return Ok(Some(format!("lease {:x}", found.lease)));
+            }
+            let ttl = forks::ttl(&client, key).await?;
+            Ok(ttl.map(|ttl| format!("time to live of {} s", ttl.as_secs_f64())))
+        })
     }
 
     /// Puts `value` under the next key of `prefix`, and returns that key; see [`put_next`].
@@ -136,10 +159,24 @@ impl From<AddOp> for TxnOp {
 /// Creates a put of a key that is deleted after `ttl`, which is 1 ms to 285 years.
 ///
 /// The key lives at least that long, and in a working cluster about half a second longer at most.
-/// Time in which no member runs does not count. A later put replaces the time, so an ordinary one
-/// makes the key permanent; only [`add`] keeps it.
+/// Time in which no member runs counts too. A later put replaces the time, so an ordinary one makes
+/// the key permanent; [`add`] and [`put_keeping_expiry`] keep it.
 pub fn put_with_ttl(key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: Duration) -> TxnOp {
     let options = PutOptions { ttl_ms: Some(whole_millis(ttl)), ..PutOptions::default() };
+    TxnOp::put_with(PutRequest::new(key, value), options)
+}
+
+/// Creates a put after which the key has the lease and the remaining time to live that it had. A
+/// new key is permanent.
+///
+/// ```
+/// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+/// node.put_with_ttl("codes/7", "4711", std::time::Duration::from_mins(5)).wait()?;
+/// node.txn().then(quorate::put_keeping_expiry("codes/7", "4712")).commit().wait()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub fn put_keeping_expiry(key: impl Into<Bytes>, value: impl Into<Bytes>) -> TxnOp {
+    let options = PutOptions { keeps_expiry: true, ..PutOptions::default() };
     TxnOp::put_with(PutRequest::new(key, value), options)
 }
 

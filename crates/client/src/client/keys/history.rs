@@ -5,9 +5,11 @@ mod paged;
 mod selection;
 mod undo;
 
+#[cfg(doc)]
+use quorate_kv_api::KvError;
 use quorate_kv_api::{
-    DiffQuery, Difference, GuardedRestoreRequest, KvError, Response, RestoreRequest, Restored,
-    TimeMark, ViewQuery,
+    DiffQuery, Difference, GuardedRestoreRequest, Response, RestoreRequest, Restored, TimeMark,
+    ViewQuery,
 };
 
 pub use self::changes::History;
@@ -43,7 +45,7 @@ impl Client {
         History::new(self.clone(), keys.into().span())
     }
 
-    /// Returns the keys whose value or lease differs between two points, in key order and in
+    /// Returns the keys whose value or expiry differs between two points, in key order and in
     /// bounded memory. From [`At::Now`] to an earlier point, that is what [`Self::restore`] does,
     /// except for the keys that it [skips](Difference::is_skipped).
     ///
@@ -104,6 +106,8 @@ impl Client {
     ///
     /// - [`KvError::Compacted`] with the oldest possible revision; [`KvError::FutureRevision`].
     /// - [`KvError::EmptyKey`] for an empty prefix; use [`Keys::all`].
+    /// - [`InvalidSetting`](crate::recipes::RecipeError::InvalidSetting) for a text that ends in a
+    ///   letter or a digit; use [`Keys::key`] or [`Keys::prefix`].
     /// - [`KvError::LimitExceeded`]; [`KvError::NoSpace`] if its puts do not fit into the quota.
     /// - The errors of [`Self::revision_at`]. The caller must be permitted to read and write.
     pub fn restore(&self, keys: impl Into<Keys>, at: impl Into<At>) -> LazyRequest<Restored> {
@@ -161,11 +165,9 @@ impl Client {
     fn restore_with(&self, keys: Keys, at: At, since: Option<i64>) -> LazyRequest<Restored> {
         let client = self.clone();
         LazyRequest::new(self.runtime(), async move {
-            if keys.key.is_empty() {
-                return Err(KvError::EmptyKey.into());
-            }
+            keys.check_revertible()?;
             let revision = client.revision_at(at).await?;
-            let Keys { key, range_end, includes_leased } = keys;
+            let Keys { key, range_end, includes_leased, .. } = keys;
             let restore = RestoreRequest { key, range_end, revision, unchanged_since: since };
             let request = GuardedRestoreRequest { restore, includes_leased, ..Default::default() };
             Ok(client.write(request).await?.restored)

@@ -171,6 +171,7 @@ pub(crate) fn whole_seconds(ttl: Duration) -> i64 {
 /// assert!(keeper.lost().wait_timeout(Duration::ZERO).is_none());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[must_use = "dropping this stops the renewals"]
 pub struct LeaseKeeper {
     lease: i64,
     shared: Arc<LeaseState>,

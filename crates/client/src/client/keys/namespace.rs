@@ -14,12 +14,13 @@ use crate::client::base::backend::{Backend, WatchPermit};
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::status::{Consensus, Status};
+use crate::client::keys::prefix::Prefix;
 
 impl Client {
     /// Returns a handle that is confined to the keys that start with `prefix`: the prefix is added
     /// to every key in a request and removed from every key in a response. Everything that takes a
-    /// handle also works within a namespace, including recipes and nested namespaces. The prefix
-    /// should end with a separator, because keys can begin with any byte.
+    /// handle also works within a namespace, including recipes and nested namespaces. If the prefix
+    /// [ends in a letter or a digit](Prefix), each request of the handle is refused.
     ///
     /// As with etcd's namespaces, four things are shared with the whole store:
     ///
@@ -53,11 +54,15 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
-    pub fn namespaced(&self, prefix: impl Into<Bytes>) -> Self {
-        let prefix: Bytes = prefix.into();
-        let whole = [self.namespace.as_deref().unwrap_or_default(), &prefix].concat();
-        let backend = Arc::new(Namespace { backend: self.backend.clone(), prefix });
-        Self { namespace: (!whole.is_empty()).then(|| whole.into()), ..self.with_backend(backend) }
+    pub fn namespaced(&self, prefix: impl Into<Prefix>) -> Self {
+        self.with_namespace(&prefix.into())
+    }
+
+    fn with_namespace(&self, prefix: &Prefix) -> Self {
+        let whole = [self.namespace.as_deref().unwrap_or_default(), &prefix.bytes].concat();
+        let backend = Namespace { backend: self.backend.clone(), prefix: prefix.bytes.clone() };
+        let namespace = (!whole.is_empty()).then(|| whole.into());
+        Self { namespace, ..self.with_backend(Arc::new(backend)) }.unless_refused(prefix)
     }
 
     /// Checks that a key means the same to both handles.

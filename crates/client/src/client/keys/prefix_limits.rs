@@ -5,6 +5,7 @@ use quorate_kv_api::{PrefixLimits, Response, SetLimitsRequest, Usage, ViewQuery}
 
 use crate::client::Client;
 use crate::client::base::pending::Pending;
+use crate::client::keys::prefix::Prefix;
 
 impl Client {
     /// Sets the limits of the keys with a prefix, and counts their [usage](Self::usage) from now
@@ -38,8 +39,13 @@ impl Client {
     /// [`KvError::TooManyPrefixes`](crate::error::KvError::TooManyPrefixes) beyond 10,000,
     /// [`KvError::KeyTooLarge`](crate::error::KvError::KeyTooLarge) beyond 1 KiB, and the
     /// [errors of every request](crate::Client#errors). The caller must be the application or root.
-    pub fn set_limits(&self, prefix: impl Into<Bytes>, limits: PrefixLimits) -> Pending<()> {
-        self.change_limits(prefix.into(), Some(limits))
+    /// A prefix that [ends in a letter or a digit](Prefix) is refused.
+    pub fn set_limits(&self, prefix: impl Into<Prefix>, limits: PrefixLimits) -> Pending<()> {
+        let prefix: Prefix = prefix.into();
+        match prefix.refusal() {
+            Some(error) => Pending::ready(Err(error)),
+            None => self.change_limits(prefix.bytes, Some(limits)),
+        }
     }
 
     /// Removes the limits of a prefix, if it has any, and ends the counting of its usage.

@@ -10,6 +10,8 @@ use quorate_kv_api::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, prefix_end,
 };
 
+use crate::client::keys::origin::{KeyOrigin, TxnFault};
+
 pub use self::compare::{Comparand, create_revision, lease, mod_revision, value, version};
 
 /// A range of keys to read, with the revision, the order and the consistency of the read.
@@ -56,6 +58,8 @@ pub struct Range {
     pub(crate) is_counted: bool,
     /// How stale the result may be, unless the request is `serializable`.
     pub(crate) staleness_max: Option<Duration>,
+    /// Whether [`Self::limit`] was given no key. A request of etcd means all keys by that.
+    has_zero_limit: bool,
 }
 
 impl Range {
@@ -136,8 +140,8 @@ impl Range {
         Self::between(&b"\0"[..], &b"\0"[..])
     }
 
-    /// Limits the number of keys in the response, which says whether there are more. Zero or less
-    /// means no limit.
+    /// Limits the number of keys in the response, which says whether there are more. A read with a
+    /// limit below 1 is refused; for all keys, set none.
     ///
     /// ```
     /// # use quorate::Range;
@@ -150,7 +154,19 @@ impl Range {
     #[must_use]
     pub fn limit(mut self, limit: i64) -> Self {
         self.request.limit = limit;
+        self.has_zero_limit = limit < 1;
         self
+    }
+
+    /// Sets a limit, unless it is 0.
+    #[cfg(feature = "serde")]
+    pub(crate) fn limit_or_all(self, limit: usize) -> Self {
+        if limit == 0 { self } else { self.limit(i64::try_from(limit).unwrap_or(i64::MAX)) }
+    }
+
+    /// Returns why the range is refused.
+    pub(crate) fn fault(&self) -> Option<TxnFault> {
+        self.has_zero_limit.then_some(TxnFault::ZeroLimit)
     }
 
     /// Leaves the keys beyond the limit uncounted: `count` is the number of returned keys, and
@@ -402,7 +418,14 @@ impl Range {
 
 impl From<RangeRequest> for Range {
     fn from(request: RangeRequest) -> Self {
-        Self { request, at_least: None, by_clock: false, is_counted: true, staleness_max: None }
+        Self {
+            request,
+            at_least: None,
+            by_clock: false,
+            is_counted: true,
+            staleness_max: None,
+            has_zero_limit: false,
+        }
     }
 }
 
@@ -446,19 +469,26 @@ pub struct TxnOp {
     pub(crate) at_least: Option<i64>,
     /// The options of its first puts.
     pub(crate) options: Vec<PutOptions>,
-    /// Whether it is a transaction with an insert, which no other one accepts.
-    pub(crate) has_insert: bool,
+    pub(crate) origin: KeyOrigin,
+    /// Why no transaction accepts it.
+    pub(crate) fault: Option<TxnFault>,
 }
 
 impl TxnOp {
     pub(crate) fn put_with(put: PutRequest, options: PutOptions) -> Self {
         Self { options: vec![options], ..put.into() }
     }
+
+    /// Notes that its keys are those of `client`.
+    #[cfg(feature = "serde")]
+    pub(crate) fn with_keys_of(self, client: &crate::Client) -> Self {
+        Self { origin: KeyOrigin::of(client), ..self }
+    }
 }
 
 impl From<RequestOp> for TxnOp {
     fn from(request: RequestOp) -> Self {
-        Self { request, at_least: None, options: Vec::new(), has_insert: false }
+        Self { request, at_least: None, options: Vec::new(), origin: KeyOrigin::Any, fault: None }
     }
 }
 
@@ -475,8 +505,10 @@ impl From<DeleteRangeRequest> for TxnOp {
 }
 
 impl From<Range> for TxnOp {
-    fn from(Range { request, at_least, .. }: Range) -> Self {
-        Self { at_least, ..RequestOp::from(request).into() }
+    fn from(range: Range) -> Self {
+        let fault = range.fault();
+        let Range { request, at_least, .. } = range;
+        Self { at_least, fault, ..RequestOp::from(request).into() }
     }
 }
 

@@ -1,9 +1,12 @@
 //! A builder of transactions.
 
+mod condition;
+mod fences;
 mod idempotency;
 mod outcome;
 
 use std::any::Any;
+use std::marker::PhantomData;
 use std::task::{Context, Poll, Waker};
 
 use quorate_kv_api::extended::{ExtendedRequest, PutOptions, count_puts};
@@ -11,6 +14,7 @@ use quorate_kv_api::{
     CommandResponse, Compare, Query, RequestOp, Response, TxnRequest, TxnResponse,
 };
 
+pub use self::condition::{Compared, Condition, Conditional, Fence, IntoCondition, Unconditional};
 pub use self::idempotency::IdempotencyKey;
 pub use self::outcome::TxnOutcome;
 #[cfg(feature = "serde")]
@@ -19,6 +23,7 @@ use crate::client::Client;
 use crate::client::base::background::in_background;
 use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::pending::Pending;
+use crate::client::keys::origin::{KeyOrigin, TxnFault};
 use crate::client::keys::request::{Range, TxnOp};
 
 impl Client {
@@ -39,7 +44,9 @@ impl Client {
             options: Default::default(),
             endings: None,
             inserts: None,
-            has_nested_insert: false,
+            fences: Vec::new(),
+            fault: None,
+            kind: PhantomData,
         }
     }
 
@@ -73,7 +80,8 @@ impl Client {
     }
 }
 
-/// A transaction under construction; see [`Client::txn`].
+/// A transaction under construction; see [`Client::txn`]. With its first comparison it becomes a
+/// `Txn<Conditional>`, whose result must be checked.
 ///
 /// ```
 /// use quorate::{nested, put, value, version};
@@ -84,7 +92,7 @@ impl Client {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "a transaction does nothing until it is committed"]
-pub struct Txn {
+pub struct Txn<Kind = Unconditional> {
     pub(crate) client: Client,
     pub(crate) request: TxnRequest,
     /// The minimum revision of the member's own state before the transaction starts.
@@ -95,7 +103,10 @@ pub struct Txn {
     endings: Option<ClaimEndings>,
     /// Present if some of its puts are inserts of typed values.
     pub(crate) inserts: Option<Box<dyn InsertSender>>,
-    has_nested_insert: bool,
+    fences: Vec<Compare>,
+    /// The first reason why it cannot be sent.
+    fault: Option<TxnFault>,
+    kind: PhantomData<Kind>,
 }
 
 /// Sends a request with the entries and the conditions of its inserts. Typed values implement it.
@@ -127,14 +138,15 @@ impl BranchOptions {
     }
 }
 
-impl std::fmt::Debug for Txn {
+impl<Kind> std::fmt::Debug for Txn<Kind> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Txn").field("request", &self.request).finish_non_exhaustive()
     }
 }
 
-impl Txn {
-    /// Adds a comparison. The `then` branch runs if all comparisons hold, or if there are none.
+impl<Kind> Txn<Kind> {
+    /// Adds a comparison. The `then` branch runs if all comparisons hold, or if there are none. A
+    /// failed one is no error, so check `succeeded`; [`Self::fenced`] is for those that must hold.
     ///
     /// ```
     /// # use quorate::version;
@@ -143,9 +155,57 @@ impl Txn {
     /// assert!(!both.commit().wait()?.succeeded);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn when(mut self, compare: Compare) -> Self {
-        self.request.compare.push(compare);
+    pub fn when(self, condition: impl IntoCondition) -> Txn<Conditional> {
+        self.when_all([condition])
+    }
+
+    /// Adds any number of comparisons, as [`Self::when`] does.
+    ///
+    /// ```
+    /// # use quorate::version;
+    /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
+    /// let are_free = ["seats/1", "seats/2"].map(|seat| version(seat).equals(0));
+    /// assert!(node.txn().when_all(are_free).commit().wait()?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn when_all(
+        mut self,
+        conditions: impl IntoIterator<Item: IntoCondition>,
+    ) -> Txn<Conditional> {
+        for condition in conditions {
+            let compare = self.accept(condition.into_condition());
+            self.request.compare.push(compare);
+        }
+        self.into_kind()
+    }
+
+    /// Lets the transaction take effect only while a lock, a leadership, a shard, or the claim of a
+    /// job or a tick is held. Otherwise neither branch runs, an idempotency key stays unused, and
+    /// the call fails with [`RequirementFailed`](crate::recipes::RecipeError::RequirementFailed).
+    ///
+    /// ```
+    /// # use quorate::recipes::Guard;
+    /// # async fn example(db: &quorate::Client, guard: Guard) -> Result<(), quorate::Error> {
+    /// db.txn().fenced(&guard).then(quorate::put("reports/today", "done")).commit().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A transaction with a fence goes through the log, and cannot be [nested].
+    pub fn fenced(mut self, fence: impl Into<Fence>) -> Self {
+        let compare = self.accept(fence.into().0);
+        self.fences.push(compare);
         self
+    }
+
+    fn accept(&mut self, Condition { compare, origin }: Condition) -> Compare {
+        self.fault = self.fault.or(origin.fault_in(&self.client));
+        compare
+    }
+
+    pub(crate) fn into_kind<Other>(self) -> Txn<Other> {
+        let Self { client, request, at_least, options, endings, inserts, fences, fault, .. } = self;
+        let kind = PhantomData;
+        Txn { client, request, at_least, options, endings, inserts, fences, fault, kind }
     }
 
     /// Adds an operation to the branch that runs if all comparisons hold.
@@ -181,13 +241,21 @@ impl Txn {
     fn take(&mut self, branch: usize, op: TxnOp) -> RequestOp {
         self.options[branch].append(op.options, count_puts(std::slice::from_ref(&op.request)));
         self.at_least = self.at_least.max(op.at_least);
-        self.has_nested_insert |= op.has_insert;
+        self.fault = self.fault.or(op.fault).or(op.origin.fault_in(&self.client));
         op.request
+    }
+}
+
+impl Txn {
+    /// Adds a comparison of a recipe, which reads `succeeded` in the plain response.
+    pub(crate) fn comparing(mut self, compare: Compare) -> Self {
+        self.request.compare.push(compare);
+        self
     }
 
     /// Notes that the transaction ends a claim if it succeeds.
-    pub(crate) fn ending_claim(self, endings: ClaimEndings) -> Self {
-        Self { endings: Some(endings), ..self }
+    pub(crate) fn ending_claim(self, endings: ClaimEndings) -> Txn<Conditional> {
+        Self { endings: Some(endings), ..self }.into_kind()
     }
 
     /// Sends the transaction with `send`, and records whether it has ended its claim.
@@ -224,9 +292,13 @@ impl Txn {
     ///   too large, is nested too deeply or writes a key twice.
     /// - [`Error::TimedOut`](crate::Error::TimedOut) if the member does not reach the revision of
     ///   [`Range::at_least`] in time; nothing is written then.
+    /// - [`RequirementFailed`](crate::recipes::RecipeError::RequirementFailed) if a fence is lost,
+    ///   and [`OtherNamespace`](crate::recipes::RecipeError::OtherNamespace) for a part from a
+    ///   handle with another namespace.
     /// - The errors of its operations, and the [errors of every request](crate::Client#errors).
     pub fn commit(self) -> Pending<TxnResponse> {
-        if self.has_insert() || self.options.iter().any(|branch| !branch.options.is_empty()) {
+        let has_options = self.options.iter().any(|branch| !branch.options.is_empty());
+        if has_options || self.fault_as_operation().is_some() {
             return self.run().then(|outcome| Ok(outcome.response));
         }
         let send = |txn: Self| {
@@ -235,12 +307,28 @@ impl Txn {
         self.send_with(send, |response| response.succeeded)
     }
 
-    fn has_insert(&self) -> bool {
-        self.inserts.is_some() || self.has_nested_insert
+    /// Returns why the transaction could not be a part of another one.
+    fn fault_as_operation(&self) -> Option<TxnFault> {
+        match self.fault {
+            None if self.inserts.is_some() => Some(TxnFault::NestedInsert),
+            None if !self.fences.is_empty() => Some(TxnFault::NestedFence),
+            fault => fault,
+        }
     }
 
     pub(crate) fn into_extended(self) -> (Client, ExtendedRequest) {
         (self.client, ExtendedRequest::new(self.request, BranchOptions::joined(self.options)))
+    }
+}
+
+impl Txn<Conditional> {
+    /// Sends the transaction as [one without comparisons](Txn#method.commit) is sent.
+    ///
+    /// # Errors
+    ///
+    /// The same. A failed comparison is none.
+    pub fn commit(self) -> Pending<Compared<TxnResponse>> {
+        self.into_kind::<Unconditional>().commit().then(|response| Ok(Compared(response)))
     }
 }
 
@@ -279,14 +367,16 @@ where
     pending.then(|response| Ok(response.into_command().expect("a request is answered in kind")))
 }
 
-impl From<Txn> for TxnOp {
-    fn from(txn: Txn) -> Self {
+impl<Kind> From<Txn<Kind>> for TxnOp {
+    fn from(txn: Txn<Kind>) -> Self {
+        let txn: Txn = txn.into_kind();
         // The outcome of an operation is not seen.
         if let Some(endings) = &txn.endings {
             endings.note_sending();
         }
         Self {
-            has_insert: txn.has_insert(),
+            fault: txn.fault_as_operation(),
+            origin: KeyOrigin::of(&txn.client),
             request: txn.request.into(),
             at_least: txn.at_least,
             options: BranchOptions::joined(txn.options),
@@ -303,6 +393,6 @@ impl From<Txn> for TxnOp {
 /// node.txn().then(nested(create)).then(put("b", "2")).commit().wait()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub fn nested(txn: Txn) -> TxnOp {
+pub fn nested<Kind>(txn: Txn<Kind>) -> TxnOp {
     txn.into()
 }

@@ -101,7 +101,7 @@ impl TxnAttempt {
     /// Prevents the transaction from taking effect after the returned revision.
     async fn prevent(&self) -> Result<i64, Error> {
         let lease = self.client.lease(PREVENTION_TTL).await?.id();
-        let txn = self.client.txn().when(self.may_happen());
+        let txn = self.client.txn().comparing(self.may_happen());
         let txn = txn.then(put(self.void.clone(), "").lease(lease));
         let txn = txn.or_else(range(Range::key(self.void.clone()))).commit().await?;
         Ok(txn.header.revision)

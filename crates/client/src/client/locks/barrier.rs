@@ -36,6 +36,15 @@ pub struct Barrier {
     name: String,
 }
 
+/// The result of [`Barrier::wait_timeout`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+#[must_use = "the barrier may still be closed"]
+pub struct BarrierVerdict {
+    /// Whether the barrier was open within the time.
+    pub is_open: bool,
+}
+
 impl Barrier {
     /// Creates a handle to the barrier with this name, which must not be empty. Nothing is sent
     /// yet.
@@ -95,7 +104,7 @@ impl Barrier {
     fn close(&self, client: &Client, lease: i64) -> Pending<bool> {
         let is_open = create_revision(self.name.clone()).equals(0);
         let put = put(self.name.clone(), marked("")).lease(lease);
-        client.txn().when(is_open).then(put).commit().then(|txn| Ok(txn.succeeded))
+        client.txn().comparing(is_open).then(put).commit().then(|txn| Ok(txn.succeeded))
     }
 
     /// Opens the barrier, even if another client closed it. Returns whether it was closed.
@@ -138,7 +147,7 @@ impl Barrier {
         self.pass(None).then(|_| Ok(()))
     }
 
-    /// Waits until the barrier is open, for at most `timeout`. Returns whether it was open.
+    /// Waits until the barrier is open, for at most `timeout`.
     ///
     /// ```
     /// use std::time::Duration;
@@ -146,15 +155,15 @@ impl Barrier {
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
     /// let migration = Barrier::new(&node, "barriers/migration");
     /// migration.hold().wait()?;
-    /// assert!(!migration.wait_timeout(Duration::from_millis(1)).wait()?);
+    /// assert!(!migration.wait_timeout(Duration::from_millis(1)).wait()?.is_open);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
     /// # Errors
     ///
     /// As [`Self::wait`].
-    pub fn wait_timeout(&self, timeout: Duration) -> LazyRequest<bool> {
-        self.pass(Some(timeout))
+    pub fn wait_timeout(&self, timeout: Duration) -> LazyRequest<BarrierVerdict> {
+        self.pass(Some(timeout)).then(|is_open| Ok(BarrierVerdict { is_open }))
     }
 
     fn pass(&self, timeout: Option<Duration>) -> LazyRequest<bool> {

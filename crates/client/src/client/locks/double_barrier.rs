@@ -171,9 +171,7 @@ impl DoubleBarrier {
             return Err(RecipeError::ZeroCount { name }.into());
         }
         let agreement = CountAgreement::new(&self.participants(), self.count);
-        let prefix = agreement.prefix();
-        let conditions = agreement.conditions();
-        let entry = QueueEntry::take_another(&self.session, &prefix, conditions).await?;
+        let entry = agreement.enter(&self.session).await?;
         entry.ok_or_else(|| RecipeError::CountsDiffer { name, count: self.count }.into())
     }
 
@@ -202,7 +200,8 @@ impl DoubleBarrier {
         let is_over = create_revision(self.round_key()).equals(0);
         let nobody_left = mod_revision(self.left_key()).less(seen + 1);
         let last = put(self.round_key(), marked(entry.revision().to_string()));
-        let txn = self.client().txn().when(entry.held()).when(is_over).when(nobody_left);
+        let txn =
+            self.client().txn().comparing(entry.held()).comparing(is_over).comparing(nobody_left);
         txn.then(last).commit().await?;
         Ok(())
     }
@@ -210,7 +209,7 @@ impl DoubleBarrier {
     /// Ends a round after all its participants have left.
     async fn end(&self, round: BarrierRound) -> Result<(), Error> {
         let is_same = self.no_round_but(Some(round));
-        self.client().txn().when(is_same).then(delete(self.round_key())).commit().await?;
+        self.client().txn().comparing(is_same).then(delete(self.round_key())).commit().await?;
         Ok(())
     }
 

@@ -5,11 +5,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{Compare, KeyValue, RangeResponse, ResponseHeader};
+use quorate_kv_api::{KeyValue, RangeResponse, ResponseHeader};
 
 use super::limit::TimeLimit;
 use super::queue_entry::QueueEntry;
 use super::queue_key::QueueKey;
+use super::queue_scope::QueueScope;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::base::error::Error;
@@ -17,6 +18,7 @@ use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::streamed::Streamed;
+use crate::client::keys::txn::Fence;
 use crate::client::keys::watch::{Watch, WatchResponse, Watcher};
 
 /// An election with a name. The session with the oldest key is the leader; the others succeed it in
@@ -141,7 +143,9 @@ impl Election {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn leader(&self, client: &Client) -> Pending<Option<KeyValue>> {
-        client.range(QueueKey::first(self.prefix())).then(|found| Ok(found.kvs.into_iter().next()))
+        QueueScope::OwnName
+            .read(client, QueueKey::first(self.prefix()))
+            .then(|found| Ok(found.kvs.into_iter().next()))
     }
 
     /// Observes the leader and its proclamations: returns the current one, then every change; see
@@ -162,7 +166,7 @@ impl Election {
     ///
     /// The errors of [`Client::watch`], as the last item.
     pub fn observe(&self, client: &Client) -> Observer {
-        Observer::below(client, self.prefix().into())
+        Observer::below(client, self.prefix().into(), QueueScope::OwnName)
     }
 
     fn prefix(&self) -> String {
@@ -212,7 +216,7 @@ impl Leadership {
         self.entry.key()
     }
 
-    /// Returns a comparison for a transaction: this candidate is still the leader.
+    /// Returns the fence for a transaction: this candidate is still the leader.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -222,12 +226,11 @@ impl Leadership {
     /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let election = Election::new("scheduler");
     /// let leadership = election.campaign(&session, "host-a").wait()?;
-    /// let write = node.txn().when(leadership.held()).then(put("plan", "new"));
-    /// assert!(write.commit().wait()?.succeeded);
+    /// node.txn().fenced(leadership.held()).then(put("plan", "new")).commit().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn held(&self) -> Compare {
-        self.entry.held()
+    pub fn held(&self) -> Fence {
+        Fence::of(self.entry.session().client(), self.entry.held())
     }
 
     /// Returns whether leadership may be lost with the session or its key; see
@@ -269,8 +272,7 @@ impl Leadership {
     /// let session = Session::start(&node, Duration::from_secs(5)).wait()?;
     /// let leads = Election::new("scheduler").campaign(&session, "host-a").wait()?;
     /// assert!(!leads.is_lost() && leads.lost().wait_timeout(Duration::ZERO).is_none());
-    /// let txn = node.txn().when(leads.held()).then(put("written/by", leads.key().to_owned()));
-    /// assert!(txn.commit().wait()?.succeeded);
+    /// node.txn().fenced(&leads).then(put("written/by", leads.key().to_owned())).commit().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
@@ -355,6 +357,7 @@ impl std::fmt::Debug for Leadership {
 pub struct Observer {
     client: Client,
     prefix: Bytes,
+    scope: QueueScope,
     state: ObserverState,
     /// Values that are known and were not delivered yet.
     undelivered: VecDeque<LeaderValue>,
@@ -385,9 +388,9 @@ enum ObserverState {
 impl Observer {
     /// Follows the leader among the keys below `prefix`. Applications must not use it.
     #[doc(hidden)]
-    pub fn below(client: &Client, prefix: Bytes) -> Self {
-        let state = ObserverState::Looking(client.range(QueueKey::first(prefix.clone())));
-        Self { client: client.clone(), prefix, state, undelivered: VecDeque::new() }
+    pub fn below(client: &Client, prefix: Bytes, scope: QueueScope) -> Self {
+        let state = ObserverState::Looking(scope.read(client, QueueKey::first(prefix.clone())));
+        Self { client: client.clone(), prefix, scope, state, undelivered: VecDeque::new() }
     }
 
     /// Continues until there is something to deliver. Applications must not use it.
@@ -473,7 +476,7 @@ impl Observer {
     }
 
     fn look(&self) -> ObserverState {
-        ObserverState::Looking(self.client.range(QueueKey::first(self.prefix.clone())))
+        ObserverState::Looking(self.scope.read(&self.client, QueueKey::first(self.prefix.clone())))
     }
 
     /// Watches the key of the leader, or waits for a candidate.
@@ -508,5 +511,11 @@ impl Iterator for Observer {
         let mut delivered = None;
         runtime.wait(None, &mut |context| self.poll_next(context).map(|next| delivered = next));
         delivered
+    }
+}
+
+impl From<&Leadership> for Fence {
+    fn from(holder: &Leadership) -> Self {
+        holder.held()
     }
 }

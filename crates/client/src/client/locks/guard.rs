@@ -1,11 +1,10 @@
 //! Guards of locks and permits.
 
-use quorate_kv_api::Compare;
-
 use super::queue_entry::QueueEntry;
 use super::session::Session;
 use crate::client::base::lazy_request::LazyRequest;
 use crate::client::base::pending::Pending;
+use crate::client::keys::txn::Fence;
 
 /// A lock or permit that is held. Dropping it releases it in the background.
 #[must_use = "dropping this releases it"]
@@ -54,7 +53,7 @@ impl Guard {
         self.entry.key()
     }
 
-    /// Returns a comparison for a transaction: the lock or permit is still held.
+    /// Returns the fence for a transaction: the lock or permit is still held.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -64,12 +63,11 @@ impl Guard {
     /// let session = Session::start(&node, Duration::from_secs(60)).wait()?;
     /// let mutex = Mutex::new(&session, "report");
     /// let guard = mutex.lock().wait()?;
-    /// let write = node.txn().when(guard.held()).then(put("total", "7"));
-    /// assert!(write.commit().wait()?.succeeded);
+    /// node.txn().fenced(guard.held()).then(put("total", "7")).commit().wait()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn held(&self) -> Compare {
-        self.entry.held()
+    pub fn held(&self) -> Fence {
+        Fence::of(self.session().client(), self.entry.held())
     }
 
     /// Returns the session that holds it.
@@ -165,5 +163,11 @@ impl Guard {
 impl std::fmt::Debug for Guard {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Guard({}, {})", self.key(), self.token())
+    }
+}
+
+impl From<&Guard> for Fence {
+    fn from(holder: &Guard) -> Self {
+        holder.held()
     }
 }

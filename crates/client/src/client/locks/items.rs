@@ -57,8 +57,9 @@ impl QueueItems {
         let name = key.get(self.prefix().len() + self.rank_size + STAMP_SIZE..);
         let name = name.filter(|name| !name.is_empty());
         // An item that is put back exists already if a restore has brought it back.
-        let txn = self.client.txn().when(attempt.may_happen());
-        let txn = txn.when(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
+        let txn = self.client.txn().comparing(attempt.may_happen());
+        let txn =
+            txn.comparing(create_revision(key.clone()).equals(0)).then(put(key.clone(), value));
         let (sent, watch) = match name {
             Some(name) => {
                 let queue_name_size = Some(name.len() as u32);

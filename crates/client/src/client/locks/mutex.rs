@@ -22,9 +22,8 @@ use crate::client::base::lazy_request::{BlockedThread, LazyRequest};
 /// let node = Node::open(Config::in_memory(&MemoryData::new()))?;
 /// let session = Session::start(&node, std::time::Duration::from_secs(5)).wait()?;
 /// let guard = Mutex::new(&session, "locks/report").lock().wait()?;
-/// // Written only if the lock is still held:
-/// let written = node.txn().when(guard.held()).then(put("report", "done")).commit().wait()?;
-/// assert!(written.succeeded);
+/// // This fails unless the lock is still held.
+/// node.txn().fenced(&guard).then(put("report", "done")).commit().wait()?;
 /// guard.unlock().wait()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

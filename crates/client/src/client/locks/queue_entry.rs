@@ -9,6 +9,7 @@ use super::making::{CreationWait, TakeBack};
 use super::mutex_line::MutexTurn;
 use super::ownership::{KeyFate, Ownership};
 use super::queue_key::QueueKey;
+use super::queue_scope::QueueScope;
 use super::session::{HoldGuard, Session};
 use crate::client::base::background::{in_background, persist_removal};
 use crate::client::base::error::Error;
@@ -68,7 +69,9 @@ impl QueueEntry {
 
     fn new(session: &Session, key: String, held: Option<HoldGuard>) -> Self {
         let client = session.client().clone();
-        let queued = QueueKey { client, key: key.into(), lease: session.lease(), revision: 0 };
+        let scope = QueueScope::OwnName;
+        let queued =
+            QueueKey { client, key: key.into(), lease: session.lease(), revision: 0, scope };
         let session = session.clone();
         Self { session, queued, is_kept: true, fate: KeyFate::default(), _held: held, turn: None }
     }
@@ -184,7 +187,7 @@ impl QueueEntry {
         condition: Compare,
         trace: RequestOp,
     ) -> Result<Option<Self>, Error> {
-        let txn = self.session.client().txn().when(condition);
+        let txn = self.session.client().txn().comparing(condition);
         if txn.then(delete(self.queued.key.clone())).then(trace).commit().await?.succeeded {
             self.leave();
             return Ok(None);

@@ -9,6 +9,7 @@ use quorate_kv_api::{
 };
 
 use super::changes::ChangeFeed;
+use super::queue_scope::QueueScope;
 use super::session::Session;
 use crate::client::Client;
 use crate::client::base::error::Error;
@@ -29,6 +30,8 @@ pub struct QueueKey {
     pub lease: i64,
     /// The create revision, which is the position in the queue; 0 until it is known.
     pub revision: i64,
+    /// The keys that it waits for.
+    pub scope: QueueScope,
 }
 
 impl QueueKey {
@@ -50,8 +53,8 @@ impl QueueKey {
     ///
     /// The [errors of every request](Client#errors).
     pub fn create(&self, value: Bytes, conditions: Vec<Compare>) -> Pending<TxnResponse> {
-        let txn = self.client.txn().when(create_revision(self.key.clone()).equals(0));
-        let txn = conditions.into_iter().fold(txn, |txn, condition| txn.when(condition));
+        let txn = self.client.txn().comparing(create_revision(self.key.clone()).equals(0));
+        let txn = conditions.into_iter().fold(txn, |txn, condition| txn.comparing(condition));
         txn.then(put(self.key.clone(), value).lease(self.lease))
             .or_else(range(Range::key(self.key.clone())))
             .commit()
@@ -81,7 +84,7 @@ impl QueueKey {
     /// The [errors of every request](Client#errors).
     pub fn set(&self, value: Bytes) -> Pending<bool> {
         let put = put(self.key.clone(), value).lease(self.lease);
-        self.client.txn().when(self.held()).then(put).commit().then(|txn| Ok(txn.succeeded))
+        self.client.txn().comparing(self.held()).then(put).commit().then(|txn| Ok(txn.succeeded))
     }
 
     /// Deletes the key, unless it was created again since.
@@ -90,7 +93,7 @@ impl QueueKey {
     ///
     /// The [errors of every request](Client#errors).
     pub fn remove(&self) -> Pending<TxnResponse> {
-        self.client.txn().when(self.held()).then(delete(self.key.clone())).commit()
+        self.client.txn().comparing(self.held()).then(delete(self.key.clone())).commit()
     }
 
     /// Returns whether another key under `prefix` was created together with this one, as by a
@@ -100,9 +103,10 @@ impl QueueKey {
     ///
     /// The [errors of every request](Client#errors).
     pub async fn is_tied(&self, prefix: &[u8]) -> Result<bool, Error> {
-        let range = Range::prefix(prefix.to_vec()).keys_only().limit(2);
+        let range = Range::prefix(prefix.to_vec()).keys_only();
         let range = range.min_create_revision(self.revision).max_create_revision(self.revision);
-        Ok(self.client.range(range).await?.kvs.iter().any(|kv| kv.key != self.key))
+        let is_rival = |kv: &KeyValue| kv.key != self.key && self.scope.counts(prefix, kv);
+        Ok(self.client.range(range).await?.kvs.iter().any(is_rival))
     }
 
     /// Waits until fewer than `allowed` of the keys under `prefix` are older than this one. Returns
@@ -151,7 +155,7 @@ impl QueueKey {
             .sort(SortTarget::Create, SortOrder::Descend)
             .keys_only();
         let range = if allowed == 1 { range.limit(1) } else { range };
-        let found = self.client.range(range).await?;
+        let found = self.scope.read(&self.client, range).await?;
         Ok((found.kvs, found.header.revision))
     }
 

@@ -317,7 +317,7 @@ impl Registration {
         let put = put(key.clone(), value).lease(lease);
         // In case this is delayed until after the session has registered the name again.
         let is_same = create_revision(key.clone()).equals(self.revision);
-        let txn = self.session.client().txn().when(is_of(&self.key, lease)).when(is_same);
+        let txn = self.session.client().txn().comparing(is_of(&self.key, lease)).comparing(is_same);
         let fate = self.fate.clone();
         txn.then(put).commit().then(move |txn| {
             let taken_over = || RecipeError::TakenOver { key, lease }.into();
@@ -391,7 +391,7 @@ impl TakeBack<PutResponse> for Registration {
 
 /// Deletes the key of an instance, unless another session has registered the name.
 fn remove(client: &Client, key: &str, lease: i64) -> Pending<TxnResponse> {
-    client.txn().when(is_of(key, lease)).then(delete(key.to_owned())).commit()
+    client.txn().comparing(is_of(key, lease)).then(delete(key.to_owned())).commit()
 }
 
 /// Returns a comparison that holds while no other session has registered the name.

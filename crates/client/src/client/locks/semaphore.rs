@@ -140,8 +140,7 @@ impl Semaphore {
         }
         let agreement = CountAgreement::new(&format!("{}/", self.name), self.permits);
         let prefix = agreement.prefix();
-        let conditions = agreement.conditions();
-        let entry = QueueEntry::take_another(&self.session, &prefix, conditions).await?;
+        let entry = agreement.enter(&self.session).await?;
         let entry = entry.ok_or_else(|| RecipeError::CountsDiffer {
             name: self.name.clone(),
             count: self.permits,

@@ -38,6 +38,7 @@ use crate::client::keys::lease::{LeaseKeeper, whole_seconds};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
+#[must_use = "dropping the last clone ends the session"]
 pub struct Session {
     shared: Arc<OpenSession>,
 }

@@ -112,13 +112,13 @@ impl TakeAttempt {
     /// Returns the transaction without its trace.
     #[cfg_attr(feature = "mutants", quorate_types::seeded(M89))]
     fn request(&self) -> Txn {
-        let txn = self.items.client().txn().when(self.attempt.may_happen());
+        let txn = self.items.client().txn().comparing(self.attempt.may_happen());
         let Some(item) = &self.named else {
             let all = DeleteRangeRequest::prefix(self.items.prefix());
             return txn.then(DeleteRangeRequest { prev_kv: true, ..all });
         };
         let untaken = mod_revision(item.key.clone()).equals(item.mod_revision);
-        let txn = txn.when(untaken);
+        let txn = txn.comparing(untaken);
         txn.then(delete(item.key.clone()))
     }
 

@@ -25,7 +25,7 @@ mod sequence;
 
 use self::boxed::BoxedTransaction;
 #[cfg(feature = "serde")]
-pub(crate) use self::draft::TxnDraft;
+pub(crate) use self::draft::{DraftExpiry, TxnDraft};
 pub use self::handle::AsyncTransaction;
 use crate::client::Client;
 use crate::client::base::error::Error;

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::index::Index;
+use super::storing::PutExpiry;
 use super::untyped::CollectionParts;
 use super::{Encoding, Typed};
 use crate::client::base::error::Error;
@@ -63,7 +64,12 @@ impl AsyncTransaction {
         Ok(Some(values.reader().read(self.as_read(key, stored))?.value))
     }
 
-    /// Stores a value, and updates the indexes of the collection. It counts as one write.
+    /// Stores a value, and updates the indexes of the collection. It counts as one write. The
+    /// stored value's [unknown fields](Typed#unknown-fields) stay.
+    ///
+    /// If the transaction has read the value, and that has a lease or a time to live, it fails with
+    /// [`KvError::WouldEndExpiry`]. Say what becomes of the expiry with
+    /// [`Self::put_keeping_expiry`], [`Self::put_with_ttl`] or [`Self::put_permanent`].
     ///
     /// ```
     /// # use quorate::{Config, Error, MemoryData, Node};
@@ -91,7 +97,7 @@ impl AsyncTransaction {
         value: &C::Value,
     ) -> Result<(), Error> {
         let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, None).await
+        self.store(&CollectionParts::of(collection), request, PutExpiry::Unstated).await
     }
 
     /// Stores a value that is deleted after `ttl`, with its entries in the indexes.
@@ -107,7 +113,51 @@ impl AsyncTransaction {
         ttl: Duration,
     ) -> Result<(), Error> {
         let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, Some(ttl)).await
+        self.store(&CollectionParts::of(collection), request, PutExpiry::Ttl(ttl)).await
+    }
+
+    /// Stores a value that keeps its lease and its remaining time to live. A new value is
+    /// permanent.
+    ///
+    /// ```
+    /// # use quorate::{Client, Error};
+    /// # async fn example(db: &Client) -> Result<(), Error> {
+    /// // A wrong guess does not give the code more time.
+    /// let guesses = db.typed::<u32>("codes/guesses/");
+    /// db.transact(async |tx| match tx.get(&guesses, "7").await? {
+    ///     Some(count) => tx.put_keeping_expiry(&guesses, "7", &(count + 1)).await,
+    ///     None => Ok(()),
+    /// })
+    /// .await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::put`].
+    pub async fn put_keeping_expiry<C: Collection>(
+        &mut self,
+        collection: &C,
+        name: &str,
+        value: &C::Value,
+    ) -> Result<(), Error> {
+        let request = collection.values().encode(name, value)?;
+        self.store(&CollectionParts::of(collection), request, PutExpiry::Kept).await
+    }
+
+    /// Stores a value, and ends its lease and its time to live.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::put`].
+    pub async fn put_permanent<C: Collection>(
+        &mut self,
+        collection: &C,
+        name: &str,
+        value: &C::Value,
+    ) -> Result<(), Error> {
+        let request = collection.values().encode(name, value)?;
+        self.store(&CollectionParts::of(collection), request, PutExpiry::Permanent).await
     }
 
     /// Deletes a value, and its entries in the indexes.

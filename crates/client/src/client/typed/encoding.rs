@@ -3,8 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::finite::FiniteCheck;
-use crate::client::base::json::check_depth;
+use crate::client::base::json;
 use crate::client::base::malformed::Malformed;
 
 /// An encoding of values as bytes. All members, and all versions of the applications that share the
@@ -30,6 +29,10 @@ use crate::client::base::malformed::Malformed;
 /// # assert_eq!(Indented.decode::<Vec<u8>>(&Indented.encode(&[1, 2]).unwrap()).unwrap(), [1, 2]);
 /// ```
 pub trait Encoding: Clone + Send + Sync + 'static {
+    /// Whether this is [`Json`]. Applications must not set it.
+    #[doc(hidden)]
+    const IS_JSON: bool = false;
+
     /// Encodes a value.
     ///
     /// # Errors
@@ -45,20 +48,16 @@ pub trait Encoding: Clone + Send + Sync + 'static {
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Malformed>;
 }
 
-/// JSON without whitespace. It refuses what it could not read back: NaN, infinite numbers, and more
-/// than 127 levels.
+/// JSON without whitespace. It refuses what it could not read back: NaN, infinite numbers,
+/// `Some(None)`, `Some(())`, and more than 127 levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Json;
 
 impl Encoding for Json {
+    const IS_JSON: bool = true;
+
     fn encode<T: Serialize>(&self, value: &T) -> Result<Vec<u8>, Malformed> {
-        let json = serde_json::to_vec(value)?;
-        // `serde_json` writes such a number as `null`.
-        if str::from_utf8(&json)?.contains("null") {
-            value.serialize(FiniteCheck)?;
-        }
-        check_depth(&json)?;
-        Ok(json)
+        json::encode(value)
     }
 
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Malformed> {

@@ -2,43 +2,54 @@
 
 mod likeness;
 mod merge;
+mod notes;
+pub(super) mod watching;
+pub(super) mod writing;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_kv_api::{PutRequest, PutResponse, Response, ResponseHeader};
+use quorate_kv_api::PutRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::merge::RoundTrip;
-use super::storing::expiring;
+pub(super) use self::notes::CollectionId;
+use self::notes::FieldNotes;
+use self::watching::FieldUse;
 use super::{Json, Malformed, Typed, malformed};
-use crate::client::base::backend::TaskKind;
+use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::json::JsonNode;
-use crate::client::base::pending::Pending;
+use crate::client::base::malformed::fault;
 use crate::client::transactions::transact::AsyncTransaction;
-use crate::client::{Client, IN_KIND};
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct FieldRules {
+    collection: CollectionId,
     conversions: Vec<Arc<Conversion>>,
-    /// Present if unknown fields are kept.
-    round_trip: Option<RoundTrip>,
+    /// Whether each put reads the stored value, also before unknown fields were met.
+    reads_always: bool,
+}
+
+/// Carries the unknown fields of a collection's values through their puts.
+#[derive(Clone)]
+pub(super) struct FieldKeeper {
+    client: Client,
+    rules: FieldRules,
+    round_trip: RoundTrip,
 }
 
 type Conversion = dyn Fn(&mut Value) + Send + Sync;
 
 impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
-    /// Lets each put keep the fields of the stored value that `T` does not have, at any depth. So
-    /// this version of the application does not erase what a later one has added.
+    /// Lets each put read the stored value, and keep its [unknown fields](Self#unknown-fields).
+    /// Only a process that puts values without ever reading them needs this.
     ///
-    /// A put is then a transaction, so await it before the next one. It fails with
-    /// [`Error::Malformed`] if the stored value cannot be decoded, or if it changes an item of a
-    /// list that has such fields and no `id`. To replace a value whatever it has, delete it first.
+    /// A put then fails with [`Error::Malformed`] if the stored value cannot be decoded. To replace
+    /// a value whatever it has, use [`Self::overwriting`].
     ///
     /// ```
     /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -54,8 +65,7 @@ impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
     /// ```
     #[must_use]
     pub fn keep_unknown_fields(mut self) -> Self {
-        self.fields.round_trip =
-            Some(|json| serde_json::to_vec(&serde_json::from_slice::<T>(json)?));
+        self.fields.reads_always = true;
         self
     }
 
@@ -69,9 +79,55 @@ impl<T: Serialize + DeserializeOwned> Typed<T, Json> {
     }
 }
 
+impl<T: Serialize + DeserializeOwned, E> Typed<T, E> {
+    pub(super) fn field_keeper(&self) -> FieldKeeper {
+        FieldKeeper {
+            client: self.client.clone(),
+            rules: self.fields.clone(),
+            round_trip: round_trip::<T>,
+        }
+    }
+
+    /// Returns whether a plain put of a key must read the stored value.
+    pub(super) fn put_reads_first(&self, key: &Bytes) -> bool {
+        self.fields.judge_last_read(&self.client, key, round_trip::<T>);
+        self.fields.reads_first(&self.client)
+    }
+}
+
+fn round_trip<T: Serialize + DeserializeOwned>(json: &[u8]) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&serde_json::from_slice::<T>(json)?)
+}
+
 impl FieldRules {
-    pub(super) fn keeps_unknown(&self) -> bool {
-        self.round_trip.is_some()
+    pub(super) fn new(collection: CollectionId) -> Self {
+        Self { collection, conversions: Vec::new(), reads_always: false }
+    }
+
+    /// Returns whether the puts of the collection read the stored value.
+    pub(super) fn reads_first(&self, client: &Client) -> bool {
+        self.reads_always || FieldNotes::of(client).has_unknown(self.collection)
+    }
+
+    /// Notes how much of a value its type has read.
+    pub(super) fn note_use(&self, client: &Client, used: FieldUse) {
+        if used == FieldUse::Partial {
+            FieldNotes::of(client).note_unknown(self.collection);
+        }
+    }
+
+    /// Notes a value that a get has returned, and of which its type may have left something out.
+    pub(super) fn note_unjudged(client: &Client, key: &Bytes, stored: &Bytes) {
+        FieldNotes::of(client).note_unjudged(key, stored);
+    }
+
+    fn judge_last_read(&self, client: &Client, key: &Bytes, round_trip: RoundTrip) {
+        let notes = FieldNotes::of(client);
+        if let Some(stored) = notes.take_unjudged(key)
+            && self.converted(&stored).is_ok_and(|it| merge::has_unknown(&it, round_trip))
+        {
+            notes.note_unknown(self.collection);
+        }
     }
 
     pub(super) fn converted<'a>(&self, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
@@ -93,56 +149,68 @@ impl FieldRules {
         );
         Ok(converted.to_json().into())
     }
+}
 
-    /// Returns the value of a put, with the unknown fields that are to be kept.
-    #[cfg_attr(feature = "mutants", quorate_types::seeded(M486))]
-    pub(super) async fn merged(
+impl FieldKeeper {
+    /// Returns whether a put must read the stored value, although nothing else needs it.
+    pub(super) fn reads_first(&self, key: &Bytes) -> bool {
+        self.rules.judge_last_read(&self.client, key, self.round_trip);
+        self.rules.reads_first(&self.client)
+    }
+
+    /// Returns whether the application has asked for that.
+    pub(super) fn reads_always(&self) -> bool {
+        self.rules.reads_always
+    }
+
+    /// Reads the stored value, and returns that of a put with its unknown fields.
+    pub(super) async fn merged_in(
         &self,
         tx: &AsyncTransaction,
         put: &PutRequest,
     ) -> Result<Bytes, Error> {
-        let Some(round_trip) = self.round_trip else { return Ok(put.value.clone()) };
         self.check_new(put)?;
-        let Some(stored) = tx.read_uncounted(put.key.clone()).await? else {
-            return Ok(put.value.clone());
+        match tx.read_uncounted(put.key.clone()).await? {
+            Some(stored) => self.merged(&stored, tx.revision_of(&put.key), put),
+            None => Ok(put.value.clone()),
+        }
+    }
+
+    /// Returns the value of a put, with the unknown fields of the one that was put at `revision`.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M486))]
+    pub(super) fn merged(
+        &self,
+        stored: &[u8],
+        revision: i64,
+        put: &PutRequest,
+    ) -> Result<Bytes, Error> {
+        let refusal = |cause| malformed(put.key.clone(), revision, cause);
+        let decoded = self.rules.converted(stored).and_then(|it| Ok(((self.round_trip)(&it)?, it)));
+        let (known, stored) = match decoded {
+            Ok(both) => both,
+            Err(cause) if self.rules.reads_always => return Err(refusal(cause)),
+            // It has nothing that could be kept, and a put is the way to repair it.
+            Err(_) => return Ok(put.value.clone()),
         };
         let merged =
-            self.converted(&stored).and_then(|it| merge::merged(&it, &put.value, round_trip));
-        merged.map_err(|cause| malformed(put.key.clone(), tx.revision_of(&put.key), cause))
+            merge::merged(&stored, &known, &put.value, self.round_trip).map_err(refusal)?;
+        let Some(merged) = merged else { return Ok(put.value.clone()) };
+        FieldNotes::of(&self.client).note_unknown(self.rules.collection);
+        Ok(merged)
     }
 
-    /// Refuses a value that a later put could not be merged with.
+    /// Refuses a value that a later put would have to refuse as undecodable.
     pub(super) fn check_new(&self, put: &PutRequest) -> Result<(), Error> {
-        let Some(round_trip) = self.round_trip else { return Ok(()) };
-        round_trip(&put.value).map_err(|cause| malformed(put.key.clone(), 0, cause.into()))?;
+        if self.rules.reads_always {
+            let checked = (self.round_trip)(&put.value);
+            checked.map_err(|cause| malformed(put.key.clone(), 0, cause.into()))?;
+        }
         Ok(())
-    }
-
-    /// Puts in the background, because a put takes effect also if its caller does not wait.
-    pub(super) fn put_merged(
-        &self,
-        client: &Client,
-        put: PutRequest,
-        ttl: Option<Duration>,
-    ) -> Pending<PutResponse> {
-        let rules = self.clone();
-        let stored = client.transact(async move |tx| {
-            let value = rules.merged(tx, &put).await?;
-            tx.write(expiring(put.key, value, ttl));
-            Ok::<_, Error>(())
-        });
-        let (promise, pending) = client.runtime.promise();
-        let task = async move {
-            let header = stored.await.map(|it| ResponseHeader::at(it.revision));
-            promise(header.map(|header| Response::from(PutResponse { header, prev_kv: None })));
-        };
-        client.runtime.spawn(TaskKind::Foreign, Box::pin(task)).detach();
-        pending.then(|response| Ok(response.into_command().expect(IN_KIND)))
     }
 }
 
 /// Runs code of the application on a stored value, which it may not expect.
 pub(super) fn catch_panic<T>(code: impl FnOnce() -> T) -> Result<T, Malformed> {
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(code));
-    result.map_err(|_| "a conversion or the function of an index has panicked".into())
+    result.map_err(|_| fault("a conversion or the function of an index has panicked"))
 }

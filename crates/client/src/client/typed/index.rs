@@ -1,6 +1,7 @@
 //! One index, whatever the type of its values; see "Indexes" in `docs/state_machine.md`.
 
 pub(super) mod building;
+mod comparison;
 mod complete;
 pub(super) mod coverage;
 pub(super) mod filling;
@@ -10,6 +11,7 @@ mod twin;
 pub(super) mod view;
 pub(super) mod writing;
 
+use std::any::TypeId;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +30,8 @@ pub(super) type ValueTerms = BTreeMap<Vec<u8>, String>;
 pub struct Index<T> {
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<dyn Fn(&T) -> ValueTerms + Send + Sync>,
+    /// The type of the application's function. A process compares each function with the entries.
+    pub(super) function: TypeId,
 }
 
 /// Where an index is stored.
@@ -52,6 +56,7 @@ pub(super) struct OpenIndex {
     pub(super) client: Client,
     pub(super) keys: Arc<IndexKeys>,
     pub(super) terms: Arc<TermDecoder>,
+    pub(super) function: TypeId,
 }
 
 type TermDecoder = dyn Fn(&[u8]) -> Result<ValueTerms, Malformed> + Send + Sync;
@@ -149,7 +154,7 @@ fn escaped(text: &str) -> Cow<'_, str> {
 
 impl<T> Clone for Index<T> {
     fn clone(&self) -> Self {
-        Self { keys: self.keys.clone(), terms: self.terms.clone() }
+        Self { keys: self.keys.clone(), terms: self.terms.clone(), function: self.function }
     }
 }
 

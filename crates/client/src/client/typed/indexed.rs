@@ -1,5 +1,6 @@
 //! Values with secondary indexes and unique constraints.
 
+use std::any::Any as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,9 +21,11 @@ use crate::client::transactions::transact::AsyncTransaction;
 /// Typed values that can also be found by *terms*, which functions derive from them. Each write
 /// changes the value and its entries in the indexes in one transaction.
 ///
-/// A new index is built in the background from its first use on. Its queries also find the values
-/// of writers that lack it. All handles with an index of one name must derive the same terms, so a
-/// changed function needs a new name.
+/// A new index is built in the background from its first use on. Its queries, and the puts of new
+/// unique terms, wait for that. Its queries also find the values of writers that lack it.
+///
+/// A changed function needs a new name, or [`Self::reindex`]. Each process compares some values
+/// with their entries, and after a difference these calls fail with [`RecipeError::IndexDiffers`].
 ///
 /// ```
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
@@ -131,8 +134,9 @@ impl<T, E> Indexed<T, E> {
         term: impl Fn(&T) -> R + Send + Sync + 'static,
     ) -> Self {
         let keys = Arc::new(IndexKeys::new(self.prefixes(), name, is_unique, ""));
+        let function = term.type_id();
         let terms = move |value: &T| plain_terms(term(value).into());
-        self.with(Index { keys, terms: Arc::new(terms) })
+        self.with(Index { keys, terms: Arc::new(terms), function })
     }
 
     fn with_sorted<R: IndexTerms>(
@@ -142,6 +146,7 @@ impl<T, E> Indexed<T, E> {
         terms: impl Fn(&T) -> R + Send + Sync + 'static,
     ) -> Self {
         let keys = Arc::new(IndexKeys::new(self.prefixes(), name, is_unique, &R::Term::shape()));
+        let function = terms.type_id();
         let terms = move |value: &T| {
             let shown = |it: &R::Term| {
                 if is_unique {
@@ -153,7 +158,7 @@ impl<T, E> Indexed<T, E> {
             let terms = terms(value).into_terms();
             sorted_terms(terms.iter().map(|term| (bytes_of(term), shown(term))).collect())
         };
-        self.with(Index { keys, terms: Arc::new(terms) })
+        self.with(Index { keys, terms: Arc::new(terms), function })
     }
 
     fn with(mut self, index: Index<T>) -> Self {

@@ -15,7 +15,7 @@ use quorate_kv_api::{CommandResponse, PutRequest};
 use self::sending::InsertingTxn;
 use super::index::writing::TermChange;
 use super::index::{OpenIndex, ValueTerms};
-use super::storing::terms_of;
+use super::storing::{PutExpiry, terms_of};
 use super::untyped::{CollectionParts, UntypedCollection};
 use super::{Collection, malformed};
 use crate::client::Client;
@@ -26,7 +26,7 @@ use crate::client::keys::request::put;
 use crate::client::keys::txn::{InsertSender, Txn};
 use crate::client::transactions::transact::AsyncTransaction;
 
-impl Txn {
+impl<Kind> Txn<Kind> {
     /// Adds a new value, with its entries in the indexes, to the branch of [`Self::then`]. It
     /// counts as one operation. If its name or one of its unique terms is taken, the whole
     /// transaction is refused.
@@ -111,7 +111,6 @@ impl Insert {
         position: u32,
     ) -> Result<Self, Error> {
         client.check_same_namespace(collection.client())?;
-        collection.fields().check_new(&put)?;
         let terms = terms_of(collection, Some(&put.value))
             .map_err(|cause| malformed(put.key.clone(), 0, cause))?;
         let opened = (0..collection.index_count()).map(|it| collection.open_index(it, client));
@@ -140,7 +139,8 @@ impl Insert {
         }
         let old = ValueTerms::new();
         for (index, new) in &self.indexes {
-            let change = TermChange { name: &self.name, old: &old, new, expires: false };
+            let change =
+                TermChange { name: &self.name, old: &old, new, expiry: PutExpiry::Permanent };
             // Later inserts of the transaction must see them.
             for entry in index.entry_writes(tx, change).await?.put {
                 tx.write(put(entry, self.name.clone()));

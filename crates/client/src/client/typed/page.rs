@@ -8,7 +8,10 @@ use serde::de::DeserializeOwned;
 
 use super::{Encoding, Entry, Typed};
 use crate::client::base::error::Error;
+use crate::client::base::http_status::PAGE_SETTING;
+use crate::client::base::malformed::{description, fault};
 use crate::client::base::pending::Pending;
+use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::Range;
 use crate::client::keys::span::{KeyOrder, ReadSpan};
 
@@ -29,7 +32,10 @@ use crate::client::keys::span::{KeyOrder, ReadSpan};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct PageQuery {
+    /// 0 for all values.
     pub(super) limit: u32,
+    /// Whether the application has asked for no value, which is refused.
+    is_zero: bool,
     pub(super) skips_malformed: bool,
     pub(super) order: KeyOrder,
     /// The wanted names.
@@ -64,16 +70,20 @@ pub struct MalformedValue {
     pub name: String,
     /// The revision of its put.
     pub revision: i64,
-    /// The error of the encoding.
+    /// The position and the expected type, without any part of the value.
     pub reason: String,
 }
 
 impl MalformedValue {
-    pub(super) fn new(name: &[u8], revision: i64, reason: impl ToString) -> Self {
+    pub(super) fn new(
+        name: &[u8],
+        revision: i64,
+        cause: &(dyn std::error::Error + 'static),
+    ) -> Self {
         Self {
             name: String::from_utf8_lossy(name).into_owned(),
             revision,
-            reason: reason.to_string(),
+            reason: description(cause),
         }
     }
 
@@ -81,7 +91,7 @@ impl MalformedValue {
         super::malformed(
             [prefix, self.name.as_bytes()].concat().into(),
             self.revision,
-            self.reason.into(),
+            fault(self.reason),
         )
     }
 }
@@ -106,7 +116,7 @@ impl<T> Page<T> {
     ) -> Result<(), Error> {
         match read {
             Err(Error::Malformed { key, revision, cause }) if skips_malformed => {
-                self.malformed.push(MalformedValue::new(&key[prefix_size..], revision, cause))
+                self.malformed.push(MalformedValue::new(&key[prefix_size..], revision, &*cause))
             }
             other => self.entries.push(other?),
         }
@@ -115,10 +125,16 @@ impl<T> Page<T> {
 }
 
 impl PageQuery {
-    /// Selects up to `limit` values at the newest revision; all with 0.
+    /// Selects up to `limit` values at the newest revision. A query with 0 is refused.
     pub fn first(limit: u32) -> Self {
+        Self { limit, is_zero: limit == 0, ..Self::all() }
+    }
+
+    /// Selects all values as one page. They must fit into memory.
+    pub fn all() -> Self {
         Self {
-            limit,
+            limit: 0,
+            is_zero: false,
             skips_malformed: false,
             order: KeyOrder::Ascending,
             names: ReadSpan::ALL,
@@ -128,8 +144,8 @@ impl PageQuery {
         }
     }
 
-    /// Does the same from the end: the greatest name or term comes first, and further pages go on
-    /// backwards.
+    /// Does what [`Self::first`] does from the end: the greatest name or term comes first, and
+    /// further pages go on backwards.
     ///
     /// ```
     /// # use quorate::typed::PageQuery;
@@ -210,6 +226,14 @@ impl PageQuery {
         Self { revision, ..self }
     }
 
+    pub(super) fn check(&self) -> Result<(), Error> {
+        if self.is_zero {
+            let reason = "it is 0; to read all values, use `PageQuery::all()`";
+            return Err(RecipeError::invalid(PAGE_SETTING, reason));
+        }
+        Ok(())
+    }
+
     /// Returns the keys that may be in the page, among those that consist of `prefix` and a name.
     pub(super) fn keys(&self, prefix: &str) -> ReadSpan {
         let names = match &self.after {
@@ -249,11 +273,14 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
     ///
     /// # Errors
     ///
-    /// As [`Self::list`].
+    /// [`RecipeError::InvalidSetting`] for a page of 0 values, and the errors of [`Self::list`].
     pub fn page(&self, query: PageQuery) -> Pending<Page<T>> {
+        if let Err(error) = query.check() {
+            return Pending::ready(Err(error));
+        }
         let reader = self.reader();
         let skips_malformed = query.skips_malformed;
-        let range = query.keys(&self.prefix).range(query.order).limit(query.limit.into());
+        let range = query.keys(&self.prefix).range(query.order).limit_or_all(query.limit as usize);
         super::decoding::decoded(
             self.client.range(range.revision(query.revision)),
             move |found| query.clone().page(reader.prefix, found),

@@ -28,16 +28,14 @@ struct IndexRemoval {
     forms: BTreeMap<Bytes, IndexKeys>,
     /// The form of the handle, if that stays.
     successor: Option<OpenIndex>,
-    /// Whether one of the forms that go has a record.
-    has_record: bool,
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E> {
-    /// Deletes the index with this name from the store, in steps. It can be repeated. A handle that
-    /// still has the index builds it again at its next use.
+    /// Deletes the index with this name from the store, in steps. It can be repeated. Another
+    /// handle that still has the index builds it again at its next use.
     ///
-    /// If this handle declares the name in another form, for example as unique, only the forgotten
-    /// form is deleted. The declared one stays, also when the call is repeated.
+    /// The form that this handle declares is never deleted. If the store has another form of that
+    /// name, for example one that is not unique, only that one is.
     ///
     /// ```
     /// # async fn example(users: quorate::typed::Indexed<String>) -> Result<(), quorate::Error> {
@@ -48,9 +46,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     ///
     /// # Errors
     ///
-    /// - [`RecipeError::InvalidSetting`] if another handle builds it again meanwhile.
-    /// - [`KvError::NoSpace`] or [`KvError::LimitExceeded`] if a unique form would stay, and there
-    ///   is no room for a key that says so. Repeat the call when there is.
+    /// - [`RecipeError::InvalidSetting`] if this handle declares the index and there has been no
+    ///   other form, or if another handle builds it again meanwhile.
     /// - The errors of [`Txn::commit`].
     pub fn drop_index(&self, name: &str) -> LazyRequest<()> {
         self.index_set().remove(name.to_owned())
@@ -83,35 +80,31 @@ impl IndexSet {
         // An index of release 0.1.2 has one of these forms, and no record.
         let [plain, unique] = [false, true].map(|it| IndexKeys::new(self.prefixes(), name, it, ""));
         let mut successor = None;
-        let mut has_record = !forms.is_empty();
         if let Some(declared) = self.declared.iter().find(|index| index.keys.name == name) {
             let (view, state) = declared.state(0).await?;
-            has_record = forms.keys().any(|record| *record != declared.keys.record);
+            let has_record = forms.keys().any(|record| *record != declared.keys.record);
             if has_record || declared.has_foreign_entries(&view, &plain).await? {
                 successor = Some(declared.clone());
             } else if state.is_successor {
                 // This call repeats one that has dropped the other form.
-                return Ok(IndexRemoval { forms: BTreeMap::new(), successor: None, has_record });
+                return Ok(IndexRemoval { forms: BTreeMap::new(), successor: None });
+            } else {
+                let reason =
+                    format!("this handle declares {name:?}; use one without it, or `reindex`");
+                return Err(RecipeError::invalid("index to drop", reason));
             }
         }
         forms.extend([plain, unique].map(|keys| (keys.record.clone(), keys)));
         if let Some(successor) = &successor {
             forms.remove(&successor.keys.record);
         }
-        Ok(IndexRemoval { forms, successor, has_record })
+        Ok(IndexRemoval { forms, successor })
     }
 }
 
 impl IndexRemoval {
     /// Deletes the forms while a flag keeps queries from them. Returns false if a flag is gone.
     async fn carry_out(&self, client: &Client) -> Result<bool, Error> {
-        // Without a record, only its entries show that there was another form. They go first.
-        if let Some(successor) = &self.successor
-            && successor.keys.is_unique
-            && !self.has_record
-        {
-            client.txn().then(flagging(successor.keys.flag(SUCCESSOR))).commit().await?;
-        }
         let flags = Vec::from_iter(self.forms.values().map(|keys| keys.flag(LOST)));
         let flagged = flags.iter().cloned().map(flagging).fold(client.txn(), Txn::then);
         // Without room for the flags, one request deletes everything.
@@ -143,10 +136,8 @@ impl IndexRemoval {
         };
         if let Some(successor) = &self.successor {
             let noted = rest().then(flagging(successor.keys.flag(SUCCESSOR))).commit().await;
-            // Without the flag, a repeated call drops the successor. Its next build repairs that,
-            // but would come too late for the duplicates that a unique index must refuse.
-            let noted = if successor.keys.is_unique { Some(noted?) } else { if_room(noted)? };
-            if let Some(response) = noted {
+            // Without room for the flag, only a repeated call is refused.
+            if let Some(response) = if_room(noted)? {
                 return Ok(response.succeeded);
             }
         }
@@ -171,7 +162,7 @@ async fn delete_most(client: &Client, prefix: &Bytes, guards: &[Compare]) -> Res
 }
 
 fn guarded(client: &Client, guards: &[Compare]) -> Txn {
-    guards.iter().cloned().fold(client.txn(), Txn::when)
+    guards.iter().cloned().fold(client.txn(), Txn::comparing)
 }
 
 /// Returns `None` if the store or a prefix has no room for a request.

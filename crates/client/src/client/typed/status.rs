@@ -28,6 +28,8 @@ pub struct IndexStatus {
     pub is_declared: bool,
     /// Whether queries need not wait.
     pub is_ready: bool,
+    /// Whether it was built with another function, so that its queries fail in this process.
+    pub has_other_terms: bool,
     /// The number of values that a running build has visited.
     pub visited: Option<u64>,
     /// The first 1,000 duplicates that were found in a unique index.
@@ -50,7 +52,8 @@ pub struct DuplicateTerm {
 
 impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E> {
     /// Starts the builds of new indexes, and waits until all are complete, however long that
-    /// takes. The builds go on if the call is dropped.
+    /// takes. The builds go on if the call is dropped. An index that was built with another
+    /// function does not fail this call, but is a problem of the process.
     ///
     /// # Errors
     ///
@@ -78,8 +81,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, E: Encoding> Indexed<T, E
     }
 
     /// Compares all indexes with the values now, at full speed, and corrects them. That is needed
-    /// only for what writers without an index have written below cluster version 7, and after the
-    /// data have been in etcd.
+    /// after the function of an index has changed under the same name; call it once no process has
+    /// the former one. It is also needed after the data have been in etcd, and for what writers
+    /// without an index have written below cluster version 7.
     ///
     /// # Errors
     ///
@@ -174,8 +178,14 @@ impl IndexSet {
 
 impl OpenIndex {
     async fn is_ready(&self) -> Result<bool, Error> {
-        match self.covered(RETRY_INTERVAL).await {
-            Ok((_, state, all)) if all.is_all || state.is_hidden || state.is_built() => Ok(true),
+        // A difference is reported as a problem. The rest of the service still works with it.
+        let covered = async {
+            let (view, state, coverage) = self.covered(RETRY_INTERVAL).await?;
+            self.differs(&view, &state).await?;
+            Ok(coverage.is_all || state.is_hidden || state.is_built())
+        };
+        match covered.await {
+            Ok(true) | Err(Error::Recipe(RecipeError::IndexDiffers { .. })) => Ok(true),
             Err(error) if !error.is_retryable() => Err(error),
             _ => self.obstacle().map_or(Ok(false), |reason| Err(self.not_ready(reason))),
         }
@@ -195,6 +205,7 @@ impl OpenIndex {
             name: self.keys.name.clone(),
             is_declared: true,
             is_ready: self.coverage(&view, &state).await?.is_some(),
+            has_other_terms: self.differs(&view, &state).await?,
             visited: state.cursor.filter(|it| !it.is_tidying).map(|it| it.count),
             duplicates,
             malformed: marked.into_iter().filter_map(|it| it.terms.err()).collect(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate_kv_api::PutRequest;
 use quorate_kv_api::extended::PutOptions;
+use quorate_kv_api::{KvError, PutRequest};
 
 use super::fields::catch_panic;
 use super::index::ValueTerms;
@@ -15,9 +15,19 @@ use super::untyped::UntypedCollection;
 use super::{Malformed, malformed};
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
-use crate::client::keys::computed::put_with_ttl;
+use crate::client::keys::computed::{put_keeping_expiry, put_with_ttl};
 use crate::client::keys::request::{TxnOp, delete, put};
-use crate::client::transactions::transact::{AsyncTransaction, TxnDraft};
+use crate::client::transactions::transact::{AsyncTransaction, DraftExpiry, TxnDraft};
+
+/// What a put does about the lease and the time to live of its value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PutExpiry {
+    /// It is refused if they end although the application has read the value.
+    Unstated,
+    Permanent,
+    Kept,
+    Ttl(Duration),
+}
 
 /// Stores a value in a transaction of its own, and returns the revision.
 pub(super) fn store_alone(
@@ -26,7 +36,8 @@ pub(super) fn store_alone(
     ttl: Option<Duration>,
 ) -> LazyRequest<i64> {
     let client = collection.client().clone();
-    let put = client.transact(async move |tx| tx.store(&*collection, request?, ttl).await);
+    let expiry = ttl.map_or(PutExpiry::Permanent, PutExpiry::Ttl);
+    let put = client.transact(async move |tx| tx.store(&*collection, request?, expiry).await);
     LazyRequest::new(client.runtime(), async { Ok(put.await?.revision) })
 }
 
@@ -48,12 +59,53 @@ impl AsyncTransaction {
         &'a mut self,
         collection: &'a dyn UntypedCollection,
         request: PutRequest,
-        ttl: Option<Duration>,
+        expiry: PutExpiry,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             self.client.check_same_namespace(collection.client())?;
-            let value = collection.fields().merged(self, &request).await?;
-            self.replace(collection, request.key, Some(value), ttl).await
+            let value = self.with_unknown_fields(collection, &request).await?;
+            self.replace(collection, request.key, Some(value), expiry).await
+        })
+    }
+
+    /// Returns the value of a put, with the unknown fields of the stored one if that is read.
+    async fn with_unknown_fields(
+        &self,
+        collection: &dyn UntypedCollection,
+        put: &PutRequest,
+    ) -> Result<Bytes, Error> {
+        let keeper = collection.field_keeper();
+        let is_known = self.with_draft(|draft| draft.value(&put.key).is_some());
+        if is_known || collection.index_count() > 0 || keeper.reads_always() {
+            return keeper.merged_in(self, put).await;
+        }
+        if !keeper.reads_first(&put.key) {
+            return Ok(put.value.clone());
+        }
+        match keeper.merged_in(self, put).await {
+            // The put must not fail only because another value has unknown fields.
+            Err(error) if error.is_permission_denied() => Ok(put.value.clone()),
+            merged => merged,
+        }
+    }
+
+    /// Returns the put of a value itself.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M526))]
+    fn put_of_value(&self, key: Bytes, value: Bytes, expiry: PutExpiry) -> Result<TxnOp, Error> {
+        let guarded = PutOptions { unless_expiring: true, ..PutOptions::default() };
+        self.with_draft(|draft| match expiry {
+            PutExpiry::Ttl(ttl) => Ok(put_with_ttl(key, value, ttl)),
+            PutExpiry::Kept => Ok(put_keeping_expiry(key, value)),
+            // A read does not show a time to live, so the state machine decides.
+            PutExpiry::Unstated if draft.has_shown(&key) => match draft.expiry_of(&key) {
+                DraftExpiry::Stored => Ok(TxnOp::put_with(put(key, value), guarded)),
+                DraftExpiry::None => Ok(put(key, value).into()),
+                DraftExpiry::New => {
+                    let namespace = self.client.namespace.as_deref().unwrap_or_default();
+                    Err(KvError::WouldEndExpiry { key: [namespace, &key].concat() }.into())
+                }
+            },
+            PutExpiry::Unstated | PutExpiry::Permanent => Ok(put(key, value).into()),
         })
     }
 
@@ -64,7 +116,7 @@ impl AsyncTransaction {
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             self.client.check_same_namespace(collection.client())?;
-            self.replace(collection, key, None, None).await
+            self.replace(collection, key, None, PutExpiry::Permanent).await
         })
     }
 
@@ -74,7 +126,7 @@ impl AsyncTransaction {
         collection: &dyn UntypedCollection,
         key: Bytes,
         value: Option<Bytes>,
-        ttl: Option<Duration>,
+        expiry: PutExpiry,
     ) -> Result<(), Error> {
         let count = collection.index_count();
         let name = key.slice(collection.prefix().len()..);
@@ -83,6 +135,10 @@ impl AsyncTransaction {
         let stored = if count == 0 { None } else { self.read_uncounted(key.clone()).await? };
         // A value that cannot be decoded can be replaced. The keeper removes its entries.
         let old = catch_panic(|| terms_of(collection, stored.as_ref()).ok()).unwrap_or(None);
+        let write = match value {
+            Some(value) => self.put_of_value(key.clone(), value, expiry)?,
+            None => delete(key.clone()).into(),
+        };
         let none = ValueTerms::new();
         let mut all = Vec::with_capacity(count);
         for position in 0..count {
@@ -90,14 +146,21 @@ impl AsyncTransaction {
                 name: &name,
                 old: old.as_ref().and_then(|old| old.get(position)).unwrap_or(&none),
                 new: new.get(position).unwrap_or(&none),
-                expires: ttl.is_some(),
+                expiry,
             };
             let index = collection.open_index(position, &self.client);
             all.push((index.keys.clone(), index.entry_writes(self, change).await?));
         }
+        let ttl = if let PutExpiry::Ttl(ttl) = expiry { Some(ttl) } else { None };
         let mut kept = Vec::new();
         let draft = self.writing();
         for (index, mut writes) in all {
+            if expiry == PutExpiry::Kept {
+                // The entries that stay end with the value already. New ones get its expiry from
+                // the keeper, for which the value gets a mark.
+                writes.existing.clear();
+                writes.is_partial |= !writes.put.is_empty();
+            }
             for key in writes.existing {
                 if !make_permanent(draft, &key, &name) {
                     writes.put.push(key);
@@ -115,7 +178,7 @@ impl AsyncTransaction {
         if draft.writes.contains_key(&key) || draft.is_cleared(&key) {
             kept.retain(|record| draft.kept.get(&key).is_some_and(|it| it.contains(record)));
         }
-        self.write(value.map_or(delete(key.clone()).into(), |it| expiring(key.clone(), it, ttl)));
+        self.write(write);
         self.writing().kept.extend((!kept.is_empty()).then_some((key, kept)));
         Ok(())
     }

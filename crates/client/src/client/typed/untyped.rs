@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::fields::{FieldRules, catch_panic};
+use super::fields::{FieldKeeper, catch_panic};
 use super::index::{Index, OpenIndex, ValueTerms};
 use super::{Collection, Encoding, Malformed, Typed};
 use crate::client::Client;
@@ -18,7 +18,7 @@ pub(super) trait UntypedCollection: Send + Sync {
     /// Returns the prefix of the values.
     fn prefix(&self) -> &str;
 
-    fn fields(&self) -> &FieldRules;
+    fn field_keeper(&self) -> FieldKeeper;
 
     fn index_count(&self) -> usize;
 
@@ -42,8 +42,8 @@ impl<C: Collection + Send + Sync> UntypedCollection for C {
         &self.values().prefix
     }
 
-    fn fields(&self) -> &FieldRules {
-        &self.values().fields
+    fn field_keeper(&self) -> FieldKeeper {
+        self.values().field_keeper()
     }
 
     fn index_count(&self) -> usize {
@@ -99,6 +99,11 @@ impl<T: DeserializeOwned + 'static> Index<T> {
         let reader = values.reader();
         let terms = self.terms.clone();
         let terms = move |stored: &[u8]| catch_panic(|| Ok(terms(&reader.decode(stored)?)))?;
-        OpenIndex { client: client.clone(), keys: self.keys.clone(), terms: Arc::new(terms) }
+        OpenIndex {
+            client: client.clone(),
+            keys: self.keys.clone(),
+            terms: Arc::new(terms),
+            function: self.function,
+        }
     }
 }

@@ -26,7 +26,7 @@ use crate::client::base::recipe_error::RecipeError;
 /// # let node = quorate::Node::open(quorate::Config::in_memory(&quorate::MemoryData::new()))?;
 /// let shards = Assignment::singleton(&node, "importer").join("10.0.0.1:8080").wait()?;
 /// let shard = shards.next().wait()?.expect("it has not left");
-/// node.txn().when(shard.held()).then(quorate::put("imported", "7")).commit().wait()?;
+/// node.txn().fenced(&shard).then(quorate::put("imported", "7")).commit().wait()?;
 /// assert_eq!(shards.owner_of("any key").as_deref(), Some("10.0.0.1:8080"));
 /// drop(shard);
 /// shards.leave().wait()?;
@@ -44,6 +44,7 @@ pub struct Assignment {
 /// The part that this replica has in an [`Assignment`]. It joins again by itself after it has lost
 /// its lease. Dropping the last clone leaves in the background.
 #[derive(Clone)]
+#[must_use = "dropping the last clone leaves the assignment"]
 pub struct Shards(Arc<LeaveOnDrop>);
 
 struct LeaveOnDrop(Arc<Participant>);

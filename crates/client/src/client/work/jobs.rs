@@ -116,9 +116,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Jobs<T> {
     pub fn json(client: &Client, name: impl Into<String>) -> Self {
         Self {
             queue: Jobs::new(client, name).queue,
-            encode: |payload| {
-                Ok(crate::typed::Encoding::encode(&crate::typed::Json, payload)?.into())
-            },
+            encode: |payload| Ok(crate::client::base::json::encode_readable(payload)?.into()),
             decode: |bytes| Ok(serde_json::from_slice(&bytes)?),
         }
     }

@@ -23,6 +23,7 @@ impl WorkFault {
             Self::Ended(_) => ProblemKind::RunnerEnded,
             Self::Refused(_) => ProblemKind::WorkRefused,
             Self::Duplicates(_) => ProblemKind::IndexDuplicates,
+            Self::OtherTerms => ProblemKind::IndexDiffers,
             Self::MalformedValues(_) => ProblemKind::BadValues,
         }
     }
@@ -51,6 +52,7 @@ impl WorkFault {
             Self::Ended(error) => format!("its runner has ended: {error}"),
             Self::Refused(error) => format!("nothing can be claimed or indexed: {error}"),
             Self::Duplicates(count) => format!("duplicates: {count}"),
+            Self::OtherTerms => "it was built with another function".to_owned(),
             Self::MalformedValues(count) => {
                 format!("values that cannot be decoded or indexed: {count}")
             }

@@ -3,9 +3,15 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quorate_kv_api::{KeySpan, prefix_end};
+use quorate_kv_api::{KeySpan, KvError, prefix_end};
+
+use crate::client::base::error::Error;
+use crate::client::keys::prefix::{Prefix, ambiguous};
 
 /// The keys of a history, a difference or a restore. Text and bytes convert into a *prefix*.
+///
+/// A restore and an undo refuse such a text if it ends in a letter or a digit, because `users/1`
+/// also covers `users/10`. Write [`Self::key`] or [`Self::prefix`] then.
 ///
 /// ```
 /// use quorate::history::Keys;
@@ -16,29 +22,31 @@ pub struct Keys {
     pub(super) key: Bytes,
     pub(super) range_end: Bytes,
     pub(super) includes_leased: bool,
+    /// Whether it comes from a text that may have been meant as one key.
+    is_ambiguous: bool,
 }
 
 impl Keys {
     /// Selects one key.
     pub fn key(key: impl Into<Bytes>) -> Self {
-        Self { key: key.into(), range_end: Bytes::new(), includes_leased: false }
+        Self::between(key.into(), Bytes::new())
     }
 
     /// Selects the keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let key = prefix.into();
-        Self { range_end: prefix_end(&key), key, includes_leased: false }
+        Self::between(key.clone(), prefix_end(&key))
     }
 
     /// Selects a range, as [`Range::between`](crate::Range::between) does. Not for applications.
     #[doc(hidden)]
     pub fn between(key: Bytes, range_end: Bytes) -> Self {
-        Self { key, range_end, includes_leased: false }
+        Self { key, range_end, includes_leased: false, is_ambiguous: false }
     }
 
     /// Selects all keys.
     pub fn all() -> Self {
-        Self { key: FIRST_KEY, range_end: prefix_end(b""), includes_leased: false }
+        Self::between(FIRST_KEY, prefix_end(b""))
     }
 
     /// Lets a [restore](crate::Client::restore) change keys that have a lease or had one. A key
@@ -63,6 +71,21 @@ impl Keys {
         Self { includes_leased: true, ..self }
     }
 
+    /// Checks that a restore or an undo may change these keys.
+    pub(super) fn check_revertible(&self) -> Result<(), Error> {
+        if self.key.is_empty() {
+            return Err(KvError::EmptyKey.into());
+        }
+        self.check_unambiguous()
+    }
+
+    pub(super) fn check_unambiguous(&self) -> Result<(), Error> {
+        if self.is_ambiguous {
+            return Err(ambiguous(&self.key, "write `Keys::key` or `Keys::prefix`"));
+        }
+        Ok(())
+    }
+
     pub(super) fn span(&self) -> KeySpan {
         match KeySpan::new(&self.key, &self.range_end) {
             KeySpan::From(start) if start.is_empty() => KeySpan::From(FIRST_KEY),
@@ -76,7 +99,8 @@ macro_rules! prefixes {
         $(
             impl From<$prefix> for Keys {
                 fn from(prefix: $prefix) -> Self {
-                    Self::prefix(prefix)
+                    let keys = Self::prefix(prefix);
+                    Self { is_ambiguous: Prefix::ends_within_name(&keys.key), ..keys }
                 }
             }
         )*

@@ -59,7 +59,7 @@ impl Client {
     /// [other keys](Keys). Keys that those revisions have not changed stay as they are.
     ///
     /// Each key gets the value that it had before the first of these changes. It is *in conflict*
-    /// if it no longer has the value that they left it with, or has gained or lost a time to live
+    /// if it no longer has the value that they left it with, or has got another time to live
     /// since. A key that already has its earlier value is neither touched nor in conflict.
     /// Otherwise the rules of [`Self::restore`] hold.
     ///
@@ -110,6 +110,7 @@ impl Undo {
     pub fn plan(&self) -> LazyRequest<UndoPlan> {
         let undo = self.clone();
         LazyRequest::new(self.client.runtime(), async move {
+            undo.keys.check_unambiguous()?;
             let revision = undo.client.confirm_revision().await?;
             let mut plan = UndoPlan { revision, ..UndoPlan::default() };
             let mut rest = Some(undo.keys.span());
@@ -141,10 +142,8 @@ impl Undo {
     pub fn commit(&self) -> LazyRequest<Restored> {
         let Self { client, keys, options } = self.clone();
         LazyRequest::new(client.runtime(), async move {
-            if keys.key.is_empty() {
-                return Err(KvError::EmptyKey.into());
-            }
-            let Keys { key, range_end, includes_leased } = keys;
+            keys.check_revertible()?;
+            let Keys { key, range_end, includes_leased, .. } = keys;
             let request = GuardedRestoreRequest {
                 restore: RestoreRequest { key, range_end, ..RestoreRequest::default() },
                 includes_leased,
@@ -192,7 +191,7 @@ impl Undo {
         Ok(undone)
     }
 
-    /// Returns whether two versions of a key are equal, except that only one has a time to live.
+    /// Returns whether two versions of a key are equal, except for their times to live.
     /// The `newer` one is that of revision `to`.
     async fn has_other_expiry(
         &self,

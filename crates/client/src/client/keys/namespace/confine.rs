@@ -19,9 +19,11 @@ pub(super) fn query(prefix: &Bytes, query: &mut Query) -> Result<(), KvError> {
         Query::Watch(query) | Query::WatchNow(query) => watched(prefix, &mut query.span),
         Query::View(ViewQuery::History(query)) => watched(prefix, &mut query.span),
         Query::View(ViewQuery::Diff(query)) => watched(prefix, &mut query.span),
-        Query::View(ViewQuery::Usage { prefix: inner, .. } | ViewQuery::Delivery(inner)) => {
-            *inner = key(prefix, inner)
-        }
+        Query::View(
+            ViewQuery::Usage { prefix: inner, .. }
+            | ViewQuery::Delivery(inner)
+            | ViewQuery::Ttl(inner),
+        ) => *inner = key(prefix, inner),
         Query::Known(inner) => self::query(prefix, inner)?,
         Query::V2(_) | Query::V2Wait(_) => return Err(KvError::NoV2InNamespace),
         // These have no keys, or are about the whole store.

@@ -40,6 +40,7 @@ pub(super) fn response(prefix: &Bytes, response: &mut Response) {
         | Response::Auth(_)
         | Response::RevisionAt(_)
         | Response::Delivery(_)
+        | Response::Ttl(_)
         | Response::TimeOfDay(_)
         | Response::Gateway(_)
         | Response::Done => {}

@@ -6,10 +6,10 @@ use prost::Message as _;
 use quorate_kv_api::extended::{ExtendedRequest, ExtendedResponse};
 use quorate_kv_api::{CommandResponse, KvError, ResponseHeader, TxnResponse};
 
-use super::{IdempotencyKey, Txn, once_reached};
+use super::fences::SentFences;
+use super::{Compared, Conditional, IdempotencyKey, Txn, Unconditional, once_reached};
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
-use crate::client::base::recipe_error::RecipeError;
 use crate::client::{Client, IN_KIND};
 
 /// The result of [`Txn::run`]. It dereferences to the response, which has accessors for the reads.
@@ -84,9 +84,10 @@ impl Txn {
     }
 
     fn run_with(mut self, key: Option<IdempotencyKey>) -> Pending<TxnOutcome> {
-        if self.has_nested_insert {
-            return Pending::ready(Err(RecipeError::nested_insert()));
+        if let Some(fault) = self.fault {
+            return Pending::ready(Err(fault.into()));
         }
+        let fences = std::mem::take(&mut self.fences);
         let at_least = self.at_least;
         let inserts = self.inserts.take();
         let (client, mut request) = self.into_extended();
@@ -96,13 +97,38 @@ impl Txn {
                 Err(refused) => return Pending::ready(Err(refused.into())),
             }
         }
+        let fences = SentFences::add_to(&mut request, fences);
         let send = |client| match inserts {
             Some(inserts) => inserts.send(client, request),
             None => write_extended(client, request),
         };
         once_reached(client.clone(), at_least, send).then_result(move |response| {
-            response.and_then(outcome).inspect_err(|error| client.note_bad_value(error))
+            fences
+                .hidden_in(response.and_then(outcome))
+                .inspect_err(|error| client.note_bad_value(error))
         })
+    }
+}
+
+impl Txn<Conditional> {
+    /// Sends the transaction as [`Self::commit`] does, and also reports which comparison has
+    /// failed. It goes through the log even if it only reads.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::commit`].
+    pub fn run(self) -> Pending<Compared<TxnOutcome>> {
+        self.into_kind::<Unconditional>().run().then(|outcome| Ok(Compared(outcome)))
+    }
+
+    /// Does the same at most once for `key`, as [without comparisons](Txn#method.run_once). A
+    /// failed comparison is a result, which a repetition returns.
+    ///
+    /// # Errors
+    ///
+    /// As there.
+    pub fn run_once(self, key: impl Into<IdempotencyKey>) -> Pending<Compared<TxnOutcome>> {
+        self.into_kind::<Unconditional>().run_once(key).then(|outcome| Ok(Compared(outcome)))
     }
 }
 

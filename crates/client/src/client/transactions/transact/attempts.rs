@@ -112,8 +112,8 @@ impl AsyncTransaction {
             Box::pin(self.read_for_sequences()).await?;
         }
         let TxnState { client, draft, attempt, attempts } = self.state.get_mut();
-        if is_ok && draft.computed.iter().any(|op| op.has_insert) {
-            return Err(RecipeError::nested_insert());
+        if is_ok && let Some(fault) = draft.fault {
+            return Err(fault.into());
         }
         attempts.took = client.now() - attempt.begun;
         attempts.is_too_slow = attempts.took > client.timeout / 2;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_kv_api::extended::{ReceiptKey, visit_puts};
 use quorate_kv_api::{Compare, KeySpan, KvError, OpRequest};
 
+use crate::client::keys::origin::TxnFault;
 use crate::client::keys::request::TxnOp;
 use crate::client::transactions::transact::sequence::DependentPut;
 
@@ -20,6 +21,8 @@ pub(crate) struct TxnDraft {
     pub(super) reads: BTreeMap<Bytes, KeyRead>,
     /// The ranges that were read: first key and range end.
     pub(super) ranges: BTreeSet<(Bytes, Bytes)>,
+    /// The single keys that the application has read, unlike those that only a recipe has.
+    pub(crate) shown: BTreeSet<Bytes>,
     /// Further conditions under which its reads hold, by their keys and range ends.
     pub(crate) guards: BTreeMap<(Bytes, Bytes), Compare>,
     /// The ranges that are deleted before all other writes.
@@ -43,6 +46,8 @@ pub(crate) struct TxnDraft {
     pub(super) requirements: Vec<Compare>,
     /// The position and the error of the first dependent put that is known to be refused.
     pub(super) refusal: Option<(u32, KvError)>,
+    /// The first reason why an operation or a fence of the application was not accepted.
+    pub(super) fault: Option<TxnFault>,
     /// The result that the commit keeps.
     pub(super) receipt: Option<Box<ReceiptKey>>,
 }
@@ -57,18 +62,53 @@ pub(super) struct KeyRead {
     pub(super) source: Option<u32>,
 }
 
+/// The lease and the time to live that a key has after the writes of a draft.
+#[cfg(feature = "serde")]
+pub(crate) enum DraftExpiry {
+    None,
+    /// Those that it has in the store, if any.
+    Stored,
+    /// The draft gives it one.
+    New,
+}
+
 impl TxnDraft {
     pub(super) fn new(namespace: Option<Arc<[u8]>>) -> Self {
         Self { namespace, ..Self::default() }
     }
 
     /// Returns the value that a key has for the next read, if that is known.
-    pub(super) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
+    pub(crate) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
         match self.writes.get(key).map(|op| &op.request.request) {
             Some(Some(OpRequest::Put(put))) => Some(Some(put.value.clone())),
             Some(_) => Some(None),
             None if self.is_cleared(key) => Some(None),
             None => self.reads.get(key).map(|read| read.value.clone()),
+        }
+    }
+
+    /// Returns whether the application has read a key, alone or in a range.
+    #[cfg(feature = "serde")]
+    pub(crate) fn has_shown(&self, key: &[u8]) -> bool {
+        let has_key = |(start, end): &(Bytes, Bytes)| KeySpan::new(start, end).contains(key);
+        self.shown.contains(key) || self.ranges.iter().any(has_key)
+    }
+
+    /// Returns the expiry of a key that was read.
+    #[cfg(feature = "serde")]
+    pub(crate) fn expiry_of(&self, key: &[u8]) -> DraftExpiry {
+        if self.value(key).flatten().is_none() {
+            return DraftExpiry::None;
+        }
+        let Some(op) = self.writes.get(key) else { return DraftExpiry::Stored };
+        let options = op.options.first().copied().unwrap_or_default();
+        match &op.request.request {
+            Some(OpRequest::Put(put)) if put.lease != 0 || options.ttl_ms.is_some() => {
+                DraftExpiry::New
+            }
+            Some(OpRequest::Put(put)) if put.ignore_lease => DraftExpiry::Stored,
+            _ if options.keeps_expiry || options.unless_expiring => DraftExpiry::Stored,
+            _ => DraftExpiry::None,
         }
     }
 

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_kv_api::extended::visit_puts;
-use quorate_kv_api::{Compare, KeySpan, KeyValue, KvError};
+use quorate_kv_api::{KeySpan, KeyValue, KvError};
 
 use crate::client::Client;
 use crate::client::base::claim_endings::ClaimEndings;
 use crate::client::base::error::Error;
 use crate::client::keys::computed::AddOp;
 use crate::client::keys::request::{Range, TxnOp};
-use crate::client::keys::txn::Txn;
+use crate::client::keys::txn::{Condition, Fence, Txn};
 use crate::client::transactions::transact::attempts::TxnState;
 use crate::client::transactions::transact::draft::{KeyRead, TxnDraft};
 use crate::client::transactions::transact::group::TxnGroupView;
@@ -22,8 +22,9 @@ use crate::client::transactions::transact::group::TxnGroupView;
 /// transaction. They may run concurrently. Return their errors from the closure, because it may
 /// have to run again.
 ///
-/// Keys are those of the handle that began the transaction. So collections, jobs and fences must
-/// come from a handle with the same namespace.
+/// Keys are those of the handle that began the transaction. With a collection, a queue, an
+/// operation or a fence from a handle with another namespace, the transaction fails with
+/// [`OtherNamespace`](crate::recipes::RecipeError::OtherNamespace).
 pub struct AsyncTransaction {
     pub(crate) client: Client,
     pub(super) state: Mutex<TxnState>,
@@ -62,7 +63,10 @@ impl AsyncTransaction {
 
     /// Reads a key for the application.
     pub(crate) fn read_counted(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
-        self.with_draft(|draft| draft.read_count += u32::from(draft.value(&key).is_none()));
+        self.with_draft(|draft| {
+            draft.read_count += u32::from(draft.value(&key).is_none());
+            draft.shown.insert(key.clone());
+        });
         Box::pin(self.read_uncounted(key))
     }
 
@@ -107,8 +111,12 @@ impl AsyncTransaction {
     }
 
     fn write_counted(&mut self, op: TxnOp) {
+        let fault = op.fault.or(op.origin.fault_in(&self.client));
         let draft = self.writing();
-        draft.write_count += u32::from(draft.write(op));
+        draft.fault = draft.fault.or(fault);
+        if fault.is_none() {
+            draft.write_count += u32::from(draft.write(op));
+        }
     }
 
     /// Reads a number, adds to it, and returns the sum. As it reads, it conflicts with every other
@@ -127,7 +135,7 @@ impl AsyncTransaction {
         let sum = addition.apply(&key, current.as_deref()).map_err(Error::from);
         let sum = sum.inspect_err(|error| self.client.note_bad_value(error))?;
         let draft = self.writing();
-        let put = draft.put_of_sum(key.clone(), sum.to_string().into(), ttl_ms);
+        let put = draft.put_keeping_expiry(key.clone(), sum.to_string().into(), ttl_ms);
         draft.write_count += u32::from(draft.replace(key, put));
         Ok(sum)
     }
@@ -183,8 +191,14 @@ impl AsyncTransaction {
     /// .await?;
     /// # Ok(()) }
     /// ```
-    pub fn require(&mut self, compare: Compare) {
-        self.state.get_mut().draft.requirements.push(compare);
+    pub fn require(&mut self, fence: impl Into<Fence>) {
+        self.require_condition(fence.into().0);
+    }
+
+    fn require_condition(&mut self, Condition { compare, origin }: Condition) {
+        let draft = &mut self.state.get_mut().draft;
+        draft.fault = draft.fault.or(origin.fault_in(&self.client));
+        draft.requirements.push(compare);
     }
 
     /// Returns the number of next keys so far, up to the operation that puts `last`, and whether

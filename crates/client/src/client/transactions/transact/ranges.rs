@@ -126,7 +126,7 @@ impl AsyncTransaction {
     ) -> Result<(ReadSpan, Vec<KeyValue>), Error> {
         let mut count = limit;
         loop {
-            let range = span.range(order).limit(i64::try_from(count).unwrap_or(0));
+            let range = span.range(order).limit(i64::try_from(count).unwrap_or(i64::MAX));
             let mut stored = self.fetch(range).await?;
             let is_all = stored.len() < count;
             let fetched = match stored.last() {
@@ -208,6 +208,9 @@ impl TxnState {
 
 /// Returns the order of a range, unless a transaction cannot read it.
 fn order_in_transaction(range: &Range) -> Result<KeyOrder, Error> {
+    if let Some(fault) = range.fault() {
+        return Err(fault.into());
+    }
     let request = &range.request;
     let reason = match KeyOrder::of(range) {
         _ if request.revision > 0 => "a transaction reads at its own revision",

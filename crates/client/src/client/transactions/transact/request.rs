@@ -61,7 +61,7 @@ impl TxnDraft {
         for (key, read) in &self.reads {
             let Some(source) = read.source else { continue };
             sources.push(source);
-            txn = txn.when(mod_revision(key.clone()).equals(i64::from(read.value.is_some())));
+            txn = txn.comparing(mod_revision(key.clone()).equals(i64::from(read.value.is_some())));
         }
         let mut counted = BTreeSet::new();
         let mut ranges = Vec::new();
@@ -74,18 +74,18 @@ impl TxnDraft {
         }
         for (key, read) in &self.reads {
             if read.source.is_none() && !counted.contains(key) {
-                txn = txn.when(mod_revision(key.clone()).equals(read.revision));
+                txn = txn.comparing(mod_revision(key.clone()).equals(read.revision));
             }
         }
         for (start, end, count) in ranges {
             let read_at = self.revision.expect("a read pins the revision");
             let is_unchanged = mod_revision(start).up_to(end).less(read_at + 1);
             details.key_counts.extend(count.map(|count| (txn.request.compare.len() as u32, count)));
-            txn = txn.when(is_unchanged);
+            txn = txn.comparing(is_unchanged);
         }
-        txn = self.guards.values().cloned().fold(txn, Txn::when);
+        txn = self.guards.values().cloned().fold(txn, Txn::comparing);
         let first_required = txn.request.compare.len();
-        txn = self.requirements.iter().cloned().fold(txn, Txn::when);
+        txn = self.requirements.iter().cloned().fold(txn, Txn::comparing);
         txn = self.writes.values().cloned().fold(txn, Txn::then);
         txn = self.merged_puts().fold(txn, Txn::then);
         txn = self.open_refreshes().chain(&self.computed).cloned().fold(txn, Txn::then);

@@ -13,7 +13,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::base::error::Error;
-use crate::client::base::malformed::malformed;
+use crate::client::base::json::encode_readable;
+use crate::client::base::malformed::{Malformed, malformed};
 use crate::client::keys::computed::put_with_ttl;
 use crate::client::transactions::transact::{AsyncTransaction, Transacted, nesting};
 use crate::client::{Client, IN_KIND};
@@ -92,19 +93,19 @@ impl ResultSlot {
         tx: &mut AsyncTransaction,
         value: T,
     ) -> Result<T, Error> {
-        self.keep_json(tx, &|json| serde_json::to_writer(json, &value))?.value()
+        self.keep_json(tx, encode_readable(&value))?.value()
     }
 
     fn keep_json(
         &self,
         tx: &mut AsyncTransaction,
-        append_value: &dyn Fn(&mut Vec<u8>) -> serde_json::Result<()>,
+        encoded: Result<Vec<u8>, Malformed>,
     ) -> Result<KeptResult, Error> {
         let ReceiptKey { key, ttl_ms, .. } = &self.receipt;
         // The blank is for `kept::is_of_application`.
         let has_user = tx.client.backend.caller().user().is_some();
         let mut json = Vec::from_iter((!has_user).then_some(b' '));
-        append_value(&mut json).map_err(|cause| malformed(key.clone(), 0, cause.into()))?;
+        json.extend(encoded.map_err(|cause| malformed(key.clone(), 0, cause))?);
         let kept = bookkeeping::marked([&self.receipt.stamp(!has_user)[..], &json].concat());
         if self.is_owned {
             tx.writing().receipt = Some(Box::new(self.with_value(json.into())));

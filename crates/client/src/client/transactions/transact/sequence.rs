@@ -1,5 +1,5 @@
-//! Puts whose effect depends on what their key holds: additions, and puts that keep a value or a
-//! lease. A request may write a key only once, so several of them must become one.
+//! Puts whose effect depends on what their key holds: additions, and puts that keep a value, a
+//! lease or an expiry. A request may write a key only once, so several of them must become one.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ impl DependentPut {
     pub(super) fn of(op: &TxnOp, position: u32) -> Option<Self> {
         let Some(OpRequest::Put(put)) = &op.request.request else { return None };
         let options = op.options.first().copied().unwrap_or_default();
-        let depends = options.addition.is_some() || put.ignore_value || put.ignore_lease;
+        let depends = options.keeps_expiry || put.ignore_value || put.ignore_lease;
         let has_own_value = put.ignore_value && !put.value.is_empty();
         let has_own_lease = put.ignore_lease && put.lease != 0;
         (depends && !has_own_value && !has_own_lease).then(|| Self {
@@ -40,6 +40,9 @@ impl DependentPut {
     fn value_after(&self, shown_key: &[u8], before: Option<Bytes>) -> Result<Bytes, KvError> {
         if let Some(addition) = &self.options.addition {
             return Ok(addition.apply(shown_key, before.as_deref())?.to_string().into());
+        }
+        if !self.put.ignore_value && !self.put.ignore_lease {
+            return Ok(self.put.value.clone());
         }
         let before = before.ok_or(KvError::KeyNotFound)?;
         Ok(if self.put.ignore_value { before } else { self.put.value.clone() })
@@ -67,8 +70,8 @@ impl TxnDraft {
                 return false;
             }
         };
-        let op = if dependent.options.addition.is_some() {
-            self.put_of_sum(key.clone(), value, dependent.options.ttl_ms)
+        let op = if dependent.options.keeps_expiry {
+            self.put_keeping_expiry(key.clone(), value, dependent.options.ttl_ms)
         } else if dependent.put.ignore_lease {
             self.put_keeping_lease(key.clone(), value).into()
         } else {
@@ -77,9 +80,14 @@ impl TxnDraft {
         self.replace(key, op)
     }
 
-    /// Returns a put of a number, with the lease and the time to live that its key has by now.
-    pub(super) fn put_of_sum(&self, key: Bytes, sum: Bytes, ttl_ms: Option<u64>) -> TxnOp {
-        let mut request = put(key.clone(), sum);
+    /// Returns a put with the lease and the time to live that its key has by now, or else `ttl_ms`.
+    pub(super) fn put_keeping_expiry(
+        &self,
+        key: Bytes,
+        value: Bytes,
+        ttl_ms: Option<u64>,
+    ) -> TxnOp {
+        let mut request = put(key.clone(), value);
         let mut options =
             PutOptions { keeps_expiry: !self.is_cleared(&key), ..PutOptions::default() };
         if let Some(earlier) = self.writes.get(&key) {
@@ -145,11 +153,7 @@ impl TxnDraft {
         sequences.into_iter().map(|puts| {
             let options = merged_options(puts).expect("the keys of other sequences were read");
             let request = puts[0].put.clone();
-            if options.addition.is_some() {
-                TxnOp::put_with(request, options)
-            } else {
-                request.into()
-            }
+            if options.keeps_expiry { TxnOp::put_with(request, options) } else { request.into() }
         })
     }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::likeness::{NodePair, agree, has_more, id_of, is_text, pairs, unordered};
 use crate::client::base::json::JsonNode::{self, Array, Object, Scalar};
+use crate::client::base::malformed::fault;
 use crate::client::typed::Malformed;
 
 /// Decodes a value as the type of the application, and encodes it again.
@@ -17,20 +18,30 @@ pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<Vec<u8>>;
 
 type JsonFields<'n> = BTreeMap<String, JsonNode<'n>>;
 
+/// Returns whether a stored value has anything that a put of its decoded form would erase.
+pub(super) fn has_unknown(stored: &[u8], round_trip: RoundTrip) -> bool {
+    let Ok(known) = round_trip(stored) else { return false };
+    !matches!(merged(stored, &known, &known, round_trip), Ok(None))
+}
+
+/// Returns the new value with the unknown parts of the stored one; `None` if there are none.
 pub(super) fn merged(
     stored: &[u8],
-    new: &Bytes,
+    known: &[u8],
+    new: &[u8],
     round_trip: RoundTrip,
-) -> Result<Bytes, Malformed> {
-    let known = round_trip(stored)?;
+) -> Result<Option<Bytes>, Malformed> {
     if known == stored {
-        return Ok(new.clone());
+        return Ok(None);
     }
-    let old = (&JsonNode::parse(stored)?, &JsonNode::parse(&known)?);
+    // Another encoding may write something that is no JSON.
+    let (Ok(stored), Ok(parsed)) = (JsonNode::parse(stored), JsonNode::parse(new)) else {
+        return Ok(None);
+    };
+    let old = (&stored, &JsonNode::parse(known)?);
     if unordered(old.0) == unordered(old.1) {
-        return Ok(new.clone());
+        return Ok(None);
     }
-    let parsed = JsonNode::parse(new)?;
     let sorted = |json: &[u8]| Some(unordered(&JsonNode::parse(json).ok()?).to_json());
     let meaning = |json: &[u8]| sorted(&round_trip(json).ok()?);
     let meant = meaning(new);
@@ -39,7 +50,7 @@ pub(super) fn merged(
     merger.run(old, &parsed);
     let is_faithful = meant == sorted(new);
     if merger.changed.len() > TRIED_MAX {
-        return Err("too many of its texts change beside unknown fields".into());
+        return Err(fault("too many of its texts change beside unknown fields"));
     }
     for field in take(&mut merger.changed).into_iter().filter(|_| is_faithful) {
         let reverted = FieldMerger { reverted: Some(field.clone()), ..FieldMerger::default() }
@@ -59,15 +70,15 @@ pub(super) fn merged(
         }
         best = merger.run(old, &parsed);
         if found.len() > TRIED_MAX || meaning(&best) != meant {
-            return Err("its unknown fields cannot be separated from those with an alias".into());
+            return Err(fault("its unknown fields cannot be separated from those with an alias"));
         }
     }
-    match merger.unsure {
-        Some((_, name)) => {
-            Err(format!("an item of the list {name:?} would lose unknown fields").into())
-        }
-        None => Ok(best.into()),
+    if merger.is_unsure {
+        return Err(fault(
+            "an item of a list would lose unknown fields; give each an `id`, or use `overwriting`",
+        ));
     }
+    Ok((best != parsed.to_json()).then(|| best.into()))
 }
 
 /// A field of all objects with the same known fields: the checksum of their names, and its own.
@@ -85,14 +96,14 @@ struct FieldMerger<'n> {
     reverted: Option<FieldKind>,
     /// The removed parts, which may have moved, by their [`traits_of`]; `None` if several differ.
     removed: BTreeMap<(u32, JsonNode<'n>), Option<NodePair<'n>>>,
-    /// A list whose items cannot be recognized.
-    unsure: Option<FieldKind>,
+    /// Whether the items of a list cannot be recognized.
+    is_unsure: bool,
 }
 
 impl<'n> FieldMerger<'n> {
     fn run(&mut self, old: NodePair<'n>, new: &JsonNode<'n>) -> Vec<u8> {
         let mut new = new.clone();
-        self.unsure = None;
+        self.is_unsure = false;
         self.merge(old, &mut new, &FieldKind::default());
         new.to_json()
     }
@@ -221,9 +232,7 @@ impl<'n> FieldMerger<'n> {
             !others.is_empty() && former.iter().any(|it| has_more(*it) && id_of(it.1).is_none());
         former.into_iter().for_each(|old| self.note_removed(old));
         others.into_iter().for_each(|item| self.merge_moved(item, field));
-        if is_unsure {
-            self.unsure = Some(field.clone());
-        }
+        self.is_unsure |= is_unsure;
     }
 
     fn note_removed(&mut self, old: NodePair<'n>) {

@@ -37,9 +37,11 @@ impl OpenIndex {
         let key = self.keys.record.clone();
         let record =
             IndexRecord { is_tracked: true, is_served, built: 0, values, key, ..state.record };
-        let mut txn =
-            self.client.txn().when(mod_revision(self.keys.record.clone()).equals(state.changed));
-        txn = txn.when(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
+        let mut txn = self
+            .client
+            .txn()
+            .comparing(mod_revision(self.keys.record.clone()).equals(state.changed));
+        txn = txn.comparing(mod_revision(self.keys.flag(LOST)).less(view.revision + 1));
         txn = txn
             .then(self.put_record(record))
             .then(self.put_cursor(&BuildCursor::default()))
@@ -59,13 +61,18 @@ impl OpenIndex {
 
     /// Visits all values and entries again, without pauses.
     pub(in crate::client::typed) async fn rebuild(&self) -> Result<(), Error> {
+        let (view, state) = self.state(0).await?;
+        if self.differs(&view, &state).await? {
+            // Queries must wait for the new entries, as for those of a first build.
+            self.client.txn().then(flagging(self.keys.flag(LOST))).commit().await?;
+        }
         loop {
             let state = self.begin().await?;
             // The put of the record also renews the tracking, which a copy through etcd lacks.
             let txn = self
                 .client
                 .txn()
-                .when(mod_revision(self.keys.record.clone()).equals(state.changed));
+                .comparing(mod_revision(self.keys.record.clone()).equals(state.changed));
             let txn = txn
                 .then(self.put_record(state.record.clone()))
                 .then(self.put_cursor(&BuildCursor::default()));
@@ -262,8 +269,8 @@ impl OpenIndex {
     }
 
     pub(super) fn removal(&self, entry: &KeyValue, value: &TermedValue) -> Txn {
-        let txn = self.client.txn().when(self.unchanged(value));
-        txn.when(mod_revision(entry.key.clone()).equals(entry.mod_revision))
+        let txn = self.client.txn().comparing(self.unchanged(value));
+        txn.comparing(mod_revision(entry.key.clone()).equals(entry.mod_revision))
             .then(delete(entry.key.clone()))
     }
 
@@ -276,7 +283,7 @@ impl OpenIndex {
         if counts.left == 0 {
             let is_empty = mod_revision(prefix.clone()).up_to(prefix_end(prefix)).equals(0);
             let deletions = flags.iter().map(|flag| delete(self.keys.flag(flag)));
-            deletions.fold(self.client.txn().when(is_empty), Txn::then).commit().await?;
+            deletions.fold(self.client.txn().comparing(is_empty), Txn::then).commit().await?;
         }
         Ok(counts)
     }

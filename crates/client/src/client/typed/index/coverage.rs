@@ -127,6 +127,10 @@ impl OpenIndex {
             if let Some(coverage) = coverage {
                 return Ok((view, state, coverage));
             }
+            // This process does not turn the marks of such an index into entries.
+            if self.differs(&view, &state).await? {
+                return Err(self.difference());
+            }
             if state.is_hidden {
                 // This fails, and names the missing permission.
                 view.list(Range::prefix(self.keys.states.clone()), 1).await?;
@@ -192,7 +196,7 @@ impl OpenIndex {
     fn termed(&self, kv: &KeyValue) -> TermedValue {
         let name = Bytes::copy_from_slice(&kv.key[self.keys.layout.values.len()..]);
         let terms = str::from_utf8(&name).map_err(Into::into).and_then(|_| (self.terms)(&kv.value));
-        let terms = terms.map_err(|cause| MalformedValue::new(&name, kv.mod_revision, cause));
+        let terms = terms.map_err(|cause| MalformedValue::new(&name, kv.mod_revision, &*cause));
         TermedValue { name, revision: kv.mod_revision, terms }
     }
 }

@@ -69,7 +69,7 @@ impl OpenIndex {
                 }
                 continue;
             };
-            let mut txn = self.client.txn().when(self.unchanged(value));
+            let mut txn = self.client.txn().comparing(self.unchanged(value));
             for term in terms.keys() {
                 let entry = entries.next().flatten();
                 let is_own = entry.as_ref().is_some_and(|it| it.value == name);
@@ -83,7 +83,7 @@ impl OpenIndex {
                     let put = put(self.keys.entry(term, name), name.clone());
                     txn = compares
                         .into_iter()
-                        .fold(txn, Txn::when)
+                        .fold(txn, Txn::comparing)
                         .then(TxnOp::put_with(put, options));
                 } else {
                     batch.flags.insert(SHARED);
@@ -96,8 +96,9 @@ impl OpenIndex {
             let mark = joined(&self.keys.layout.marks, name);
             if are_marked {
                 // A newer mark says that an entry was taken.
-                txn =
-                    txn.when(mod_revision(mark.clone()).less(view.revision + 1)).then(delete(mark));
+                txn = txn
+                    .comparing(mod_revision(mark.clone()).less(view.revision + 1))
+                    .then(delete(mark));
             } else if txn.request.success.is_empty() {
                 continue;
             } else if self.keys.is_unique || !state.record.is_tracked {
@@ -168,11 +169,12 @@ impl OpenIndex {
             if count == 0 && batch.progress.is_empty() {
                 return Ok(None);
             }
-            let mut txn = guards.iter().cloned().fold(self.client.txn(), Txn::when);
+            let mut txn = guards.iter().cloned().fold(self.client.txn(), Txn::comparing);
             txn = batch.ops[..count].iter().fold(txn, |txn, (_, op)| txn.then(op.clone()));
             txn = batch.flags.iter().fold(txn, |txn, it| txn.then(flagging(self.keys.flag(it))));
             if !batch.progress.is_empty() && count == batch.ops.len() {
-                txn = txn.when(mod_revision(self.keys.flag(CURSOR)).equals(state.cursor_changed));
+                txn = txn
+                    .comparing(mod_revision(self.keys.flag(CURSOR)).equals(state.cursor_changed));
                 txn = batch.progress.iter().cloned().fold(txn, Txn::then);
             }
             let result = self.commit(txn).await;

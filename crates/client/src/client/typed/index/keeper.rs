@@ -31,6 +31,10 @@ struct KeeperSlot {
     obstacle: Option<String>,
 }
 
+/// Exists for an index while writers of this process wait for its build.
+#[derive(Default)]
+pub(super) struct WaitingWriters;
+
 struct IndexKeeper {
     index: OpenIndex,
     slot: Arc<Mutex<KeeperSlot>>,
@@ -78,6 +82,15 @@ impl OpenIndex {
     /// Returns why waiting will not make the index ready.
     pub(in crate::client::typed) fn obstacle(&self) -> Option<String> {
         self.slot().lock().obstacle.clone()
+    }
+
+    /// Returns what a writer holds while it waits for the build, which then makes no pauses.
+    pub(super) fn waiting_writers(&self) -> Arc<WaitingWriters> {
+        self.client.local.shared(ScopedKey::new(&self.client, self.keys.record.clone()))
+    }
+
+    fn has_waiting_writers(&self) -> bool {
+        Arc::strong_count(&self.waiting_writers()) > 1
     }
 
     fn slot(&self) -> Arc<Mutex<KeeperSlot>> {
@@ -146,9 +159,16 @@ impl IndexKeeper {
             return Ok(Some(now()));
         }
         self.slot.lock().may_begin = false;
+        if index.differs(&view, &state).await? {
+            return Ok(None);
+        }
         let has_steps = state.cursor.is_some() || state.is_untidy;
         if has_steps && now() >= self.step_due {
             self.step(&view, &state).await?;
+        }
+        // Another process may be building with pauses, because it does not know of these writers.
+        if state.is_visiting_values() && index.has_waiting_writers() {
+            self.step_due = self.step_due.min(now() + VISIT_PAUSE);
         }
         if !state.is_marked {
             self.marks.0 = VisitCounts::default();
@@ -168,7 +188,8 @@ impl IndexKeeper {
         Ok(dues.into_iter().filter_map(|(is_open, due)| is_open.then_some(due)).min())
     }
 
-    /// Advances the cursor, unless another process does. Beside writers, it pauses.
+    /// Advances the cursor, unless another process does. Beside writers, it pauses, unless they
+    /// wait for it.
     async fn step(&mut self, view: &PinnedView, state: &IndexState) -> Result<(), Error> {
         let client = &self.index.client;
         let begun = client.now();
@@ -189,6 +210,7 @@ impl IndexKeeper {
             // A writer that lacks the index causes one visit of the entries after the other.
             None => PAUSE_MAX,
             Some(cursor) if cursor.is_tidying => took * TIDYING_PAUSE_FACTOR,
+            Some(_) if self.index.has_waiting_writers() => Duration::ZERO,
             Some(_) if revision - state.cursor_changed > QUIET_REVISIONS_MAX => {
                 took * BUILDING_PAUSE_FACTOR
             }

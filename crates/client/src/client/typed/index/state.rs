@@ -49,7 +49,7 @@ pub(super) struct IndexRecord {
     /// The create revision of the record once all values were visited. A copy has another one.
     #[prost(int64, tag = "3")]
     pub(super) built: i64,
-    /// Whether it has been built before, so that writers rely on its constraint.
+    /// Whether it has been built before. Writers of release 0.1.4 wait for a build only then.
     #[prost(bool, tag = "4")]
     pub(super) is_established: bool,
     /// The prefix of the values, in the namespace of its builder.
@@ -148,6 +148,11 @@ impl IndexState {
     /// Returns whether each value has its entries or a mark.
     pub(in crate::client::typed) fn is_built(&self) -> bool {
         self.record.built > 0 && !self.needs_begin()
+    }
+
+    /// Returns whether a build or a rebuild has values left to visit.
+    pub(super) fn is_visiting_values(&self) -> bool {
+        self.cursor.as_ref().is_some_and(|cursor| !cursor.is_tidying)
     }
 
     pub(super) fn has_work(&self) -> bool {

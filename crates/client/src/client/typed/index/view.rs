@@ -28,7 +28,7 @@ impl PinnedView {
         range: Range,
         limit: usize,
     ) -> Pending<Vec<KeyValue>> {
-        self.client.list(self.pinned(range).limit(limit as i64))
+        self.client.list(self.pinned(range).limit_or_all(limit))
     }
 
     /// Reads keys, a few at a time, and keeps only what `pick` makes of each.

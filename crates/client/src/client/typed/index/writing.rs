@@ -18,6 +18,7 @@ use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::{Range, create_revision, mod_revision};
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::typed::query::TermSpan;
+use crate::client::typed::storing::PutExpiry;
 
 /// What one attempt has read of indexes. The commit compares only what [`OpenIndex::guard`] adds.
 #[derive(Default)]
@@ -40,8 +41,8 @@ pub(in crate::client::typed) struct TermChange<'a> {
     pub(in crate::client::typed) name: &'a [u8],
     pub(in crate::client::typed) old: &'a ValueTerms,
     pub(in crate::client::typed) new: &'a ValueTerms,
-    /// Whether the entries get a time to live, and so are all put again.
-    pub(in crate::client::typed) expires: bool,
+    /// With a new time to live, all entries are put again.
+    pub(in crate::client::typed) expiry: PutExpiry,
 }
 
 /// The entries that such a change writes.
@@ -62,7 +63,52 @@ impl OpenIndex {
         tx: &AsyncTransaction,
         change: TermChange<'_>,
     ) -> Result<EntryWrites, Error> {
-        let TermChange { name, old, new, expires } = change;
+        let gains_term = change.new.keys().any(|term| !change.old.contains_key(term));
+        if !self.differs_for(tx, &change, gains_term).await? {
+            return self.own_entry_writes(tx, change).await;
+        }
+        if self.keys.is_unique && gains_term {
+            return Err(self.difference());
+        }
+        // Entries of this function would damage the index for the processes that can use it. They
+        // find the value by its mark.
+        Ok(EntryWrites { is_partial: true, ..EntryWrites::default() })
+    }
+
+    /// Returns whether the index is that of another function. It compares only the entries that
+    /// the change reads anyway.
+    async fn differs_for(
+        &self,
+        tx: &AsyncTransaction,
+        change: &TermChange<'_>,
+        gains_term: bool,
+    ) -> Result<bool, Error> {
+        let mut lacks_entry = false;
+        for term in change.old.keys() {
+            if change.new.contains_key(term) || self.keys.is_unique {
+                let owner = tx.read_uncounted(self.keys.entry(term, change.name)).await?;
+                lacks_entry |= owner.as_deref() != Some(change.name);
+            }
+        }
+        if !lacks_entry && !gains_term && self.is_known_to_match() {
+            return Ok(false);
+        }
+        let (view, state) = self.state_in(tx).await?;
+        let mut differs = self.differs(&view, &state).await;
+        if lacks_entry && matches!(differs, Ok(false)) {
+            let name = Bytes::copy_from_slice(change.name);
+            differs = Box::pin(self.differs_at(&view, &state, name)).await;
+        }
+        differs.inspect_err(|error| tx.note_failed_read(error))
+    }
+
+    async fn own_entry_writes(
+        &self,
+        tx: &AsyncTransaction,
+        change: TermChange<'_>,
+    ) -> Result<EntryWrites, Error> {
+        let TermChange { name, old, new, expiry } = change;
+        let expires = matches!(expiry, PutExpiry::Ttl(_));
         let is_unique = self.keys.is_unique;
         let mut writes = EntryWrites::default();
         for term in old.keys() {
@@ -188,6 +234,9 @@ impl OpenIndex {
     ) -> Result<BTreeSet<Bytes>, Error> {
         let layout = &self.keys.layout;
         let (view, state) = self.state_in(tx).await?;
+        if self.differs(&view, &state).await.inspect_err(|error| tx.note_failed_read(error))? {
+            return Err(self.difference());
+        }
         self.tend(&state);
         let Some(coverage) = self.coverage_in(tx).await? else { return self.run_again(tx).await };
         self.guard(tx, (&view, &state), coverage.is_all);
@@ -250,7 +299,9 @@ impl OpenIndex {
         tx.with_draft(|draft| draft.guards.extend(guards));
     }
 
-    /// Returns the known values that have some terms without their entries.
+    /// Returns the values that have some terms without their entries. If those are not known yet,
+    /// it waits for the build, and ends the attempt.
+    #[cfg_attr(feature = "mutants", quorate_types::seeded(M528))]
     async fn without_entries(
         &self,
         tx: &AsyncTransaction,
@@ -267,7 +318,8 @@ impl OpenIndex {
                 .iter()
                 .filter(|it| it.terms.as_ref().is_ok_and(|terms| span.has_any(terms)));
             names.extend(found.map(|it| it.name.clone()));
-        } else if state.record.is_established {
+        } else {
+            let _waiting = self.waiting_writers();
             return self.run_again(tx).await;
         }
         if state.is_shared {

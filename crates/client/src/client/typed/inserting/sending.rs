@@ -34,7 +34,7 @@ impl InsertingTxn {
     pub(super) fn send(self) -> Pending<CommandResponse> {
         let client = self.client.clone();
         let Some(conditions) = self.usual_conditions() else { return self.spawn_attempts() };
-        let first = self.send_on(conditions);
+        let first = self.send_on(conditions, false);
         to_the_end(client, async move {
             match first.await {
                 Err(error) if is_due_to_usual_conditions(&error) => self.spawn_attempts().await,
@@ -84,7 +84,7 @@ impl InsertingTxn {
             let rehearsed = self.rehearse(&mut tx).await;
             let Some(conditions) = tx.into_conditions() else { continue };
             match rehearsed {
-                Ok(()) => match self.send_on(conditions).await {
+                Ok(()) => match self.send_on(conditions, true).await {
                     Err(error) if is_halt(&error) => self.client.count_conflict(),
                     result => return result,
                 },
@@ -114,12 +114,16 @@ impl InsertingTxn {
     }
 
     /// Sends the transaction with all entries. It halts unless the conditions hold.
-    fn send_on(&self, conditions: Vec<Compare>) -> Pending<CommandResponse> {
+    fn send_on(&self, conditions: Vec<Compare>, is_rehearsed: bool) -> Pending<CommandResponse> {
         let first_entry = self.request.txn.success.len() as u32;
         let mut ops: Vec<RequestOp> = Vec::new();
         let mut kept: BTreeMap<&Bytes, Vec<u32>> = BTreeMap::new();
         for insert in &self.inserts {
             for (index, terms) in &insert.indexes {
+                // Without its entries, the value gets a mark for the processes that can use it.
+                if is_rehearsed && index.is_known_to_differ() {
+                    continue;
+                }
                 let positions = kept.entry(&index.keys.record).or_default();
                 positions.push(insert.position);
                 for term in terms.keys() {

@@ -78,7 +78,7 @@ impl AsyncTransaction {
         index: &str,
         term: &str,
     ) -> Result<Vec<(String, T)>, Error> {
-        Ok(self.find_page(collection, index, term, PageQuery::first(0)).await?.values)
+        Ok(self.find_page(collection, index, term, PageQuery::all()).await?.values)
     }
 
     /// Does the same for some terms of a sorted index.
@@ -92,7 +92,7 @@ impl AsyncTransaction {
         index: &str,
         terms: impl TermRange,
     ) -> Result<Vec<(String, T)>, Error> {
-        Ok(self.find_range_page(collection, index, terms, PageQuery::first(0)).await?.values)
+        Ok(self.find_range_page(collection, index, terms, PageQuery::all()).await?.values)
     }
 
     /// Reads a page of the values that have `term` in an index. Conflicts are those of
@@ -163,7 +163,7 @@ fn check_query(query: &PageQuery) -> Result<(), Error> {
         let reason = "a transaction reads at its own revision; go on with `revision(0)`";
         return Err(RecipeError::invalid("query", reason));
     }
-    Ok(())
+    query.check()
 }
 
 fn decoded<T: DeserializeOwned + 'static, E: Encoding>(

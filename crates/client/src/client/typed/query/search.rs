@@ -36,12 +36,16 @@ impl TermSearch {
         let (view, state, coverage) = if query.revision > 0 {
             let (view, state) = index.state(query.revision).await?;
             let coverage = match index.coverage(&view, &state).await? {
-                Some(coverage) => coverage,
-                None => index.scanned(&view, &window.terms).await?,
+                Some(coverage) if !index.differed(&view, &state).await? => coverage,
+                _ => index.scanned(&view, &window.terms).await?,
             };
             (view, state, coverage)
         } else {
-            index.covered(index.client.timeout).await?
+            let (view, state, coverage) = index.covered(index.client.timeout).await?;
+            if index.differs(&view, &state).await? {
+                return Err(index.difference());
+            }
+            (view, state, coverage)
         };
         let keys = &index.keys;
         let mut candidates = CandidateMerge::new(keys, (&state, &coverage), window);

@@ -85,7 +85,8 @@ impl TxnSearch<'_> {
         found.truncate(self.window.limit());
         let last = found.get(self.window.limit() - 1);
         let next = last.map(|(position, _)| self.window.after(position));
-        let values = found.into_iter().map(|(_, value)| value).collect();
+        let values = Vec::from_iter(found.into_iter().map(|(_, value)| value));
+        self.tx.with_draft(|draft| draft.shown.extend(values.iter().map(|kv| kv.key.clone())));
         Ok(StoredPage { values, errors: self.errors, next })
     }
 
@@ -131,7 +132,7 @@ impl TxnSearch<'_> {
         loop {
             count = count.saturating_mul(4);
             let range = keys.range(self.window.order());
-            let entries = self.tx.fetch(range.limit(i64::try_from(count).unwrap_or(0))).await?;
+            let entries = self.tx.fetch(range.limit_or_all(count)).await?;
             let mut wanted = (1..).zip(&entries).filter(|(_, entry)| self.is_wanted(&entry.value));
             match wanted.nth(missing - 1) {
                 Some((number, _)) => return Ok(number),

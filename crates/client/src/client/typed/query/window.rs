@@ -43,6 +43,7 @@ impl EntryLayout {
 
 impl ResultWindow {
     pub(super) fn new(terms: TermSpan, kind: ResultOrder, query: PageQuery) -> Result<Self, Error> {
+        query.check()?;
         let after = query.after.as_ref().map(|cursor| kind.position(&terms, cursor)).transpose()?;
         Ok(Self { terms, query, kind, after })
     }

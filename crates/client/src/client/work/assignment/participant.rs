@@ -264,9 +264,11 @@ impl Participant {
     fn send_moves(&self, layout: &ShardLayout, lease: i64) -> Vec<Pending<TxnResponse>> {
         let client = &self.assignment.client;
         let key = |number| self.assignment.key(OWNERS, number);
-        let give = |shard: Shard| client.txn().when(shard.held()).then(delete(key(shard.number())));
+        let give = |shard: Shard| {
+            client.txn().comparing(shard.held().0.compare).then(delete(key(shard.number())))
+        };
         let take = |number| {
-            let txn = client.txn().when(version(key(number)).equals(0));
+            let txn = client.txn().comparing(version(key(number)).equals(0));
             txn.then(put(key(number), self.replica.clone()).lease(lease))
         };
         let moves = self.movable().into_iter().map(give).chain(layout.wanted(lease).map(take));

@@ -9,6 +9,7 @@ use quorate_types::Instant;
 use crate::client::base::pending::Pending;
 use crate::client::base::wait_line::WaitLine;
 use crate::client::keys::request::create_revision;
+use crate::client::keys::txn::Fence;
 use crate::client::locks::session::Session;
 
 /// A shard that this replica owns. Keep it while working on the shard: a
@@ -49,10 +50,10 @@ impl Shard {
         self.0.token
     }
 
-    /// Returns a comparison for a transaction: the shard has not moved. It still holds during the
+    /// Returns the fence for a transaction: the shard has not moved. It still holds during the
     /// handover, so the owner can save its state.
-    pub fn held(&self) -> Compare {
-        self.0.held.clone()
+    pub fn held(&self) -> Fence {
+        Fence::of(self.0.session.client(), self.0.held.clone())
     }
 
     /// Returns whether the work on the shard must end, because it is to move or may be lost.
@@ -90,5 +91,11 @@ impl Shard {
 impl std::fmt::Debug for Shard {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Shard({}, token {})", self.number(), self.token())
+    }
+}
+
+impl From<&Shard> for Fence {
+    fn from(holder: &Shard) -> Self {
+        holder.held()
     }
 }

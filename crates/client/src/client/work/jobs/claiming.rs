@@ -25,6 +25,7 @@ use crate::client::base::backend::{TaskHandle, TaskKind};
 use crate::client::base::background::unless;
 use crate::client::base::error::Error;
 use crate::client::base::lazy_request::LazyRequest;
+use crate::client::base::malformed::description;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::wait_line::WaitLine;
 use crate::client::base::work_report::AttemptOutcome;
@@ -269,7 +270,7 @@ impl JobQueue {
     }
 
     fn pass_on(&self, claim: Arc<JobClaim>, cause: &PayloadError) -> AttemptOutcome {
-        let ending = claim.undecodable(&format!("invalid payload: {cause}"));
+        let ending = claim.undecodable(&format!("invalid payload: {}", description(&**cause)));
         let outcome = ending.outcome();
         claim.give_back(ending);
         outcome

@@ -25,7 +25,7 @@ pub struct DeadJob {
 
 impl<T> Jobs<T> {
     /// Reads the oldest dead jobs whose ids follow `after`, which is empty for the first page. A
-    /// `limit` of 0 means all.
+    /// `limit` of 0 is refused.
     ///
     /// # Errors
     ///
@@ -52,7 +52,8 @@ impl<T> Jobs<T> {
     /// As [`Client::put`](crate::Client::put).
     pub fn revive(&self, id: &str) -> Pending<bool> {
         let dead = self.queue.key(DEAD, id);
-        let txn = self.queue.client.txn().when(version(dead.clone()).greater(0)).then(delete(dead));
+        let txn =
+            self.queue.client.txn().comparing(version(dead.clone()).greater(0)).then(delete(dead));
         let ready = put(self.queue.key(READY, id), encode_state(0, ""));
         txn.then(ready).commit().then(|txn| Ok(txn.succeeded))
     }

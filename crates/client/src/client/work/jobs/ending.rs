@@ -186,7 +186,7 @@ impl JobClaim {
     pub(super) fn acknowledging(&self) -> Txn {
         self.final_writes()
             .into_iter()
-            .fold(self.queue.client.txn().when(self.claim.held()), Txn::then)
+            .fold(self.queue.client.txn().comparing(self.claim.held()), Txn::then)
     }
 
     /// Returns the operations of the acknowledgement.

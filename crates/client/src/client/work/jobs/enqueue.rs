@@ -193,7 +193,7 @@ impl<T> Jobs<T> {
     }
 }
 
-impl Txn {
+impl<Kind> Txn<Kind> {
     /// Adds a job in the branch of [`Self::then`]. It counts as one operation, whose result
     /// [`EnqueuedJob::of`] reads.
     ///
@@ -250,7 +250,7 @@ impl JobQueue {
         let puts = self.puts(payload, options)?;
         let Some(unique) = &options.label.unique else { return Ok(puts.into()) };
         let key = unique_key(&self.folder, unique);
-        Ok(puts.when(version(key.clone()).equals(0)).or_else(Range::key(key)).into())
+        Ok(puts.comparing(version(key.clone()).equals(0)).or_else(Range::key(key)).into())
     }
 
     fn puts(&self, payload: EncodedPayload, options: &JobOptions) -> Result<Txn, Error> {

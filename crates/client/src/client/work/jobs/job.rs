@@ -4,13 +4,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv_api::Compare;
 use quorate_kv_api::jobs::JobStep;
 
 use super::ending::{JobClaim, JobEnding};
 use crate::client::base::pending::Pending;
 use crate::client::keys::computed::whole_millis;
-use crate::client::keys::txn::Txn;
+use crate::client::keys::txn::{Conditional, Fence, Txn};
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::work::runner::claim::AnyWorkClaim;
 #[cfg(doc)]
@@ -80,18 +79,18 @@ impl<T> Job<T> {
         self.claim.claim.token
     }
 
-    /// Returns a comparison for a transaction: the claim is still valid.
+    /// Returns the fence for a transaction: the claim is still valid.
     ///
     /// ```
     /// # use quorate::{Client, Error};
     /// # use quorate::recipes::Job;
     /// # async fn example(db: &Client, job: &Job) -> Result<(), Error> {
     /// // A worker that has lost the job cannot overwrite the progress of the next one.
-    /// db.txn().when(job.held()).then(quorate::put("imports/progress", "40")).commit().await?;
+    /// db.txn().fenced(job.held()).then(quorate::put("imports/progress", "40")).commit().await?;
     /// # Ok(()) }
     /// ```
-    pub fn held(&self) -> Compare {
-        self.claim.claim.held()
+    pub fn held(&self) -> Fence {
+        Fence::of(&self.claim.queue.client, self.claim.claim.held())
     }
 
     /// Returns a future that completes when work on this attempt must end: the job was cancelled,
@@ -154,7 +153,7 @@ impl<T> Job<T> {
     /// }
     /// # Ok(()) }
     /// ```
-    pub fn acknowledging(&self) -> Txn {
+    pub fn acknowledging(&self) -> Txn<Conditional> {
         self.claim.acknowledging().ending_claim(self.claim.claim.prepare_ending())
     }
 
@@ -312,5 +311,11 @@ impl AsyncTransaction {
 impl<T> std::fmt::Debug for Job<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Job({}, attempt {}, token {})", self.id(), self.attempt(), self.token())
+    }
+}
+
+impl<T> From<&Job<T>> for Fence {
+    fn from(holder: &Job<T>) -> Self {
+        holder.held()
     }
 }

@@ -22,6 +22,7 @@ use super::sleeping::BusyStep;
 use super::{Job, PayloadError};
 use crate::client::base::background::RETRY_INTERVAL;
 use crate::client::base::error::Error;
+use crate::client::base::json::encode_readable;
 use crate::client::base::malformed::malformed;
 use crate::client::base::recipe_error::RecipeError;
 use crate::client::keys::request::{self, Range, put, version};
@@ -73,7 +74,7 @@ impl<T> Job<T> {
             None => {
                 let key = format!("{}:{name}", self.idempotency_key());
                 let result = work(key).await.map_err(|error| failure(name, error.into()))?;
-                let value = stored_form(&step.key, Json.encode(&result))?;
+                let value = stored_form(&step.key, encode_readable(&result))?;
                 step.store(value.clone()).await?;
                 value
             }
@@ -112,7 +113,7 @@ impl<T> Job<T> {
             None => {
                 let open = step.clone();
                 let transaction = self.claim.queue.client.transact(async move |tx| {
-                    let value = stored_form(&open.key, Json.encode(&body(tx).await?))?;
+                    let value = stored_form(&open.key, encode_readable(&body(tx).await?))?;
                     open.store_in(tx, value.clone()).await?;
                     Ok::<Bytes, E>(value)
                 });
@@ -225,7 +226,7 @@ impl JobClaim {
     }
 
     fn fenced(&self) -> Txn {
-        self.fences().into_iter().fold(self.queue.client.txn(), Txn::when)
+        self.fences().into_iter().fold(self.queue.client.txn(), Txn::comparing)
     }
 
     /// Deleting its payload cancels a job, too.
@@ -286,7 +287,7 @@ impl OpenStep {
             Some(label) => request::value(self.label_key()).equals(label.clone()),
             None => version(self.label_key()).equals(0),
         };
-        let txn = self.job.fenced().when(self.is_new()).when(is_same_label);
+        let txn = self.job.fenced().comparing(self.is_new()).comparing(is_same_label);
         let txn = self.writes(value, label.as_ref()).into_iter().fold(txn, Txn::then);
         let response = txn
             .or_else(Range::key(self.job.queue.key(TAKEN, &self.job.id)).keys_only())

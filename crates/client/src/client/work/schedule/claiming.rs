@@ -69,7 +69,8 @@ impl Schedule {
             before,
             claimed: (state.now_ms, self.client.now()),
         };
-        let txn = self.updating(&state, &plan.counted()).when(version(self.key(CLAIM)).equals(0));
+        let txn =
+            self.updating(&state, &plan.counted()).comparing(version(self.key(CLAIM)).equals(0));
         let (plan, claim) = CreationWait::new(plan, txn.then(self.put_claim()).commit()).await?;
         Ok(claim.succeeded.then(|| Tick::new(plan, claim.header.revision)))
     }

@@ -97,7 +97,7 @@ impl Schedule {
         let revisions = [(LAST, record.last_revision), (RUNS, state.record_revision)];
         let unchanged = revisions.map(|(kind, it)| mod_revision(self.key(kind)).equals(it));
         let txn = self.client.txn().then(self.put_record(record));
-        unchanged.into_iter().fold(txn, Txn::when)
+        unchanged.into_iter().fold(txn, Txn::comparing)
     }
 
     pub(super) fn key(&self, kind: &str) -> String {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_kv_api::Compare;
 use quorate_types::{Backoff, Instant};
 use tracing::{Span, info_span};
 
@@ -15,7 +14,7 @@ use crate::client::base::recipe_error::RecipeError;
 use crate::client::base::work_report::AttemptOutcome;
 use crate::client::keys::computed::whole_millis;
 use crate::client::keys::request::{TxnOp, delete};
-use crate::client::keys::txn::Txn;
+use crate::client::keys::txn::{Conditional, Fence, Txn};
 use crate::client::transactions::transact::AsyncTransaction;
 use crate::client::work::runner::claim::{AnyWorkClaim, AttemptEnd, ClaimedWork, WorkClaim};
 
@@ -94,18 +93,18 @@ impl Tick {
         self.claimed.claim.token
     }
 
-    /// Returns a comparison for a transaction: the claim is still valid.
+    /// Returns the fence for a transaction: the claim is still valid.
     ///
     /// ```
     /// # use quorate::{Client, Error};
     /// # use quorate::recipes::Tick;
     /// # async fn example(db: &Client, tick: &Tick) -> Result<(), Error> {
     /// // A replica that has lost the tick cannot delete what the next one works on.
-    /// db.txn().when(tick.held()).then(quorate::delete_prefix("drafts/")).commit().await?;
+    /// db.txn().fenced(tick.held()).then(quorate::delete_prefix("drafts/")).commit().await?;
     /// # Ok(()) }
     /// ```
-    pub fn held(&self) -> Compare {
-        self.claimed.claim.held()
+    pub fn held(&self) -> Fence {
+        Fence::of(&self.claimed.claim.client, self.claimed.claim.held())
     }
 
     /// Returns a future that completes when work on this attempt must end, as
@@ -161,7 +160,7 @@ impl Tick {
     /// }
     /// # Ok(()) }
     /// ```
-    pub fn completing(&self) -> Txn {
+    pub fn completing(&self) -> Txn<Conditional> {
         self.claimed.completing().ending_claim(self.claimed.claim.prepare_ending())
     }
 }
@@ -194,7 +193,7 @@ impl TickPlan {
 
 impl TickClaim {
     fn fenced(&self) -> Txn {
-        self.claim.client.txn().when(self.claim.held())
+        self.claim.client.txn().comparing(self.claim.held())
     }
 
     fn completing(&self) -> Txn {
@@ -232,7 +231,7 @@ impl ClaimedWork for TickClaim {
             AttemptEnd::Stopped | AttemptEnd::Lost => (giving_up(&self.plan.before), Returned),
         };
         let endings = self.claim.endings.clone();
-        let txn = if outcome == Done { txn.ending_claim(endings.clone()) } else { txn };
+        let txn = if outcome == Done { txn.ending_claim(endings.clone()).into_kind() } else { txn };
         txn.commit().then(move |txn| {
             let otherwise = if endings.may_have_ended() { Done } else { Lost };
             Ok(if txn.succeeded { outcome } else { otherwise })
@@ -247,3 +246,9 @@ impl std::fmt::Debug for Tick {
 }
 
 const BACKOFF_MAX: Duration = Duration::from_hours(1);
+
+impl From<&Tick> for Fence {
+    fn from(holder: &Tick) -> Self {
+        holder.held()
+    }
+}
