@@ -82,6 +82,8 @@ pub struct Config {
     pub(crate) cluster_version_max: u32,
     /// What the member announces instead, in a test of old clusters.
     pub(crate) pretended_version: Option<u32>,
+    /// False only in tests of stored data, which must pass however old those are.
+    pub(crate) counts_downtime: bool,
     pub(crate) consensus_on_callers: Option<bool>,
     pub(crate) limits: Limits,
     pub(crate) requests_pending_max: usize,
@@ -189,6 +191,7 @@ impl Config {
             slow_request: Duration::from_millis(300),
             cluster_version_max: COMMANDS_VERSION,
             pretended_version: None,
+            counts_downtime: true,
             consensus_on_callers: None,
             limits: Limits::default(),
             requests_pending_max: 65_536,

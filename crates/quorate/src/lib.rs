@@ -90,7 +90,7 @@
 //! | measured by | API | after a crash | while the whole cluster is down |
 //! |---|---|---|---|
 //! | this process | [`Client::after`], timeouts | it is gone | it goes on |
-//! | the cluster | a time to live, a job's [delay], `Job::sleep` | it goes on | it stands still |
+//! | the cluster | a time to live, a job's [delay], `Job::sleep` | it goes on | it goes on |
 //! | the [calendar](Client::time_of_day) | a [`Schedule`] | it goes on | ticks are [missed] |
 //!
 //! A lease counts in the cluster, too, but its time may begin again after an outage.
@@ -159,9 +159,10 @@ pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
     Cached, CachedView, Client, ClientCredentials, Connector, IdempotencyKey, LazyCall,
-    LazyRequest, Lease, LeaseKeeper, Pending, Range, Streamed, Txn, Watch, Watcher, add, api,
-    connect, create_revision, delete, delete_prefix, history, lease, limits, members, mod_revision,
-    nested, put, put_next, put_with_ttl, range, recipes, v2, value, version,
+    LazyRequest, Lease, LeaseKeeper, Pending, Prefix, Range, Streamed, Txn, Watch, Watcher, add,
+    api, connect, create_revision, delete, delete_prefix, history, lease, limits, members,
+    mod_revision, nested, put, put_keeping_expiry, put_next, put_with_ttl, range, recipes, v2,
+    value, version,
 };
 #[cfg(feature = "discovery-no-provider")]
 #[doc(inline)]

@@ -34,6 +34,7 @@ pub(crate) mod shutdown;
 pub(crate) mod simulated;
 pub(crate) mod space_quota;
 mod staging;
+pub(crate) mod startup_gate;
 pub(crate) mod test_time;
 pub(crate) mod tokens;
 
@@ -104,6 +105,7 @@ pub(crate) struct Member {
     /// What the background maintenance waits on between its steps.
     pub(crate) housekeeping: Arc<Timers>,
     pub(crate) ttl_clocks: maintenance::closing::TtlClocks,
+    pub(crate) startup: startup_gate::StartupGate,
     /// `None` unless the member has the clock of a test.
     pub(crate) test_time: Option<Arc<test_time::TestTime>>,
     pub(crate) foreign_tasks: ForeignTasks,

@@ -60,3 +60,6 @@ seed! { in ship:
 
 // replica/archived.rs
 seed! { in has_saved: mutant!(M506, last >= revision, last + 3 >= revision) }
+
+// member/maintenance/downtime/counter.rs
+seed! { in step: let is_current = mutant!(M522, !has_overdue_timers(clock, confirmed_ms), true) }

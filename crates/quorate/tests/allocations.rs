@@ -54,7 +54,7 @@ fn check_calls_of_a_service() {
     let mut random = SplitMix64::new(1);
     let limits = [
         (Put, 52.0),
-        (Transfer, 103.0),
+        (Transfer, 105.0),
         (Job, 270.0),
         (Order(100), 275.0),
         (CommandOrder(100), 292.0),

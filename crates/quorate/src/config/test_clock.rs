@@ -93,7 +93,7 @@ impl TestClock {
     /// that awaits anything else, such as a socket or a timer of tokio. For a call that is woken
     /// and not polled, it waits two seconds.
     ///
-    /// While no node is open, only the time of day advances.
+    /// While no node is open, the time counts as that in which no member runs.
     ///
     /// # Errors
     ///

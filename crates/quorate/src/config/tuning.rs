@@ -108,6 +108,15 @@ impl Config {
         self
     }
 
+    /// Lets times to live go on from where the stored data have left them. For the tests of this
+    /// workspace; applications must not use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignore_downtime(mut self) -> Self {
+        self.counts_downtime = false;
+        self
+    }
+
     pub(super) fn validate_held_version(&self) -> Result<(), ConfigError> {
         const FIELD: &str = "hold_cluster_version";
         let version = self.cluster_version_max;

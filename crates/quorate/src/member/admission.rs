@@ -237,7 +237,9 @@ mod tests {
     fn a_request_with_outdated_prefixes_leaves_the_watches_counted() {
         let node = Node::open(Config::in_memory(&MemoryData::new())).unwrap();
         let [outdated, current] = ["old/", "new/"].map(|prefix| {
-            node.set_limits(prefix, PrefixLimits::default().watches(1)).wait().unwrap();
+            node.set_limits(crate::Prefix::partial(prefix), PrefixLimits::default().watches(1))
+                .wait()
+                .unwrap();
             node.member().reader().unwrap().limited_prefixes().unwrap()
         });
         let admission = PrefixAdmission::default();

@@ -6,6 +6,7 @@ pub(crate) mod auto_compaction;
 pub(crate) mod certificate;
 pub(crate) mod closing;
 pub(crate) mod damage_alarm;
+mod downtime;
 mod expiry;
 pub(crate) mod growth;
 pub(crate) mod hash_check;
@@ -70,6 +71,8 @@ pub struct Maintenance {
     maintains_data: bool,
     idle_clients: idle_clients::IdleClients,
     expiry: Arc<parking_lot::Mutex<expiry::ExpiryTicker>>,
+    /// It needs the times of day, so only the thread of a member calls it.
+    downtime: downtime::DowntimeMaintenance,
     membership: Option<MembershipMaintenance>,
     replacement: Option<VoterReplacer>,
     /// It needs the time of day, so only the thread of a member calls it.
@@ -152,6 +155,7 @@ impl Maintenance {
             comparer: HashChecker::new(store.reader(), config.member, config.hash_check_interval),
             idle_clients: idle_clients::IdleClients::default(),
             expiry: Arc::new(expiry::ExpiryTicker::new(config.member).into()),
+            downtime: downtime::DowntimeMaintenance::default(),
             has_led: false,
             old_writers: OldWriters::default(),
             maintains_data: false,
@@ -189,6 +193,7 @@ impl Maintenance {
             hash_check_interval: config.hash_check_interval,
         };
         let mut maintenance = Self::new(store, settings);
+        maintenance.expiry.lock().may_lack_downtime = config.counts_downtime;
         let history =
             HistoryMaintenance::new(store.reader(), memory.history).within(memory.steady_quota());
         maintenance.history = Some(history.counting(memory.history_cost));
@@ -409,9 +414,10 @@ fn work_on_state(
     leadership.leads &= !member.lacks_lease(&maintenance.reader);
     let skipped = member.skipped();
     maintenance.paused_until = maintenance.paused_until.map(|end| end + skipped);
+    let next_look = maintenance.count_downtime(member, leadership.leads);
     let work =
         maintenance.advance(now + skipped, leadership, driver.probe().health_report.as_deref())?;
-    let mut next = member.driver_instant(work.next);
+    let mut next = member.driver_instant(work.next.min(next_look));
     *member.hashing.lock() = work.hashing;
     for command in work.commands {
         // The response is ignored: a lost command is proposed again.

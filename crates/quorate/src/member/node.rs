@@ -46,6 +46,7 @@ use crate::member::repairs::RepairLog;
 use crate::member::room::DiskSpace;
 use crate::member::shutdown::{self, StopHandle};
 use crate::member::simulated::{DEVICES, fit_batches};
+use crate::member::startup_gate::StartupGate;
 use crate::member::test_time::client_of;
 use crate::member::{Member, join};
 
@@ -138,9 +139,8 @@ impl Node {
         let (data, store) = OpenData::open_with_store(&config)?;
         let scrubber = Scrubber::new(&config, &data);
         let OpenData { identity, data_id, log, folder, disk, quota_default, .. } = data;
-        let ids = (identity.cluster_id, identity.member_id);
+        let (ids, reader) = ((identity.cluster_id, identity.member_id), store.reader());
         let (log, disk) = DEVICES.get().iter().fold((log, disk), |own, it| it.on_disk(ids, own.0));
-        let reader = store.reader();
         let (given, peers) = known_addresses(&config, &identity, &folder, &reader);
         let (transport, tcp) = open_transport(&config, &identity, &reader.members(), &peers)?;
         let boot_id = draw_number();
@@ -189,6 +189,7 @@ impl Node {
             memory,
             room,
             ttl_clocks: maintenance.ttl_clocks(),
+            startup: StartupGate::new(config.counts_downtime),
             foreign_tasks: ForeignTasks::of_member(),
             hashing: Mutex::default(),
             collection_due: Mutex::default(),
@@ -256,7 +257,10 @@ impl Node {
     /// Returns the route of a replica to this member.
     pub(crate) fn route(&self) -> Route {
         let member = self.member().clone();
-        let has_writes = move || member.driver.has_commands() && member.stop_error().is_none();
+        let has_writes = move || {
+            let has_any = member.startup.has_requests() || member.driver.has_commands();
+            has_any && member.stop_error().is_none()
+        };
         Route::new(self.cluster_id(), self.client(), has_writes)
     }
 

@@ -45,7 +45,12 @@ impl Backend for MemberBackend {
     }
 
     fn query(&self, query: Query, timeout: Duration) -> Pending<Response> {
-        self.query_with(Freshness::Quorum, query, timeout)
+        if self.member.startup.is_open() || !reads_keys_with_quorum(&query) {
+            return self.query_with(Freshness::Quorum, query, timeout);
+        }
+        self.after_startup(timeout, 0, |backend, left| {
+            backend.query_with(Freshness::Quorum, query, left)
+        })
     }
 
     fn watch(&self, span: Option<&KeySpan>) -> Result<WatchPermit, KvError> {
@@ -387,6 +392,14 @@ impl MemberBackend {
     ) -> Pending<Response> {
         let step = ConsensusStep { completion, finish: Some(finish), member: self.member.clone() };
         Pending::waiting(Box::new(step))
+    }
+}
+
+fn reads_keys_with_quorum(query: &Query) -> bool {
+    match query {
+        Query::Range(read) => !read.range.serializable,
+        Query::ReadTxn(txn) => !is_local_txn(txn),
+        _ => false,
     }
 }
 

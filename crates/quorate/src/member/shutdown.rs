@@ -53,6 +53,10 @@ pub(crate) fn start(
                 move || warn!(%error, "cannot mark the data as rejected by the cluster"),
             );
         }
+        // The held requests refer to the member. They may start only once it refuses them.
+        if member.driver.stop_cause().is_some() {
+            member.startup.open();
+        }
         // A member that has failed keeps its folder until its owner has seen the cause.
         let Ok(StopRequest { flushes, done }) = ordered.wait() else { return };
         let ended = if flushes {
@@ -61,6 +65,7 @@ pub(crate) fn start(
             member.driver.kill();
             Ok(())
         };
+        member.startup.open();
         // Panics of tasks were caught inside the thread.
         let _joined = tasks.join();
         member.store.close();

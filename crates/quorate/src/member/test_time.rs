@@ -63,12 +63,13 @@ impl Member {
         Instant::ZERO + instant.saturating_since(Instant::ZERO + self.skipped())
     }
 
-    /// Waits until a new cluster has its version. Until then calls pause on a timer, and a test
-    /// with the paused time of tokio would see its timeouts fire.
+    /// Waits until the member has its version and serves. Until then calls pause on a timer, and a
+    /// test with the paused time of tokio would see its timeouts fire.
     pub(crate) fn await_cluster_version(&self, version: u32) {
         let deadline = self.driver.now() + VERSION_TIMEOUT;
         let lacks_version = || self.reader().is_ok_and(|state| state.members().version() < version);
-        while lacks_version() && self.stop_error().is_none() && self.driver.now() < deadline {
+        let is_starting = || lacks_version() || !self.startup.is_open();
+        while is_starting() && self.stop_error().is_none() && self.driver.now() < deadline {
             threads::sleep(Duration::from_millis(1));
         }
     }

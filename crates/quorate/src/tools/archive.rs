@@ -23,7 +23,7 @@ use crate::data::OpenData;
 use crate::tools::backup::file::Head;
 use crate::tools::backup::reading::BackupReader;
 use crate::tools::backup::restoring::{check, difference};
-use crate::tools::backup::{BackupError, BackupInfo, Restore};
+use crate::tools::backup::{BackupError, BackupInfo, RestoreOptions};
 use crate::tools::successor;
 
 /// Why the data of an archive cannot be read or restored.
@@ -57,6 +57,8 @@ pub(crate) struct Succession {
     pub(crate) how: Continuation,
     /// What is added to the revision, beside the gap after a loss.
     pub(crate) bump_revision: u64,
+    /// Whether times to live go on from the moment of the data, as after a restore by hand.
+    pub(crate) ignores_downtime: bool,
 }
 
 /// The result of a restore.
@@ -99,11 +101,19 @@ impl PlanReader<'_> {
     /// # Errors
     ///
     /// [`RestoreError`].
-    pub fn restore(&self, config: &Config, options: &Restore) -> Result<Restored, RestoreError> {
+    pub fn restore(
+        &self,
+        config: &Config,
+        options: RestoreOptions,
+    ) -> Result<Restored, RestoreError> {
         check(config).map_err(BackupError::from)?;
         let cluster = config.described_cluster();
-        let bump_revision = options.bump_revision;
-        let succession = Succession { cluster, how: Continuation::default(), bump_revision };
+        let succession = Succession {
+            cluster,
+            how: Continuation::default(),
+            bump_revision: options.bump_revision,
+            ignores_downtime: !options.counts_elapsed_time,
+        };
         self.restore_as(config, succession)
     }
 
@@ -136,10 +146,12 @@ pub(crate) fn restore(
     file: BackupReader<impl Read>,
     log: Option<&PlanReader<'_>>,
     config: &Config,
-    Succession { cluster, how, bump_revision }: Succession,
+    Succession { cluster, how, bump_revision, ignores_downtime }: Succession,
 ) -> Result<Restored, RestoreError> {
     let identity_at = |head: &Head, bump_revision: u64| {
-        let difference = difference(head, &Restore { bump_revision });
+        // A restore by hand is open at once. Only there can the members have different options.
+        let counts_elapsed_time = !ignores_downtime && how.generation.is_open();
+        let difference = difference(head, RestoreOptions { bump_revision, counts_elapsed_time });
         let identity = successor::identity(&config.name, cluster.clone(), &difference);
         identity.expect("a valid cluster has this member")
     };
@@ -163,7 +175,8 @@ pub(crate) fn restore(
 
     let bump = how.revision_gap(head.revision) + bump_revision;
     let identity = identity_at(&head, bump);
-    let record = SuccessionRecord::new(successor::new_cluster(&identity, bump), how.generation);
+    let successor = NewCluster { ignores_downtime, ..successor::new_cluster(&identity, bump) };
+    let record = SuccessionRecord::new(successor, how.generation);
     let inheritance = log.map(|log| Inheritance {
         cluster: identity.cluster_id.get(),
         generation: how.generation.number + 1,

@@ -36,5 +36,5 @@ pub use crate::data::last_backup::BackupInfo;
 pub use error::BackupError;
 pub use options::{Format, Options};
 pub use reading::verify;
-pub use restoring::{Restore, restore};
+pub use restoring::{Restore, RestoreOptions, restore};
 pub use writing::{Source, save};

@@ -17,10 +17,11 @@ pub(crate) fn identity(name: &str, cluster: Cluster, difference: &str) -> Option
     Identity::bootstrap(name, Cluster { token, ..cluster })
 }
 
-/// Returns the description of the new cluster for the state.
+/// Returns the description of the new cluster for the state. It counts its downtime.
 pub(crate) fn new_cluster(identity: &Identity, revision_bump: u64) -> NewCluster {
     let membership: Bytes = identity.membership().encode();
-    NewCluster { members: identity.bootstrap_members(), membership, revision_bump }
+    let members = identity.bootstrap_members();
+    NewCluster { members, membership, revision_bump, ignores_downtime: false }
 }
 
 /// Durably starts the log after the state. At this point, nothing was acknowledged yet.

@@ -1,7 +1,8 @@
 //! Advances the clock by which keys expire.
 //!
 //! A member counts on from the last tick of another member, from when it saw that tick. So the
-//! clock never runs ahead of the time that has passed, and no time of day is involved.
+//! clock never runs ahead of the time that has passed. Ticks only record the time of day, from
+//! which [`downtime`](super::downtime) derives how long all members were stopped.
 
 use std::time::Duration;
 
@@ -23,6 +24,11 @@ pub(super) struct ExpiryTicker {
     due: Option<Instant>,
     /// Until when claims do not end, because their workers could not renew them either.
     grace_until: Instant,
+    /// The time of day in milliseconds since 1970 at an instant, if ticks are to record it.
+    pub(super) time_of_day: Option<(u64, Instant)>,
+    /// Whether the clock may lack the time before this member started. A tick would record the
+    /// present time of day, and that downtime could not be found any more.
+    pub(super) may_lack_downtime: bool,
 }
 
 impl ExpiryTicker {
@@ -34,6 +40,8 @@ impl ExpiryTicker {
             proposed: None,
             due: None,
             grace_until: Instant::ZERO,
+            time_of_day: None,
+            may_lack_downtime: false,
         }
     }
 
@@ -60,10 +68,11 @@ impl ExpiryTicker {
         let due = since
             + Duration::from_millis(next_tick_ms(&clock, origin_ms).saturating_sub(origin_ms));
         self.due = Some(due.max(now).min(self.due.unwrap_or(Instant::MAX)));
-        if !leads {
+        if !leads || self.may_lack_downtime {
             return (None, Instant::MAX);
         }
-        if now < due {
+        let time_ms = origin_ms.saturating_add((now - since).as_millis() as u64);
+        if now < due && !self.has_wrong_time_of_day(now, &clock, time_ms) {
             return (None, due);
         }
         let pause = if has_backlog(&clock) { BACKLOG_PAUSE } else { PAUSE };
@@ -76,7 +85,6 @@ impl ExpiryTicker {
         if seen.serial_last <= clock.serial_started && clock.serial_started < clock.serial_last {
             return (None, now + MILLISECOND);
         }
-        let time_ms = origin_ms.saturating_add((now - since).as_millis() as u64);
         let tick = TickRequest { serial_last: seen.serial_last, ..self.tick(now, clock, time_ms) };
         self.proposed = Some((tick, now));
         (Some(tick), now + pause)
@@ -85,7 +93,10 @@ impl ExpiryTicker {
     /// Returns the tick that records the time up to `now`, which is later than `clock` was read.
     pub(super) fn last_tick(&self, now: Instant, clock: ExpiryClock) -> Option<TickRequest> {
         let is_counted = clock.time_ms == self.seen.time_ms || self.has_set(&clock);
-        let (origin_ms, since) = self.origin.filter(|_| is_counted && clock.count > 0)?;
+        if !is_counted || clock.count == 0 || self.may_lack_downtime {
+            return None;
+        }
+        let (origin_ms, since) = self.origin?;
         let time_ms = origin_ms.saturating_add(now.saturating_since(since).as_millis() as u64);
         Some(self.tick(now, clock, time_ms))
     }
@@ -115,7 +126,23 @@ impl ExpiryTicker {
         Some(since + Duration::from_millis(tick_ms.saturating_sub(origin_ms)))
     }
 
-    fn tick(&self, now: Instant, clock: ExpiryClock, time_ms: u64) -> TickRequest {
+    /// Returns whether the clock has no time of day, or one from before the clocks were set. A
+    /// restart would take such a jump for downtime.
+    fn has_wrong_time_of_day(&self, now: Instant, clock: &ExpiryClock, time_ms: u64) -> bool {
+        let Some(present_ms) = self.time_of_day_ms(now) else { return false };
+        let elapsed_ms = time_ms.saturating_sub(clock.time_ms);
+        let expected_ms = clock.time_of_day_ms.saturating_add(elapsed_ms);
+        elapsed_ms > 0 && expected_ms.abs_diff(present_ms) > JUMP_MS_MIN
+    }
+
+    fn time_of_day_ms(&self, now: Instant) -> Option<u64> {
+        let (time_ms, at) = self.time_of_day?;
+        // Rounded up, so that no downtime seems longer than it was.
+        Some(time_ms.saturating_add(now.saturating_since(at).as_millis() as u64 + 1))
+    }
+
+    /// Returns the tick that sets the clock to `time_ms`.
+    pub(super) fn tick(&self, now: Instant, clock: ExpiryClock, time_ms: u64) -> TickRequest {
         let grace = self.grace_end(now).saturating_since(now);
         let grace_ms = grace.as_millis() as u64;
         TickRequest {
@@ -123,6 +150,8 @@ impl ExpiryTicker {
             time_ms,
             serial_last: clock.serial_last,
             grace_ms,
+            time_of_day_ms: self.time_of_day_ms(now).unwrap_or(0),
+            downtime_ms: 0,
         }
     }
 
@@ -145,7 +174,8 @@ fn next_tick_ms(clock: &ExpiryClock, origin_ms: u64) -> u64 {
     let wait_ms = match clock.due_ms {
         _ if has_backlog(clock) => 1,
         Some(due_ms) if clock.serial_started == clock.serial_last => {
-            // A crash of all members loses the time since the last tick: at most half of their run.
+            // Without a time of day, a crash of all members loses the time since the last tick: at
+            // most half of their run.
             let counted_ms = clock.time_ms.saturating_sub(origin_ms);
             let left_ms = due_ms - clock.time_ms;
             left_ms.clamp(pause_ms, (left_ms / 8).min(counted_ms).clamp(1_000, 60_000))
@@ -172,4 +202,6 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 const OUTAGE_MIN: Duration = Duration::from_millis(1_500);
 const GRACE_MAX: Duration = Duration::from_secs(10);
 
+/// A smaller difference may come from delayed messages, or from the clock of another leader.
+const JUMP_MS_MIN: u64 = 2_000;
 const MILLISECOND: Duration = Duration::from_millis(1);

@@ -2,9 +2,43 @@
 
 use std::time::{Duration, SystemTime};
 
+use quorate_kv_api::TimeMark;
 use quorate_types::MemberId;
 
 use crate::member::monitoring::problems::Problem;
+
+/// Bounds of the time of day, in milliseconds since 1970. The right time lies between them as long
+/// as a majority of the voters has it.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct MajorityTime {
+    /// The clocks of a majority of the voters have reached this time.
+    pub(crate) earliest_ms: u64,
+    /// Those of a majority have not passed this one.
+    pub(crate) latest_ms: u64,
+    /// Whether the clocks of further voters could not narrow the bounds much.
+    pub(crate) is_settled: bool,
+}
+
+impl MajorityTime {
+    /// Derives the bounds from the known clocks of the voters; `None` unless those are a majority.
+    pub(crate) fn of(
+        own: SystemTime,
+        mut known: Vec<SystemTime>,
+        voter_count: usize,
+    ) -> Option<Self> {
+        known.sort_unstable();
+        let majority = voter_count / 2 + 1;
+        let earliest = known[known.len().checked_sub(majority)?];
+        let mut latest = known[majority - 1];
+        let is_settled = known.len() == voter_count || distance(earliest, latest) <= SETTLED_MAX;
+        // The other clocks seem to be behind by the delay of their messages.
+        if distance(own, latest) <= DIFFERENCE_MAX {
+            latest = latest.max(own);
+        }
+        let millis = |time| TimeMark::micros(time) / 1_000;
+        Some(Self { earliest_ms: millis(earliest), latest_ms: millis(latest) + 1, is_settled })
+    }
+}
 
 /// Returns the earlier and the later of the two middle times, which are equal for an odd number.
 /// Half of the clocks have reached the later one, and more than half the earlier one.
@@ -47,6 +81,8 @@ fn distance(one: SystemTime, other: SystemTime) -> Duration {
 
 /// More than a reading is delayed on a busy machine.
 const DIFFERENCE_MAX: Duration = Duration::from_secs(10);
+/// Times to live need no more precision.
+const SETTLED_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
@@ -77,5 +113,21 @@ mod tests {
         check(&[100, 100, 900], 100, &["03 is 800 s ahead of"]);
         check(&[100, 900], 900, &["02 is 800 s ahead of"]);
         check(&[900, 100], 900, &["02 is 800 s behind"]);
+    }
+
+    #[test]
+    fn minority_of_wrong_clocks_stays_outside_of_the_bounds() {
+        let bounds = |seconds: &[u64], voter_count| {
+            let time = |seconds: &u64| SystemTime::UNIX_EPOCH + Duration::from_secs(*seconds);
+            let known = seconds.iter().map(time).collect();
+            let found = MajorityTime::of(time(&seconds[0]), known, voter_count)?;
+            Some((found.earliest_ms / 1_000, found.latest_ms / 1_000, found.is_settled))
+        };
+        assert_eq!(bounds(&[500], 1), Some((500, 500, true)));
+        assert_eq!(bounds(&[500], 3), None);
+        assert_eq!(bounds(&[500, 500], 3), Some((500, 500, true)));
+        assert_eq!(bounds(&[9_000, 500], 3), Some((500, 9_000, false)));
+        assert_eq!(bounds(&[9_000, 500, 500], 3), Some((500, 500, true)));
+        assert_eq!(bounds(&[1, 500, 500, 9_000, 500], 5), Some((500, 500, true)));
     }
 }

@@ -144,7 +144,13 @@ impl Network {
 
     fn refuse_writes(&self, refuses: bool) {
         let rate = if refuses { 0 } else { 1_000 };
-        self.node.set_limits("k", PrefixLimits::default().writes_per_second(rate)).wait().unwrap();
+        self.node
+            .set_limits(
+                crate::Prefix::partial("k"),
+                PrefixLimits::default().writes_per_second(rate),
+            )
+            .wait()
+            .unwrap();
     }
 }
 

@@ -18,8 +18,23 @@ use crate::member::admission::Rates;
 use crate::member::{CommandResult, Member};
 
 impl MemberBackend {
-    /// Proposes a command, unless this member refuses it.
+    /// Proposes a command once the member has started, unless this member refuses it.
     pub(crate) fn write(
+        &self,
+        command: Command,
+        tag: Option<WriteTag>,
+        timeout: Duration,
+    ) -> Result<Pending<Response>, Error> {
+        if self.member.startup.is_open() || command.overtakes() || lacks_lease(&self.member) {
+            return self.propose(command, tag, timeout);
+        }
+        let size = command.encoded_len();
+        Ok(self.after_startup(timeout, size, move |backend, left| {
+            backend.propose(command, tag, left).unwrap_or_else(|it| Pending::ready(Err(it)))
+        }))
+    }
+
+    fn propose(
         &self,
         mut command: Command,
         tag: Option<WriteTag>,
@@ -39,7 +54,11 @@ impl MemberBackend {
             full = self.check_room(counted, is_judged, timeout)?;
             rated = self.check_prefixes(counted, is_judged, &mut full)?;
         }
-        let mut payload = shared_payload(&command, self.caller(), tag.as_ref());
+        let mut proposed_ms = 0;
+        if command.may_start_timers() {
+            proposed_ms = self.member.startup.time_of_day_ms(self.member.now());
+        }
+        let mut payload = shared_payload(&command, self.caller(), tag.as_ref(), proposed_ms);
         if let Some(full) = full {
             payload = full.mark(&payload);
         }

@@ -20,6 +20,18 @@ use crate::member::memory::watches::{SMALL_SIZE_MAX, WatchTurn, small_batch};
 use crate::member::parked::{LongPoll, PollResult};
 
 impl MemberBackend {
+    /// Starts a request of `size` bytes, with the rest of its timeout, once the gate is open.
+    pub(super) fn after_startup(
+        &self,
+        timeout: Duration,
+        size: usize,
+        start: impl FnOnce(&Self, Duration) -> Pending<Response> + Send + 'static,
+    ) -> Pending<Response> {
+        let backend = self.clone();
+        let client = Self::client(&self.member, timeout);
+        self.member.startup.hold(client, size, move |left| start(&backend, left))
+    }
+
     /// Starts a read once the state is repaired.
     pub(super) fn after_repair(
         &self,

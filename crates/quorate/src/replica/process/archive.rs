@@ -193,7 +193,7 @@ impl RunningTask<'_> {
         // A claim names its cluster, so two restores must never have one id.
         let cluster = Cluster::new(format!("{:016x}", draw_number()));
         let cluster = cluster.member(&self.config.name, self.config.own_address());
-        Succession { cluster, how, bump_revision: 0 }
+        Succession { cluster, how, bump_revision: 0, ignores_downtime: false }
     }
 
     fn back_up(&mut self, source: Source, generation: u64) -> Result<(), RestoreError> {

@@ -22,6 +22,8 @@ pub(super) struct SuccessionRecord {
     pub(super) revision_bump: u64,
     #[prost(message, required, tag = "4")]
     generation: Generation,
+    #[prost(bool, tag = "5")]
+    ignores_downtime: bool,
 }
 
 /// A store that takes the entries of former clusters.
@@ -35,13 +37,13 @@ pub(super) struct LoadedState<'a> {
 
 impl SuccessionRecord {
     pub(super) fn new(cluster: NewCluster, generation: Generation) -> Self {
-        let NewCluster { members, membership, revision_bump } = cluster;
-        Self { members, membership, revision_bump, generation }
+        let NewCluster { members, membership, revision_bump, ignores_downtime } = cluster;
+        Self { members, membership, revision_bump, generation, ignores_downtime }
     }
 
     fn carry_out(self, store: Store) -> Result<(), BackupError> {
-        let Self { members, membership, revision_bump, generation } = self;
-        let cluster = NewCluster { members, membership, revision_bump };
+        let Self { members, membership, revision_bump, generation, ignores_downtime } = self;
+        let cluster = NewCluster { members, membership, revision_bump, ignores_downtime };
         store.into_restored(&cluster, generation).map_err(BackupError::Store)
     }
 }

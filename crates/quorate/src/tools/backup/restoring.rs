@@ -40,6 +40,38 @@ pub struct Restore {
     pub bump_revision: u64,
 }
 
+/// All options of a restore. A [`Restore`] converts into it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RestoreOptions {
+    pub(crate) bump_revision: u64,
+    pub(crate) counts_elapsed_time: bool,
+}
+
+impl Restore {
+    /// Lets the time since the backup count for times to live, delays and sleeps, as after a
+    /// restart. The keys that have expired meanwhile are deleted before the first read. By default
+    /// they go on from the moment of the backup, so that a restore can bring them back.
+    ///
+    /// ```
+    /// # use quorate::{Config, MemoryData, Node, backup};
+    /// # let node = Node::open(Config::in_memory(&MemoryData::new()))?;
+    /// # let mut file = Vec::new();
+    /// # node.backup(&mut file)?;
+    /// let options = backup::Restore::default().counting_elapsed_time();
+    /// backup::restore(&file[..], &Config::in_memory(&MemoryData::new()), &options)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn counting_elapsed_time(self) -> RestoreOptions {
+        RestoreOptions { counts_elapsed_time: true, ..self.into() }
+    }
+}
+
+impl From<Restore> for RestoreOptions {
+    fn from(Restore { bump_revision }: Restore) -> Self {
+        Self { bump_revision, counts_elapsed_time: false }
+    }
+}
+
 /// Creates the data of a member of a new cluster from a backup. Then open the member with the same
 /// configuration.
 ///
@@ -50,6 +82,7 @@ pub struct Restore {
 /// [join](Config::join) later.
 ///
 /// Keys, revisions and leases are preserved; leases start again with their full time to live.
+/// Times to live go on from the moment of the backup, unless [`Restore::counting_elapsed_time`].
 /// Alarms and the old membership are dropped. Existing data are never overwritten. The backup is
 /// verified while it is read, and takes effect only if all of it is correct. After a failure or a
 /// crash, the data cannot be opened, and the restore can be repeated. It needs memory for one block
@@ -76,17 +109,19 @@ pub struct Restore {
 pub fn restore(
     reader: impl Read,
     config: &Config,
-    options: &Restore,
+    options: &(impl Into<RestoreOptions> + Copy),
 ) -> Result<BackupInfo, BackupError> {
+    let options: RestoreOptions = (*options).into();
     check(config)?;
     let file = match sniff(reader)? {
         DetectedStream::Other(reader) => BackupReader::begin(reader)?,
-        DetectedStream::Etcd(mut file) => return import(&mut file, config, &(*options).into()),
+        DetectedStream::Etcd(mut file) => return import(&mut file, config, &options.into()),
     };
     let difference = difference(file.head(), options);
     let identity = successor::identity(&config.name, config.described_cluster(), &difference);
     let identity = identity.expect("a valid cluster has this member");
-    let cluster = successor::new_cluster(&identity, options.bump_revision);
+    let mut cluster = successor::new_cluster(&identity, options.bump_revision);
+    cluster.ignores_downtime = !options.counts_elapsed_time;
     let identity = identity.succeeding(Predecessor::Restored(file.head().cluster_id));
     let mut data = OpenData::begin_restore(config, identity)?;
     let staged = StagedSnapshot::begin_succession(&data.engine, cluster);
@@ -124,8 +159,11 @@ pub(crate) fn check(config: &Config) -> Result<(), OpenError> {
 
 /// Returns the text that distinguishes the new cluster from all others. It contains everything that
 /// affects the state.
-pub(crate) fn difference(head: &Head, options: &Restore) -> String {
+pub(crate) fn difference(head: &Head, options: RestoreOptions) -> String {
     let Head { cluster_id, revision, applied, made_at } = head;
     let bump = options.bump_revision;
-    format!("restored from {cluster_id} at {revision}, {applied}, {made_at}, bumped by {bump}")
+    let time = if options.counts_elapsed_time { ", with the elapsed time" } else { "" };
+    format!(
+        "restored from {cluster_id} at {revision}, {applied}, {made_at}, bumped by {bump}{time}"
+    )
 }

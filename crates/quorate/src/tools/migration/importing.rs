@@ -50,6 +50,8 @@ pub struct Import {
     head: Head,
     size: u64,
     bump_revision: u64,
+    /// Whether the time since the data were read counts for their times to live.
+    counts_elapsed_time: bool,
     /// The text that distinguishes the new cluster from all others.
     difference: String,
 }
@@ -76,10 +78,16 @@ impl Import {
         let identity = identity.succeeding(Predecessor::Restored(head.cluster_id));
         let data = OpenData::begin_restore(config, identity)?;
         let loader = Loader::open(data.engine.clone()).map_err(BackupError::Store)?;
-        let bump_revision = options.bump_revision;
-        let config = config.clone();
-        let size = file.size();
-        let mut import = Self { loader, data, config, head, size, bump_revision, difference };
+        let mut import = Self {
+            loader,
+            data,
+            config: config.clone(),
+            head,
+            size: file.size(),
+            bump_revision: options.bump_revision,
+            counts_elapsed_time: options.counts_elapsed_time || options.followed.is_some(),
+            difference,
+        };
         import.copy(file, options)?;
         import.complete_copy(file, options).map_err(BackupError::Store)?;
         import.flush()?;
@@ -108,7 +116,16 @@ impl Import {
         let head = Head { cluster_id, revision: loader.revision(), applied, made_at: 0 };
         let difference = followed_difference();
         let config = config.clone();
-        Ok(Some(Self { loader, data, config, head, size: 0, bump_revision: 0, difference }))
+        Ok(Some(Self {
+            loader,
+            data,
+            config,
+            head,
+            size: 0,
+            bump_revision: 0,
+            counts_elapsed_time: true,
+            difference,
+        }))
     }
 
     /// Returns the cluster that the data come from.
@@ -189,6 +206,35 @@ impl Import {
         replace().map_err(BackupError::Store)
     }
 
+    /// Replaces what only Quorate stores with the rows of a later snapshot of the source, which
+    /// must have the revision of this copy. A watch reports none of it, and so no time to live.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`verify`](super::verify); [`BackupError::Store`].
+    pub fn replace_own_rows<R: Read + Seek>(
+        &mut self,
+        file: &mut EtcdFile<R>,
+    ) -> Result<(), BackupError> {
+        restoring::head(file)?;
+        self.loader.clear_plain_rows().map_err(BackupError::Store)?;
+        for record in file.records() {
+            if let row @ Stored::Row(_) = record? {
+                self.loader.add(&row).map_err(BackupError::Store)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the data have been in Quorate, and so may have rows that etcd lacks.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError::Open`].
+    pub fn has_own_rows(&self) -> Result<bool, BackupError> {
+        Ok(self.data.open_store()?.reader().members().list().next().is_some())
+    }
+
     /// Makes all changes durable.
     ///
     /// # Errors
@@ -205,7 +251,8 @@ impl Import {
     /// [`BackupError::Open`], [`BackupError::Store`], [`BackupError::Log`].
     pub fn finish(mut self) -> Result<BackupInfo, BackupError> {
         let identity = identity(&self.config, &self.difference);
-        let cluster = successor::new_cluster(&identity, self.bump_revision);
+        let mut cluster = successor::new_cluster(&identity, self.bump_revision);
+        cluster.ignores_downtime = !self.counts_elapsed_time;
         self.head.revision = self.revision();
         self.become_cluster(&cluster).map_err(BackupError::Store)?;
         self.flush()?;
@@ -306,8 +353,10 @@ fn difference<R: Read + Seek>(file: &EtcdFile<R>, options: &ImportOptions) -> St
     let digest: String = file.digest().iter().map(|byte| format!("{byte:02x}")).collect();
     let last = file.log_tail().map_or(0, |tail| tail.last);
     let prefix = crc32c::crc32c(prefix);
+    let time = if options.counts_elapsed_time { ", with the elapsed time" } else { "" };
     format!(
-        "imported from {digest} to {last}, {prefix} {is_latest_only} {is_restore} {bump_revision}"
+        "imported from {digest} to {last}, {prefix} {is_latest_only} {is_restore} \
+         {bump_revision}{time}"
     )
 }
 

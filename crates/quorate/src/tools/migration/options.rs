@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::ClusterId;
 
-use crate::tools::backup::Restore;
+use crate::tools::backup::{Restore, RestoreOptions};
 
 /// Options of an [`import`](super::import). They must be equal for all members of the new cluster.
 ///
@@ -17,6 +17,7 @@ pub struct ImportOptions {
     pub(super) bump_revision: u64,
     /// Whether alarms are dropped and leases start again, as in a restore.
     pub(super) is_restore: bool,
+    pub(super) counts_elapsed_time: bool,
     pub(super) followed: Option<ClusterId>,
 }
 
@@ -51,6 +52,12 @@ impl ImportOptions {
 /// leases start with their full time to live.
 impl From<Restore> for ImportOptions {
     fn from(restore: Restore) -> Self {
-        Self { bump_revision: restore.bump_revision, is_restore: true, ..Self::default() }
+        RestoreOptions::from(restore).into()
+    }
+}
+
+impl From<RestoreOptions> for ImportOptions {
+    fn from(RestoreOptions { bump_revision, counts_elapsed_time }: RestoreOptions) -> Self {
+        Self { bump_revision, counts_elapsed_time, is_restore: true, ..Self::default() }
     }
 }

@@ -45,7 +45,9 @@ fn a_singleton_moves_when_its_work_has_ended_or_the_time_is_over() {
     let singleton = Assignment::singleton(&node, "one").session_ttl(Duration::from_hours(1));
     let join = |timeout| singleton.clone().handover_timeout(timeout).join("").wait().unwrap();
     let [first, second, third] = [HOUR, BRIEF, HOUR].map(join);
-    let holds = |shard: &Shard| node.txn().when(shard.held()).commit().wait().unwrap().succeeded;
+    let holds = |shard: &Shard| {
+        node.txn().when(shard.held().as_condition()).commit().wait().unwrap().succeeded
+    };
     let shard = first.next().wait().unwrap().unwrap();
     let mut left = first.leave();
     shard.revoked().wait().unwrap();

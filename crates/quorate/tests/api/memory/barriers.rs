@@ -20,7 +20,7 @@ fn closed_barrier_blocks_all_waiters() {
     barrier.wait().wait().unwrap();
     assert!(barrier.hold().wait().unwrap());
     assert!(!barrier.hold().wait().unwrap(), "it is closed already");
-    assert!(!barrier.wait_timeout(SHORT).wait().unwrap());
+    assert!(!barrier.wait_timeout(SHORT).wait().unwrap().is_open);
     let waiting: Vec<_> = (0..3)
         .map(|_| {
             let barrier = barrier.clone();
@@ -30,7 +30,7 @@ fn closed_barrier_blocks_all_waiters() {
     assert!(barrier.release().wait().unwrap());
     assert!(!barrier.release().wait().unwrap());
     waiting.into_iter().for_each(|thread| thread.join().unwrap().unwrap());
-    assert!(barrier.wait_timeout(SHORT).wait().unwrap());
+    assert!(barrier.wait_timeout(SHORT).wait().unwrap().is_open);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn reclosed_barrier_releases_earlier_waiters() {
     barrier.release().wait().unwrap();
     barrier.hold().wait().unwrap();
     waiting.wait().unwrap();
-    assert!(!barrier.wait_timeout(SHORT).wait().unwrap());
+    assert!(!barrier.wait_timeout(SHORT).wait().unwrap().is_open);
 }
 
 #[test]

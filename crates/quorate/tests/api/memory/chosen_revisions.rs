@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate::Prefix;
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::history::{Keys, Revisions};
@@ -86,7 +87,9 @@ fn an_undo_of_many_pages_is_one_revision_that_can_be_undone() {
 fn only_the_named_keys_are_overwritten() {
     let (_hub, [a, _b, _c]) = open_three();
     let db = a.namespaced("n/");
-    let undo = db.undo("k", play(&db, "ka=1 kb=1 kc=1 kd=1 !k ka=2 kc=2")).overwrite(["kc", "ka"]);
+    let undo = db
+        .undo(Keys::prefix("k"), play(&db, "ka=1 kb=1 kc=1 kd=1 !k ka=2 kc=2"))
+        .overwrite(["kc", "ka"]);
     play(&db, "ka=3 kb=3");
     let unseen = KvError::UndoConflict { key: b"n/kb".into(), count: 1 };
     assert_eq!(refusal(undo.commit().wait()), unseen);
@@ -100,7 +103,10 @@ fn a_leased_key_is_skipped_and_is_no_conflict() {
     let lease = a.lease(Duration::from_mins(10)).wait().expect(RESPONDS).id();
     let chosen = play(&a, "k=1 !k");
     a.put_with(put("k", "held").lease(lease)).wait().expect(RESPONDS);
-    assert_eq!(a.undo("k", chosen.clone()).commit().wait().expect(RESPONDS).skipped, 1);
+    assert_eq!(
+        a.undo(Keys::prefix("k"), chosen.clone()).commit().wait().expect(RESPONDS).skipped,
+        1
+    );
     let leased = a.undo(Keys::key("k").including_leased(), chosen);
     assert_eq!(leased.plan().wait().expect(RESPONDS).conflicts, ["k"]);
 }
@@ -109,18 +115,22 @@ fn a_leased_key_is_skipped_and_is_no_conflict() {
 fn an_undo_needs_its_history_its_permissions_and_room() {
     let (_hub, [a, _b, _c]) = open_three();
     let chosen = play(&a, "k1=1 k2=1 !k");
-    let reader = a.restricted_to("k", Access::Read).undo("k", chosen.clone());
+    let reader =
+        a.restricted_to(Prefix::partial("k"), Access::Read).undo(Keys::prefix("k"), chosen.clone());
     assert_eq!(reader.plan().wait().expect(RESPONDS).put, 2);
     assert!(reader.commit().wait().unwrap_err().is_permission_denied());
     assert_eq!(refusal(a.undo("", 4).commit().wait()), KvError::EmptyKey);
-    a.set_limits("k", PrefixLimits::default().keys(1)).wait().expect(RESPONDS);
-    assert!(matches!(refusal(a.undo("k", 4).commit().wait()), KvError::LimitExceeded { .. }));
+    a.set_limits(Prefix::partial("k"), PrefixLimits::default().keys(1)).wait().expect(RESPONDS);
+    assert!(matches!(
+        refusal(a.undo(Keys::prefix("k"), 4).commit().wait()),
+        KvError::LimitExceeded { .. }
+    ));
     a.compact(4).wait().expect(RESPONDS);
     for (revisions, expected) in [
         (chosen, KvError::Compacted { requested: 3, compact_revision: 4 }),
         ((i64::MIN..=i64::MAX).into(), KvError::FutureRevision { requested: i64::MAX, current: 4 }),
     ] {
-        let undo = a.undo("k", revisions);
+        let undo = a.undo(Keys::prefix("k"), revisions);
         assert_eq!(refusal(undo.plan().wait()), expected);
         assert_eq!(refusal(undo.commit().wait()), expected);
     }

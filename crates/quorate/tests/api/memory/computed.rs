@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use quorate::Prefix;
 use quorate::api::AlarmType;
 use quorate::auth::Access;
 use quorate::error::KvError;
+use quorate::history::Keys;
 use quorate::limits::PrefixLimits;
 use quorate::recipes::RateLimit;
 use quorate::{Client, IdempotencyKey, Range, Watch, add, put, put_next, put_with_ttl, version};
@@ -70,7 +72,7 @@ fn computed_puts_need_the_permissions_for_what_they_reveal_and_write() {
     let writer = node.restricted_to("a/", Access::Write);
     assert!(writer.add("a/n", 0).wait().unwrap_err().is_permission_denied());
     writer.put_next("a/", "").wait().unwrap();
-    let narrow = node.restricted_to("a/0", Access::ReadWrite);
+    let narrow = node.restricted_to(Prefix::partial("a/0"), Access::ReadWrite);
     assert!(narrow.put_next("a/", "").wait().unwrap_err().is_permission_denied());
     let once = |key| narrow.txn().then(put("a/0", "")).run_once(key).wait();
     once(IdempotencyKey::new("r")).unwrap();
@@ -115,11 +117,11 @@ fn many_keys_expire_in_few_revisions_also_at_the_quota() {
 #[test]
 fn a_restored_key_expires_again_and_a_refused_put_leaves_its_timer() {
     let node = open();
-    node.set_limits("k", PrefixLimits::default().bytes(2)).wait().unwrap();
+    node.set_limits(Prefix::partial("k"), PrefixLimits::default().bytes(2)).wait().unwrap();
     let revision = node.put_with_ttl("k", "v", BRIEF).wait().unwrap().header.revision;
     assert!(matches!(refusal(node.put("k", "long").wait()), KvError::LimitExceeded { .. }));
     await_expiry(&node, "k");
-    assert_eq!(node.restore("k", revision).wait().unwrap().put, 1);
+    assert_eq!(node.restore(Keys::prefix("k"), revision).wait().unwrap().put, 1);
     await_expiry(&node, "k");
 }
 

@@ -59,7 +59,7 @@ fn free_objects_are_acquired_without_waiting() {
     let node = open();
     let session = Session::start(&node, Duration::from_secs(30)).wait().unwrap();
     assert!(Mutex::new(&session, "lock").lock_timeout(Duration::ZERO).wait().unwrap().is_some());
-    assert!(Barrier::new(&node, "open").wait_timeout(Duration::ZERO).wait().unwrap());
+    assert!(Barrier::new(&node, "open").wait_timeout(Duration::ZERO).wait().unwrap().is_open);
     let alone = DoubleBarrier::new(&session, "alone", 1).enter_timeout(Duration::ZERO);
     assert!(alone.wait().unwrap().is_some());
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use quorate::Prefix;
 use quorate::auth::{Access, Permission};
 use quorate::backup::{self, Format, Restore};
 use quorate::error::KvError;
@@ -86,9 +87,9 @@ fn changes_have_their_user_and_time() {
     assert_eq!(lines(node.history("k").after(noted)), ["k: good -> bad"]);
     assert_eq!(node.history("k").after(SystemTime::UNIX_EPOCH).count(), 5);
     assert_eq!(node.history("k").until(SystemTime::UNIX_EPOCH).count(), 0);
-    let too_early = refusal(node.restore("k", SystemTime::UNIX_EPOCH).wait());
+    let too_early = refusal(node.restore(Keys::prefix("k"), SystemTime::UNIX_EPOCH).wait());
     assert!(matches!(too_early, KvError::UnknownTime { oldest: Some(it) } if it <= noted));
-    node.restore("k", noted).wait().unwrap();
+    node.restore(Keys::prefix("k"), noted).wait().unwrap();
     assert_eq!(node.get("k").wait().unwrap().unwrap().value, "good");
 }
 
@@ -218,7 +219,7 @@ fn history_is_kept_for_its_duration_and_size() {
 #[test]
 fn times_users_and_limits_survive_backups_of_both_formats() {
     let node = open();
-    node.set_limits("k", PrefixLimits::default().keys(2)).wait().unwrap();
+    node.set_limits(Prefix::partial("k"), PrefixLimits::default().keys(2)).wait().unwrap();
     write(&add_user(&node, "ann"), "k1", "v");
     let last = write(&add_user(&node, "bob"), "k2", "v");
     time_of(&node, last);

@@ -1,5 +1,6 @@
 //! The results of idempotency keys belong to their users.
 
+use quorate::Prefix;
 use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
@@ -37,7 +38,10 @@ fn equal_keys_of_different_callers_do_not_collide() {
             ["a", "b", "a,b"].map(|name| user(&node, name, prefix, Access::ReadWrite)).to_vec();
         callers.push(callers[0].as_user("b"));
         callers.push(node.restricted_to("/n/", Access::ReadWrite));
-        callers.extend(["/n", "/n/"].map(|it| callers[0].restricted_to(it, Access::ReadWrite)));
+        callers.extend(
+            ["/n", "/n/"]
+                .map(|it| callers[0].restricted_to(Prefix::partial(it), Access::ReadWrite)),
+        );
         callers.insert(position, node.client());
         for _ in 0..2 {
             for (number, db) in (1..).zip(&callers) {
@@ -64,6 +68,17 @@ fn no_other_user_reads_a_result_and_limits_count_it() {
     assert!(matches!(refusal(owner.txn().run_once("third").wait()), KvError::LimitExceeded { .. }));
     assert_eq!(node.delete_prefix("!quorate/results/a/").wait().unwrap().deleted, 2);
     assert_eq!(pay(&owner).unwrap(), [2; 2]);
+}
+
+#[test]
+fn a_new_user_does_not_inherit_the_results_of_a_deleted_one() {
+    let node = open();
+    let [first, other] = ["a", "ab"].map(|name| user(&node, name, "/", Access::ReadWrite));
+    assert_eq!([pay(&first).unwrap(), pay(&other).unwrap()], [[1; 2], [2; 2]]);
+    node.auth().delete_user("a").wait().unwrap();
+    node.auth().delete_role("a").wait().unwrap();
+    let second = user(&node, "a", "/", Access::ReadWrite);
+    assert_eq!([pay(&second).unwrap(), pay(&other).unwrap()], [[3; 2], [2; 2]]);
 }
 
 #[test]

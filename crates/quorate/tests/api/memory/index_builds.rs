@@ -17,6 +17,11 @@ fn numbers(db: &Client) -> Indexed<u32> {
     numbers.expect("the prefixes differ").index("rest", |it| (it % 3).to_string())
 }
 
+fn drop_rest(db: &Client) {
+    let without = db.typed::<u32>("n/").indexed("by/").expect("the prefixes differ");
+    without.drop_index("rest").wait().expect(RESPONDS);
+}
+
 fn fill(db: &Client, count: u32, value: fn(u32) -> u32) {
     let puts = Vec::from_iter((0..count).map(|it| db.typed("n/").put(&it.to_string(), &value(it))));
     puts.into_iter().for_each(|put| drop(put.wait().expect(RESPONDS)));
@@ -28,8 +33,8 @@ fn count(db: &Client, prefix: &'static str) -> i64 {
 
 #[track_caller]
 fn check(db: &Client) {
-    let found = numbers(db).find("rest", "1", PageQuery::first(0)).wait().expect(RESPONDS);
-    let mut all = numbers(db).page(PageQuery::first(0).skip_malformed()).wait().expect(RESPONDS);
+    let found = numbers(db).find("rest", "1", PageQuery::all()).wait().expect(RESPONDS);
+    let mut all = numbers(db).page(PageQuery::all().skip_malformed()).wait().expect(RESPONDS);
     all.entries.retain(|it| it.value % 3 == 1);
     assert_eq!((found.entries, found.malformed), (all.entries, all.malformed));
 }
@@ -65,7 +70,7 @@ fn a_query_is_complete_after_any_write_and_after_a_restart() {
     assert_eq!(count(&node, "by/rest/"), count(&node, "n/"));
     let early = numbers(&node).find("rest", "1", PageQuery::first(1).revision(before)).wait();
     assert_eq!(early.unwrap().entries[0].name, "1");
-    numbers(&node).drop_index("rest").wait().unwrap();
+    drop_rest(&node);
     fill(&node, 5, |it| it);
     assert_eq!(count(&node, "by/"), 0);
 }
@@ -171,7 +176,7 @@ fn a_refused_build_says_why_and_goes_on_later() {
     node.set_limits("by/", PrefixLimits::default().keys(900)).wait().unwrap();
     check(&node);
     node.set_limits("by/", PrefixLimits::default().keys(0)).wait().unwrap();
-    numbers(&node).drop_index("rest").wait().unwrap();
+    drop_rest(&node);
     assert_eq!(count(&node, "by/"), 0);
 }
 
@@ -181,7 +186,7 @@ fn restored_entries_do_not_pass_for_a_complete_index() {
     fill(&node, 600, |_| 0);
     settle(&node);
     let built = node.revision_at(At::Now).wait().unwrap();
-    numbers(&node).drop_index("rest").wait().unwrap();
+    drop_rest(&node);
     fill(&node, 600, |_| 1);
     node.restore(Keys::prefix("by/"), built).wait().unwrap();
     check(&node);

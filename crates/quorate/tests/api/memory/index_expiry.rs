@@ -78,7 +78,7 @@ fn a_restore_and_an_undo_make_an_equal_value_permanent_again() -> Result<(), Err
     let long = Duration::from_hours(1);
     let permanent = node.txn().then(put("a", "1")).then(put("b", "1")).commit().wait()?;
     node.put_with_ttl("a", "1", BRIEF).wait()?;
-    assert_eq!(node.restore("a", permanent.header.revision).wait()?.put, 1);
+    assert_eq!(node.restore(Keys::prefix("a"), permanent.header.revision).wait()?.put, 1);
     let mistake = node.put_with_ttl("b", "1", BRIEF).wait()?.header.revision;
     let undo = node.undo(Keys::all(), mistake);
     assert_eq!((undo.plan().wait()?.put, undo.commit().wait()?.put), (1, 1));

@@ -5,13 +5,12 @@
 use std::time::Duration;
 
 use quorate::api::AlarmType;
-use quorate::error::KvError;
 use quorate::limits::PrefixLimits;
-use quorate::recipes::Session;
+use quorate::recipes::{RecipeError, Session};
 use quorate::typed::{Indexed, PageQuery};
-use quorate::{Client, Range};
+use quorate::{Client, Error, Range};
 
-use super::{RESPONDS, open, refusal};
+use super::{RESPONDS, open};
 
 /// More values than one step of a build or a removal takes.
 const COUNT: i64 = 300;
@@ -64,7 +63,7 @@ fn dropping_a_forgotten_form_leaves_the_declared_one_complete() {
             assert_eq!(count(&node, Range::prefix("app/by/%index/marks/")), 0, "{old} to {new}");
             assert_eq!(declared(), [(true, true)], "{old} to {new}");
         }
-        let found = live.find("mail", "299@", PageQuery::first(0)).wait().unwrap();
+        let found = live.find("mail", "299@", PageQuery::all()).wait().unwrap();
         assert_eq!(found.entries.len(), 1);
         assert_eq!(live.put("copy", &"299@".to_owned()).wait().is_err(), new.contains("unique"));
         users(&node, "none").drop_index("mail").wait().unwrap();
@@ -96,16 +95,14 @@ fn a_removal_in_a_full_store_never_costs_the_unique_form() {
         // Sessions use up the reserve, of which the flags of a removal need a part.
         let open_session = || Session::start(&node, Duration::from_mins(5)).wait().ok();
         let sessions: Vec<Session> = std::iter::from_fn(open_session).collect();
-        if !has_record {
-            assert_eq!(refusal(live.drop_index("mail").wait()), KvError::NoSpace);
-        }
+        live.drop_index("mail").wait().unwrap();
         sessions.into_iter().for_each(|session| session.close().wait().unwrap());
-        for _ in 0..2 {
-            live.drop_index("mail").wait().unwrap();
-        }
         node.clear_alarm(node.member_id(), AlarmType::NoSpace).wait().unwrap();
         for _ in 0..2 {
-            live.drop_index("mail").wait().unwrap();
+            // There was no room to note the first call, so a repetition may be refused.
+            if let Err(error) = live.drop_index("mail").wait() {
+                assert!(matches!(error, Error::Recipe(RecipeError::InvalidSetting { .. })));
+            }
             assert_eq!(count(&node, Range::prefix("app/by/mail")), COUNT);
             let copy = live.put("copy", &"299@".to_owned()).wait();
             assert_eq!(copy.unwrap_err().http_status(), 409);

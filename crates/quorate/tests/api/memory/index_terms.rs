@@ -62,7 +62,7 @@ fn a_value_with_several_terms_comes_once_and_mistakes_are_named() {
     let rows =
         rows(&node, 6, |rows| rows.sorted_index("it", |at| [(at % 2, *at), (at % 2, 20 - at)]));
     assert_eq!((find(&rows, 1), find(&rows, (0, 3)..(1, 2))), (vec![1, 3, 5], vec![4, 2, 0, 1]));
-    let all = PageQuery::first(0);
+    let all = PageQuery::all();
     let wrong = rows.find_range("it", 1.0, all.clone()).wait().unwrap_err();
     assert!(wrong.to_string().ends_with("has terms of integer, integer, not of float"), "{wrong}");
     assert!(rows.find_one("it", "1").wait().unwrap_err().to_string().contains("find_range"));

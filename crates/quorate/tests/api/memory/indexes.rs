@@ -19,7 +19,7 @@ fn orders(db: &Client) -> Indexed<Order> {
 }
 
 fn names_of(db: &Client, customer: &str) -> Vec<String> {
-    let page = orders(db).find("customer", customer, PageQuery::first(0)).wait().expect(RESPONDS);
+    let page = orders(db).find("customer", customer, PageQuery::all()).wait().expect(RESPONDS);
     page.entries.into_iter().map(|entry| entry.name).collect()
 }
 
@@ -89,7 +89,9 @@ fn reindexing_covers_values_that_were_written_without_the_indexes() {
     assert_eq!(names_of(&node, "new").len(), 100);
     assert_eq!(node.range(Range::between("by/a", "by/z")).wait().unwrap().count, 200);
     plain.put("twin", &("new".to_owned(), Some(5))).wait().unwrap();
-    assert!(orders(&node).reindex().wait().unwrap_err().to_string().contains("belongs to \"5\""));
+    let refused = orders(&node).reindex().wait();
+    let Err(Error::Recipe(RecipeError::NotUnique { owner, .. })) = refused else { panic!() };
+    assert_eq!(owner, "5");
 }
 
 #[test]

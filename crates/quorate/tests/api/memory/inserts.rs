@@ -35,7 +35,7 @@ fn cause<T: std::fmt::Debug>(result: Result<T, Error>) -> RecipeError {
 }
 
 fn names(db: &Client) -> Vec<String> {
-    let page = orders(db).find("customer", "c", PageQuery::first(0)).wait().expect(RESPONDS);
+    let page = orders(db).find("customer", "c", PageQuery::all()).wait().expect(RESPONDS);
     page.entries.into_iter().map(|entry| entry.name).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use quorate::Prefix;
 use quorate::api::AlarmType;
 use quorate::auth::Access;
 use quorate::limits::PrefixLimits;
@@ -157,7 +158,7 @@ fn a_queue_leaves_one_alone_that_is_named_like_its_keys() {
 #[test]
 fn a_job_outlasts_a_panic_a_refusal_and_a_failed_acknowledgement() {
     let node = open();
-    node.set_limits("full", PrefixLimits::default().keys(0)).wait().unwrap();
+    node.set_limits(Prefix::partial("full"), PrefixLimits::default().keys(0)).wait().unwrap();
     let jobs = Jobs::new(&node, "jobs").backoff(BRIEF, BRIEF);
     jobs.enqueue(&"".into()).wait().unwrap();
     let attempts = std::cell::RefCell::new(Vec::new());

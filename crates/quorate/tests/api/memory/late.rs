@@ -149,7 +149,8 @@ fn late_deletion_does_not_release_a_new_lock() {
     assert!(second.unlock().wait().unwrap_err().is_outcome_unknown());
     let third = lock.lock().wait().unwrap();
     unreliable.deliver();
-    let held = node.txn().when(third.held()).then(put("k", "v")).commit().wait().unwrap();
+    let held =
+        node.txn().when(third.held().as_condition()).then(put("k", "v")).commit().wait().unwrap();
     assert!(held.succeeded, "the lock is still held");
     let other = Mutex::new(&Session::start(&node, Duration::from_secs(10)).wait().unwrap(), "lock");
     assert!(other.try_lock().wait().unwrap().is_none());

@@ -22,7 +22,7 @@ fn lock_is_held_by_one_session_at_a_time() {
     let again = Mutex::new(&first, "lock").lock().wait();
     assert!(matches!(again, Err(Error::Recipe(RecipeError::AlreadyHeld { .. }))));
     let waiting = std::thread::spawn(move || Mutex::new(&second, "lock").lock().wait());
-    let held = guard.held();
+    let held = guard.held().as_condition();
     guard.unlock().wait().unwrap();
     let next = waiting.join().unwrap().unwrap();
     assert!(next.token() > token);
@@ -37,17 +37,20 @@ fn partitioned_member_does_not_confirm_a_lost_lock() {
         [0, 1].map(|slot| Session::start(&nodes[slot], Duration::from_mins(5)).wait().unwrap());
     let guard = Mutex::new(&first, "lock").lock().wait().unwrap();
     let cut_off = nodes[0].client().with_timeout(Duration::from_millis(300));
-    assert!(nodes[0].txn().when(guard.held()).commit().wait().unwrap().succeeded);
+    assert!(nodes[0].txn().when(guard.held().as_condition()).commit().wait().unwrap().succeeded);
     hub.isolate(nodes[0].member_id());
     nodes[1].lease_revoke(first.lease()).wait().unwrap();
     let next = Mutex::new(&second, "lock").lock().wait().unwrap();
     assert!(next.token() > guard.token());
-    let response = cut_off.txn().when(guard.held()).commit().wait();
+    let response = cut_off.txn().when(guard.held().as_condition()).commit().wait();
     assert_matches!(response, Err(Error::TimedOut));
-    let local = cut_off.txn().when(guard.held()).then(Range::key(guard.key().to_owned()).local());
+    let local = cut_off
+        .txn()
+        .when(guard.held().as_condition())
+        .then(Range::key(guard.key().to_owned()).local());
     assert!(local.commit().wait().unwrap().succeeded, "reads that may be stale still are");
     hub.heal();
-    let held = nodes[0].txn().when(guard.held()).commit().wait().unwrap();
+    let held = nodes[0].txn().when(guard.held().as_condition()).commit().wait().unwrap();
     assert!(!held.succeeded, "another session holds it");
 }
 

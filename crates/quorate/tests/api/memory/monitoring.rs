@@ -130,7 +130,8 @@ fn metrics_count_the_work_and_are_rendered_for_prometheus() {
     nodes[0].get("k1").wait().expect("a majority answers");
     let watch = nodes[0].watch(quorate::Watch::key("k1")).wait().expect("it is allowed");
     let metrics = nodes[0].metrics();
-    assert_eq!((metrics.successes("Put"), metrics.successes("read")), (20, 1 + 1));
+    // The member has made two reads of its own at its start.
+    assert_eq!((metrics.successes("Put"), metrics.successes("read")), (20, 2 + 1));
     // The member's own commands count, too: its publication, and time marks if it leads.
     let own = metrics.work.successes.iter().filter(|(kind, _)| !["Put", "read"].contains(kind));
     let own: u64 = own.map(|(_, count)| count).sum();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate::Prefix;
 use quorate::api::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, OpResponse, PutRequest, RangeRequest,
     RequestOp, TxnRequest,
@@ -217,7 +218,7 @@ proptest! {
     ) {
         let (shared, own) = pair(prefix);
         let (outer, inner) = prefix.split_at(cut.min(prefix.len()));
-        let inside = shared.namespaced(outer).namespaced(inner);
+        let inside = shared.namespaced(Prefix::partial(outer)).namespaced(Prefix::partial(inner));
         let around = outside(&shared, prefix);
         for call in &calls {
             prop_assert_eq!(respond(&inside, call), respond(&own, call), "{:?}", call);

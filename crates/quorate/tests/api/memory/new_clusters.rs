@@ -46,7 +46,7 @@ fn the_first_steps_of_a_job_keep_their_reason() {
     let claim = jobs.claim();
     jobs.enqueue(&"mail".into()).wait().unwrap();
     claim.wait().unwrap().fail("no route").wait().unwrap();
-    assert_eq!(jobs.dead("", 0).wait().unwrap()[0].reason, "no route");
+    assert_eq!(jobs.dead("", 1000).wait().unwrap()[0].reason, "no route");
 }
 
 #[test]

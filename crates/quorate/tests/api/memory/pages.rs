@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use quorate::Prefix;
 use quorate::api::{SortOrder, SortTarget};
 use quorate::auth::Access;
 use quorate::recipes::RecipeError;
@@ -48,7 +49,9 @@ fn pages_have_exactly_the_wanted_names_in_either_direction() {
     }
     for (namespace, prefix) in [("", ""), ("", "values/"), ("own/", "")] {
         let node = open();
-        let db = node.namespaced(namespace).restricted_to(prefix, Access::ReadWrite);
+        let db = node
+            .namespaced(Prefix::partial(namespace))
+            .restricted_to(Prefix::partial(prefix), Access::ReadWrite);
         let values = db.typed::<u32>(prefix);
         NAMES.iter().for_each(|name| drop(values.put(name, &0).wait().unwrap()));
         for names in bounds.iter().flat_map(|start| bounds.iter().map(|end| (*start, *end))) {

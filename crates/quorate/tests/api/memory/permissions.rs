@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate::Prefix;
 use quorate::auth::Access::{Read, ReadWrite, Write};
 use quorate::auth::{AuditOutcome, AuthError, Missed, Permission};
 use quorate::error::KvError;
@@ -43,12 +44,12 @@ fn nested_transactions_need_permissions_in_all_branches() {
     let node = open();
     let app = user(&node, "app", &[Permission::prefix("app/", ReadWrite)]);
     for (inner, access) in [
-        (app.txn().then(put("secret", "")), Write),
-        (app.txn().or_else(delete("secret")), Write),
-        (app.txn().then(Range::key("secret")), Read),
-        (app.txn().when(version("secret").equals(1)), Read),
+        (nested(app.txn().then(put("secret", ""))), Write),
+        (nested(app.txn().or_else(delete("secret"))), Write),
+        (nested(app.txn().then(Range::key("secret"))), Read),
+        (nested(app.txn().when(version("secret").equals(1))), Read),
     ] {
-        let txn = app.txn().then(put("app/k", "")).then(nested(app.txn().or_else(nested(inner))));
+        let txn = app.txn().then(put("app/k", "")).then(nested(app.txn().or_else(inner)));
         assert_eq!(refused(txn.commit().wait()), lacks(Permission::key("secret", access)));
     }
     assert_eq!(node.get("app/k").wait().unwrap(), None);
@@ -259,7 +260,7 @@ fn slow_reader_of_the_audit_learns_what_it_missed() {
     let node = open();
     let mut audit = node.audit();
     for _ in 0..40 {
-        refused(node.restricted_to("a", Read).get(vec![b'b'; 1 << 20]).wait());
+        refused(node.restricted_to(Prefix::partial("a"), Read).get(vec![b'b'; 1 << 20]).wait());
     }
     drop(node);
     assert_eq!((audit.next(), audit.count()), (Some(Err(Missed(25))), 15));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate::Prefix;
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
@@ -49,7 +50,7 @@ fn usage_of_nested_prefixes_survives_a_restart_and_is_in_the_metrics() {
     let data = MemoryData::new();
     let node = Node::open(Config::in_memory(&data)).expect(OPENED);
     for prefix in ["", "t/", "t/a/", "t/b/"] {
-        node.set_limits(prefix, PrefixLimits::default().keys(9)).wait().unwrap();
+        node.set_limits(Prefix::partial(prefix), PrefixLimits::default().keys(9)).wait().unwrap();
     }
     let lease = node.lease(Duration::from_mins(10)).wait().unwrap().id();
     node.put_with(put("t/a/leased", "v").lease(lease)).wait().unwrap();
@@ -94,7 +95,9 @@ fn writes_beyond_the_rate_are_refused_and_others_go_on() {
 fn a_transaction_is_one_write_for_each_of_its_prefixes() {
     let node = open();
     for prefix in ["a/", "a/b/", "c/"] {
-        node.set_limits(prefix, PrefixLimits::default().writes_per_second(2)).wait().unwrap();
+        node.set_limits(Prefix::partial(prefix), PrefixLimits::default().writes_per_second(2))
+            .wait()
+            .unwrap();
     }
     let puts = ["a/b/1", "a/b/2", "a/b/3", "c/1", "c/2", "c/3"].map(|key| put(key, ""));
     for _ in 0..2 {
@@ -131,7 +134,7 @@ fn tenants_read_their_usage_and_cannot_change_their_limits() {
 fn prefixes_are_limited_in_size_and_number() {
     let node = open();
     let node = node.with_timeout(std::time::Duration::from_mins(5));
-    let set = |prefix: String| node.set_limits(prefix, PrefixLimits::default());
+    let set = |prefix: String| node.set_limits(Prefix::partial(prefix), PrefixLimits::default());
     let too_long = refusal(set("p".repeat(1_025)).wait());
     assert_eq!(too_long, KvError::KeyTooLarge { size: 1_025, limit: 1_024 });
     (0..10_000).for_each(|number| set(format!("{number}/")).wait().unwrap());

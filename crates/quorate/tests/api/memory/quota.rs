@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate::api::AlarmType;
 use quorate::error::KvError;
 use quorate::history::At;
+use quorate::history::Keys;
 use quorate::limits::{LimitKind, PrefixLimits};
 use quorate::recipes::{Delivery, Queue};
 use quorate::{ByteSize, Client, Config, Error, MemoryData, Node};
@@ -47,11 +48,11 @@ fn a_restore_needs_room_for_what_it_writes() {
     });
     let before = node.revision_at(At::Now).wait().unwrap();
     assert_eq!(refusal(node.restore("k/", good).wait()), KvError::NoSpace);
-    assert_eq!(node.restore("k/99", good).wait().unwrap().revision, before + 1);
+    assert_eq!(node.restore(Keys::prefix("k/99"), good).wait().unwrap().revision, before + 1);
 
     assert_eq!(fill(&node, "other"), KvError::NoSpace);
     wait_for_alarm(&node);
-    assert_eq!(refusal(node.restore("k/98", good).wait()), KvError::NoSpace);
+    assert_eq!(refusal(node.restore(Keys::prefix("k/98"), good).wait()), KvError::NoSpace);
     assert_eq!(node.restore("k/", 1).wait().unwrap().deleted, 100);
 }
 

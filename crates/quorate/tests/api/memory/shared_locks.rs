@@ -30,7 +30,7 @@ fn readers_share_the_lock_and_writers_do_not() {
     assert!(second.try_write().wait().unwrap().is_none());
     assert!(second.try_read().wait().unwrap().is_none());
     assert!(second.read_timeout(SHORT).wait().unwrap().is_none());
-    let held = writer.held();
+    let held = writer.held().as_condition();
     drop(writer);
     let next = second.write().wait().unwrap();
     assert!(next.key().starts_with("lock/write/"));

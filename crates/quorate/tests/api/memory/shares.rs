@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::Prefix;
 use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
 use quorate::limits::{LimitKind, PrefixLimits};
@@ -163,7 +164,7 @@ fn a_restricted_caller_gets_only_as_many_indexes_as_it_leaves() {
     for first in (0..half).step_by(1_000) {
         record_indexes(&user, "one/", first..first + 1_000).unwrap();
     }
-    let narrowed = user.restricted_to("one/9", Access::ReadWrite);
+    let narrowed = user.restricted_to(Prefix::partial("one/9"), Access::ReadWrite);
     for db in [&user, &narrowed, &node.restricted_to("one/", Access::ReadWrite)] {
         let refused = refusal(record_indexes(db, "one/9", 0..1));
         assert_eq!(refused, KvError::TooManyPrefixes { limit: half });

@@ -106,7 +106,8 @@ fn a_put_keeps_unknown_fields_or_is_refused() {
 #[test]
 fn a_put_refuses_what_could_not_be_read_back() {
     let node = open();
-    let refused = node.typed("v/").put("1", &[("null", Some(f32::INFINITY))]).wait().unwrap_err();
+    let refused =
+        node.typed("v/").put("1", &[("null".to_owned(), Some(f32::INFINITY))]).wait().unwrap_err();
     assert_eq!(refused.http_status(), 422);
     let nested = |depth| (0..depth).fold(json!("[\"["), |inner, _| json!([inner]));
     let values = node.typed::<Value>("v/");
@@ -120,7 +121,8 @@ fn a_retry_may_have_another_order_and_further_empty_fields() {
     let send = |further: &[(u8, Option<u128>)]| {
         let request: HashMap<_, _> =
             (0..9).map(|it| (it, Some(u128::MAX))).chain(further.to_vec()).collect();
-        let put = node.txn().then(node.typed("v/").putting("1", &request).unwrap()).run_once("a");
+        let put =
+            node.txn().then(node.typed("v/").overwriting("1", &request).unwrap()).run_once("a");
         let sum = node.transact_once("b", &request, async |tx| tx.read_and_add(add("n", 1)).await);
         (put.wait().ok().map(|it| it.is_repeated), sum.wait().ok().map(|it| it.value))
     };

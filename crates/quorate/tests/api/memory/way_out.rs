@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::error::KvError;
 use quorate::history::At;
+use quorate::history::Keys;
 use quorate::limits::PrefixLimits;
 use quorate::monitoring::Problem;
 use quorate::recipes::{Assignment, Delivery, Jobs, Mutex, RwLock, Schedule, Semaphore, Session};
@@ -66,7 +67,7 @@ fn a_queue_drains_although_each_acknowledgement_counts() {
     in_full_store_and_prefix(|db| {
         for _ in 0..20 {
             let job = mails(db).claim().wait().unwrap();
-            job.acknowledging().then(add("sent", 1)).commit().wait().unwrap();
+            assert!(job.acknowledging().then(add("sent", 1)).commit().wait().unwrap().succeeded);
         }
         assert_eq!(db.get("sent").wait().unwrap().unwrap().value, "20");
     });
@@ -116,7 +117,7 @@ fn a_restore_passes_if_it_mostly_deletes() {
     node.put("ballast/k", "bad").wait().unwrap();
     fill(&node);
     eventually(|| node.alarms().wait().ok()?.alarms.pop());
-    assert_eq!(refusal(node.restore("ballast/k", good).wait()), KvError::NoSpace);
+    assert_eq!(refusal(node.restore(Keys::prefix("ballast/k"), good).wait()), KvError::NoSpace);
     assert_eq!(node.restore("ballast/", good).wait().unwrap().put, 1);
 }
 
@@ -191,7 +192,7 @@ fn sessions_that_end_give_their_reserve_back() {
         lacks_room(Session::start(&node, Duration::from_hours(1)).wait()),
         "a long one gets only half"
     );
-    Session::start(&node, Duration::from_secs(60)).wait().unwrap();
+    assert!(Session::start(&node, Duration::from_secs(60)).wait().is_ok());
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::client::base::status::{Consensus, Progress, Status};
 use crate::client::base::work_report::WorkReport;
 use crate::member::Member;
 use crate::member::monitoring::clocks;
+use crate::member::monitoring::clocks::MajorityTime;
 
 impl Member {
     /// Returns the problems of the member, the worst first.
@@ -84,6 +85,17 @@ impl Member {
         let times = self.driver.observations().times_of_day(self.driver.now()).into_iter();
         let time = |(member, since)| Some((member, SystemTime::UNIX_EPOCH.checked_add(since)?));
         times.filter_map(time).collect()
+    }
+
+    /// Returns the time of day of the voters, if this member knows the clocks of a majority.
+    pub(crate) fn majority_time(&self) -> Option<MajorityTime> {
+        let membership = self.driver.probe().membership;
+        let own = self.time_of_day();
+        let mut clocks = self.other_clocks();
+        clocks.push((self.member_id, own));
+        clocks.retain(|(member, _)| membership.voters().any(|voter| voter == *member));
+        let known = clocks.into_iter().map(|(_, time)| time).collect();
+        MajorityTime::of(own, known, membership.voters().count())
     }
 }
 
