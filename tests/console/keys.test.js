@@ -164,6 +164,19 @@ test("an undo overwrites only the keys that it has named", async (t) => {
   assert.deepEqual([await member.get("a"), String(await member.get("b"))], [null, "unseen"]);
 });
 
+test("an undo asks before a prefix covers longer names", async (t) => {
+  const [member] = await cluster(t);
+  await member.putAll([["users/1", "bad"], ["users/12", "bad"]]);
+  const page = await open(t, member, "history?prefix=users/1");
+  await press(page, "Undo all of them");
+  await sees(page, "such as users/10");
+  await press(page, "Undo");
+  assert.equal(String(await member.get("users/12")), "bad");
+  await page.getByLabel("Include keys with longer names").check();
+  await press(page, "Undo");
+  await sees(page, "Undone as revision");
+});
+
 test("revisions are found by time and kind, and undone together", async (t) => {
   const [member] = await cluster(t);
   await member.putAll(Array.from({ length: 120 }, (_, index) => [`app/${index}`, "old"]));

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
+use quorate::backup::{Restore, RestoreOptions};
 use quorate::security::{Tls, TlsConfig};
 use quorate::settings::Engine;
 use quorate::{Cluster, Config};
@@ -58,9 +59,8 @@ pub(crate) enum Command {
         data: PathBuf,
         #[command(flatten)]
         member: NewMember,
-        /// Raise the revision by this much, so that watchers of the old cluster start again.
-        #[arg(long, value_name = "N", default_value_t = 0)]
-        bump_revision: u64,
+        #[command(flatten)]
+        options: RestoreArguments,
     },
     /// List, verify or restore the backups in the archive of replicas.
     Archive(archive::ArchiveArguments),
@@ -148,6 +148,24 @@ pub(crate) enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct RestoreArguments {
+    /// Raise the revision by this much, so that watchers of the old cluster start again.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    bump_revision: u64,
+    /// Let the time since the backup count for times to live and delays [default: they go on from
+    /// the moment of the backup].
+    #[arg(long)]
+    count_elapsed_time: bool,
+}
+
+impl RestoreArguments {
+    pub(crate) fn options(&self) -> RestoreOptions {
+        let restore = Restore { bump_revision: self.bump_revision };
+        if self.count_elapsed_time { restore.counting_elapsed_time() } else { restore.into() }
+    }
 }
 
 /// The member that a new data folder belongs to.

@@ -31,8 +31,8 @@ pub(crate) fn run(arguments: Arguments, out: &mut Output) -> Result<ExitCode, Fa
         }
         Command::Backup { data, file } => backups::backup(&data, &file, out),
         Command::Verify { file } => backups::verify(&file, out),
-        Command::Restore { file, data, member, bump_revision } => {
-            backups::restore(&file, &data, &member, bump_revision, out)
+        Command::Restore { file, data, member, options } => {
+            backups::restore(&file, &data, &member, options.options(), out)
         }
         Command::Export { source, file, access } => {
             backups::export(&source, &file, &access, scratch, out)

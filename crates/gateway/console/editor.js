@@ -41,7 +41,9 @@ export function editor(key, stored, done) {
   const write = async () => {
     try {
       const request = { key: btoa(key), value: btoa(value.read()), seen: seen?.modified ?? 0 };
-      toast(`Saved as revision ${number((await call("put", request)).revision)}.`);
+      const { revision, keptExpiry } = await call("put", request);
+      const kept = keptExpiry ? ` Its ${keptExpiry} goes on.` : "";
+      toast(`Saved as revision ${number(revision)}.${kept}`);
       done();
     } catch (error) {
       if (!failedAs(error, "conflict")) throw error;

@@ -283,7 +283,10 @@ interface Calls {
   ];
   count: [{ prefix: Base64 }, number];
   get: [{ key: Base64; known?: number }, Stored | null];
-  put: [{ key: Base64; value: Base64; seen: number }, { revision: number }];
+  put: [
+    { key: Base64; value: Base64; seen: number },
+    { revision: number; keptExpiry: string | null },
+  ];
   delete: [{ key: Base64; seen: number }, { revision: number }];
   watch: [
     { prefix: Base64; from: number; positions: number[] },

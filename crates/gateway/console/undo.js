@@ -20,7 +20,7 @@ export function askUndo(title, request, done) {
     fill(content, loading());
     try {
       plan = await call("plan", request);
-      fill(content, ...planView(plan));
+      fill(content, ...planView(plan), widerPrefixCheck(request));
     } catch (error) {
       fill(content, errorNotice(error));
     }
@@ -29,7 +29,7 @@ export function askUndo(title, request, done) {
   const proceed = confirm({ title, label: "Undo", isDangerous: true }, [content], async () => {
     if (!plan) throw new Error("there is no plan; close this dialog and try again");
     if (!plan.target) return "Nothing was changed.";
-    const chosen = content.querySelector("input:checked")?.getAttribute("value") ?? null;
+    const chosen = content.querySelector("input[type=radio]:checked")?.getAttribute("value") ?? null;
     const rule = chosen === "named" ? { conflicts: "skip", overwritten: plan.conflicts }
       : { conflicts: chosen };
     const result = await call("undo", { target: plan.target, ...rule }).catch(
@@ -46,6 +46,18 @@ export function askUndo(title, request, done) {
   });
   proceed.disabled = true;
   load();
+}
+
+/**
+ * Asks before a prefix such as `users/1` also reverts `users/12`.
+ * @param {Subject} subject
+ */
+function widerPrefixCheck({ key, isPrefix }) {
+  const prefix = atob(key);
+  const text = new TextDecoder().decode(Uint8Array.from(prefix, (byte) => byte.charCodeAt(0)));
+  return isPrefix && /[\p{L}\p{N}]$/u.test(text) && h("label", "check",
+    h("input", { type: "checkbox", required: true }),
+    `Include keys with longer names, such as ${escaped(prefix)}0`);
 }
 
 /** @param {UndoPlan} plan */

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use quorate::history::At;
 
 use super::NewMember;
+use super::RestoreArguments;
 use super::running::at;
 
 #[derive(Args)]
@@ -46,9 +47,8 @@ pub(crate) enum ArchiveAction {
         until: Option<At>,
         #[command(flatten)]
         member: NewMember,
-        /// Raise the revision by this much, so that watchers of the old cluster start again.
-        #[arg(long, value_name = "N", default_value_t = 0)]
-        bump_revision: u64,
+        #[command(flatten)]
+        options: RestoreArguments,
     },
     /// Give up the cluster of a crashed service, so that new replicas start from the archive.
     Continue {

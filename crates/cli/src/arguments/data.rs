@@ -33,6 +33,9 @@ pub(crate) struct Put {
     /// Store it only if the key was last changed in this revision; 0 if it must not exist.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) if_revision: Option<i64>,
+    /// End the lease and the time to live of the key [default: they go on].
+    #[arg(long)]
+    pub(crate) permanent: bool,
 }
 
 #[derive(Args)]

@@ -96,6 +96,9 @@ pub(crate) struct Undo {
     /// Undo the changes of all keys.
     #[arg(long)]
     pub(crate) all: bool,
+    /// Accept a prefix that ends in a letter or a digit, and so also covers longer names.
+    #[arg(long, requires = "prefix", conflicts_with = "exact")]
+    pub(crate) partial: bool,
     /// The revisions, such as 17,20-25.
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = revisions)]
     #[arg(conflicts_with = "until")]

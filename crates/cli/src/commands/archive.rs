@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 
 use quorate::Config;
 use quorate::archive::{PlanReader, ReplayEnd, RestoreError};
-use quorate::backup::{self, BackupInfo, Restore};
+use quorate::backup::{self, BackupInfo, RestoreOptions};
 use quorate::history::At;
 use quorate_archive::{
     Archive, ArchiveError, BackupName, Catalog, OpenArchive, RestorePlan, SegmentKind,
@@ -37,13 +37,13 @@ pub(super) fn run(arguments: &ArchiveArguments, out: &mut Output) -> Result<(), 
         ArchiveAction::Verify { archive, backup } => {
             verify(&open(archive, key_file)?, backup.as_deref(), out)
         }
-        ArchiveAction::Restore { archive, data, backup, until, member, bump_revision } => {
+        ArchiveAction::Restore { archive, data, backup, until, member, options } => {
             let archive = open(archive, key_file)?;
             let config = member.config(data);
-            let options = Restore { bump_revision: *bump_revision };
+            let options = options.options();
             let restored = match backup {
-                Some(name) => restore_backup(&archive, name, &config, &options)?,
-                None => restore(&archive, *until, &config, &options)?,
+                Some(name) => restore_backup(&archive, name, &config, options)?,
+                None => restore(&archive, *until, &config, options)?,
             };
             let RestoredArchive { name, info, obstacle, warnings } = restored;
             let created = format!("{} has been created from {}", data.display(), describe(&info));
@@ -61,7 +61,7 @@ pub(super) fn restore(
     archive: &OpenArchive,
     until: Option<At>,
     config: &Config,
-    options: &Restore,
+    options: RestoreOptions,
 ) -> Result<RestoredArchive, Failure> {
     let _spinner = progress::spinner("restoring");
     let end = match until {
@@ -87,11 +87,11 @@ fn restore_backup(
     archive: &OpenArchive,
     name: &str,
     config: &Config,
-    options: &Restore,
+    options: RestoreOptions,
 ) -> Result<RestoredArchive, Failure> {
     let _spinner = progress::spinner("restoring");
     let name = select(archive, Some(name))?.pop().expect("one is selected");
-    let info = backup::restore(archive.read(&name)?, config, options)?;
+    let info = backup::restore(archive.read(&name)?, config, &options)?;
     Ok(RestoredArchive { name, info, obstacle: None, warnings: Vec::new() })
 }
 

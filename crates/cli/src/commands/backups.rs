@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use jiff::civil::date;
-use quorate::backup::{self, BackupInfo, Format, Restore};
+use quorate::backup::{self, BackupInfo, Format, RestoreOptions};
 use quorate::migration;
 
 use crate::arguments::{ClusterAccess, NewMember};
@@ -39,11 +39,10 @@ pub(super) fn restore(
     file: &Path,
     data: &Path,
     member: &NewMember,
-    bump_revision: u64,
+    options: RestoreOptions,
     out: &mut Output,
 ) -> Result<(), Failure> {
     let config = member.config(data);
-    let options = Restore { bump_revision };
     let info = match is_etcd_file(file)? {
         true => migration::import(&mut open_etcd(file, None)?.0, &config, &options.into())?,
         false => backup::restore(stream(file)?, &config, &options)?,

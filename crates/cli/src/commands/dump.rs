@@ -59,7 +59,8 @@ impl Writer<'_> {
         let folder = scratch.folder()?;
         let config = frugal(&folder.path().join("data"));
         let until = self.arguments.keys.at;
-        let restored = archive::restore(&archive, until, &config, &backup::Restore::default())?;
+        let restored =
+            archive::restore(&archive, until, &config, backup::RestoreOptions::default())?;
         for warning in &restored.warnings {
             self.out.remark(warning)?;
         }

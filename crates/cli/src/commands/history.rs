@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::civil::date;
+use quorate::Prefix;
 use serde_json::{Value, json};
 
 use crate::arguments::running::{Diff, History, Selection, Subject, Undo};
 use crate::failure::Failure;
 use crate::operations::Operations;
 use crate::report::{Field, Output, Record, items};
+use crate::terminal::escaped;
 
 pub(super) fn history(arguments: &History, out: &mut Output) -> Result<(), Failure> {
     let (cluster, mut request) = select(&arguments.selection)?;
@@ -74,6 +76,13 @@ pub(super) fn undo(arguments: &Undo, out: &mut Output) -> Result<(), Failure> {
     // An unset variable in a script must not select all keys.
     if arguments.selection.subject.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
         return Err(Failure::usage("the prefix is empty").advice("--all selects all keys."));
+    }
+    let Subject { prefix, exact, .. } = &arguments.selection.subject;
+    let prefix = prefix.as_deref().unwrap_or_default().as_encoded_bytes();
+    if Prefix::ends_within_name(prefix) && !exact && !arguments.partial {
+        let prefix = escaped(prefix);
+        let failure = Failure::usage(format!("the prefix \"{prefix}\" also covers \"{prefix}0\""));
+        return Err(failure.advice("--exact selects one key, and --partial all that begin so."));
     }
     let (cluster, mut request) = select(&arguments.selection)?;
     request["ranges"] = json!(arguments.revisions);

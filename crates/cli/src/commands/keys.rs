@@ -28,20 +28,26 @@ pub(super) fn get(arguments: &Get, out: &mut Output) -> Result<(), Failure> {
 pub(super) fn put(arguments: &Put, out: &mut Output) -> Result<(), Failure> {
     let key = key_of(&arguments.name)?;
     let value = if arguments.value == "-" { standard_input()? } else { bytes_of(&arguments.value) };
-    let mut txn = arguments.cluster.connect()?.txn();
-    if let Some(revision) = arguments.if_revision {
-        txn = txn.when(mod_revision(key.clone()).equals(revision));
-    }
-    let response = txn.then(quorate::put(key, value)).commit().wait().map_err(write_failure)?;
+    let client = arguments.cluster.connect()?;
+    let put = match arguments.permanent {
+        true => quorate::put(key.clone(), value).into(),
+        false => quorate::put_keeping_expiry(key.clone(), value),
+    };
+    let is_unchanged = arguments.if_revision.map(|it| mod_revision(key.clone()).equals(it));
+    let txn = client.txn().when_all(is_unchanged).then(put);
+    let response = txn.commit().wait().map_err(write_failure)?;
     if !response.succeeded {
         let failure = Failure::new("the key has another revision, so nothing was stored");
         return Err(failure.advice("`quorate get --json` shows it as mod_revision."));
     }
     let revision = response.header.revision;
-    out.say(
-        &format!("stored in revision {revision}"),
-        &Record::default().with("revision", revision),
-    )
+    // The value is stored, also if the user may not read it.
+    let expiry = client.describe_expiry(key).wait().unwrap_or(None);
+    let mut text = format!("stored in revision {revision}");
+    if let Some(expiry) = &expiry {
+        text += &format!("; its {expiry} goes on, which --permanent would end");
+    }
+    out.say(&text, &Record::default().with("revision", revision).with("kept_expiry", expiry))
 }
 
 pub(super) fn list(arguments: &List, out: &mut Output) -> Result<(), Failure> {

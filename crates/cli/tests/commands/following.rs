@@ -123,6 +123,27 @@ fn an_import_outlasts_a_restart_and_a_compaction_of_its_source() {
 }
 
 #[test]
+fn the_switch_brings_the_timers_that_were_set_while_it_followed() {
+    let site = Site::new();
+    let source = Node::open(Config::new(site.path("source"))).unwrap();
+    let gateway = quorate_gateway::Gateway::builder(&source).listen("http://127.0.0.1:0");
+    let gateway = gateway.serve().unwrap();
+    let arguments = format!("{} data", gateway.urls()[0]);
+    let hour = Duration::from_hours(1);
+    source.put_with_ttl("ended", "", hour).wait().unwrap();
+    let running = follow(&site, &arguments);
+    running.lines_until("ready");
+    source.put_with_ttl("code", "", hour).wait().unwrap();
+    source.put("ended", "").wait().unwrap();
+    drop(running);
+    site.text(&format!("import --follow {arguments} --switch"));
+    let copy = Node::open(Config::new(site.path("data"))).unwrap();
+    let expiry = |key: &'static str| copy.describe_expiry(key.into()).wait().unwrap();
+    until("the copy knows the timer", || expiry("code").is_some_and(|it| it.contains("3600")));
+    assert_eq!(expiry("ended"), None);
+}
+
+#[test]
 fn a_switch_is_refused_during_writes_and_with_another_cluster() {
     let site = Site::new();
     let [source, other] = ["source", "other"].map(|name| {

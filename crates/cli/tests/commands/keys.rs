@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
+use std::time::Duration;
 
 use quorate::api::AlarmType;
 use serde_json::json;
@@ -24,6 +25,25 @@ fn a_value_is_stored_read_at_two_revisions_and_deleted() {
     site.refuses(&format!("get {access} stock"), 1, &["no key \"stock\"", "quorate history"]);
     site.refuses(&format!("delete {access} stock"), 1, &["--prefix"]);
     site.refuses(&format!("get {access} stock --at 9999"), 1, &["revision"]);
+}
+
+#[test]
+fn a_put_keeps_the_expiry_and_an_undo_names_its_wider_prefix() {
+    let service = Service::new();
+    let (site, access, client) = (&service.site, service.access(), service.client());
+    let hour = Duration::from_hours(1);
+    client.put_with_ttl("codes/1", "4711", hour).wait().expect(WORKS);
+    let lease = client.lease(hour).wait().expect(WORKS);
+    client.put_with(quorate::put("codes/12", "").lease(&lease)).wait().expect(WORKS);
+    assert_contains(&site.text(&format!("put {access} codes/1 4712")), &["3600 s", "--permanent"]);
+    assert_contains(&site.text(&format!("put {access} codes/12 4712")), &["lease", "goes on"]);
+    let ended = site.json(&format!("put {access} codes/1 4713 --permanent"));
+    assert_eq!(ended["kept_expiry"], json!(null));
+
+    let undo = format!("undo {access} codes/1 --revisions {} --yes", ended["revision"]);
+    site.refuses(&undo, 2, &["--exact", "--partial"]);
+    assert_eq!(site.json(&format!("{undo} --partial"))["put"], 1);
+    assert_contains(&site.text(&format!("put {access} codes/1 4714")), &["3600 s"]);
 }
 
 #[test]

@@ -107,11 +107,14 @@ pub(super) struct Edit {
     seen: i64,
 }
 
-/// Sets the value of a key that is unchanged. The key keeps its lease.
+/// Sets the value of a key that is unchanged. The key keeps its lease and its time to live.
 pub(super) async fn put(client: &Client, edit: Edit) -> Result<Value, Failure> {
-    let put = quorate::put(edit.key.0.clone(), edit.value.0.clone());
-    let put = if edit.seen == 0 { put } else { put.keep_lease() };
-    if_unchanged(client, edit, put.into()).await
+    let key = edit.key.0.clone();
+    let put = quorate::put_keeping_expiry(key.clone(), edit.value.0.clone());
+    let mut done = if_unchanged(client, edit, put).await?;
+    // The value is stored, whatever becomes of this read.
+    done["keptExpiry"] = json!(client.describe_expiry(key).await.unwrap_or(None));
+    Ok(done)
 }
 
 /// Deletes a key that is unchanged.

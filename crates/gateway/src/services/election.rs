@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, unfold};
 use quorate::error::KvError;
-use quorate::recipes::{Observer, QueueKey};
+use quorate::recipes::{Observer, QueueKey, QueueScope};
 use quorate::{Client, Error};
 use tonic::{Request, Response, Status};
 
@@ -60,7 +60,7 @@ impl Election for MemberAccess {
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
         let (client, LeaderRequest { name }) = self.admit(request).await?;
-        let observe = move || Observer::below(&client, below(&name));
+        let observe = move || Observer::below(&client, below(&name), QueueScope::WholePrefix);
         let leaders = unfold(Some((observe(), observe)), |state| async move {
             let (mut observer, observe) = state?;
             loop {
@@ -92,5 +92,11 @@ impl Election for MemberAccess {
 
 fn leader_key(client: Client, leader: Option<LeaderKey>) -> Result<QueueKey, Status> {
     let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
-    Ok(QueueKey { client, key: leader.key, lease: leader.lease, revision: leader.rev })
+    Ok(QueueKey {
+        client,
+        key: leader.key,
+        lease: leader.lease,
+        revision: leader.rev,
+        scope: QueueScope::WholePrefix,
+    })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::api::ResponseHeader;
 use quorate::gateway::GatewayHost;
-use quorate::recipes::QueueKey;
+use quorate::recipes::{QueueKey, QueueScope};
 use quorate::{Client, Error, LeaseKeeper};
 use tonic::Status;
 
@@ -56,7 +56,7 @@ impl CallEntry {
         };
         let prefix = below(&name);
         let key = [&prefix[..], QueueKey::suffix(lease).as_bytes()].concat().into();
-        let queued = QueueKey { client, key, lease, revision: 0 };
+        let queued = QueueKey { client, key, lease, revision: 0, scope: QueueScope::WholePrefix };
         let mut entry = Self { queued, host, prefix, is_kept: false, _keeper: keeper };
         let queued = &mut entry.queued;
         loop {

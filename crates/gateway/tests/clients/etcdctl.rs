@@ -6,6 +6,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use quorate::Prefix;
 use quorate::backup;
 use quorate::limits::PrefixLimits;
 
@@ -74,7 +75,11 @@ fn limits_of_prefixes_are_refused_with_the_errors_of_etcd() {
     with_each(|served, etcdctl| {
         let none = PrefixLimits::default();
         for (prefix, limits) in [("one/", none.keys(1)), ("closed/", none.writes_per_second(0))] {
-            served.node.set_limits(prefix, limits).wait().expect("the application may set them");
+            served
+                .node
+                .set_limits(Prefix::partial(prefix), limits)
+                .wait()
+                .expect("the application may set them");
         }
         etcdctl.check(&["put", "one/a", ""], "OK\n");
         etcdctl.check(&["put", "one/b", ""], "Error: etcdserver: mvcc: database space exceeded");

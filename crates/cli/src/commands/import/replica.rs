@@ -108,8 +108,12 @@ impl<'a> Replica<'a> {
         Err(failure.advice(DIFFERENT).into())
     }
 
-    /// Copies what a watch does not report: leases, alarms and users.
+    /// Copies what a watch does not report: leases, alarms and users, and of a source that runs
+    /// Quorate also the timers of its keys and its other rows.
     pub(super) fn copy_the_rest(&mut self, scratch: &Scratch) -> Result<(), StopReason> {
+        if self.import.has_own_rows()? {
+            self.import.replace_own_rows(&mut download(self.remote, scratch)?.0)?;
+        }
         let auth = self.auth(scratch)?;
         let alarms: AlarmResponse =
             self.remote.call("Maintenance/Alarm", AlarmRequest::default())?;
