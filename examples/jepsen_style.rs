@@ -35,10 +35,8 @@ fn every_job_is_done_exactly_once(bug: bool) -> Sim {
                     return Ok(());
                 };
                 me.sleep(millis(me.random(0..200))); // the work
-                let mut done = db.txn();
-                if !bug {
-                    done = done.when(mod_revision(job.key.clone()).equals(job.mod_revision));
-                }
+                let is_unchanged = mod_revision(job.key.clone()).equals(job.mod_revision);
+                let done = db.txn().when_all((!bug).then_some(is_unchanged));
                 let response = done.then(put(job.key.clone(), "done")).commit().wait()?;
                 if response.succeeded {
                     me.note("done", String::from_utf8_lossy(&job.key));

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use quorate::hub::Hub;
+use quorate::recipes::RecipeError::RequirementFailed;
 use quorate::recipes::{Election, Session};
 use quorate::{Client, Cluster, Config, Node, put};
 
@@ -42,10 +43,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         })
         .into();
 
-    // A leader only writes on the condition that it still leads.
-    let held = leads.held();
-    let written = nodes[0].txn().when(held.clone()).then(put("schedule", "by a")).commit();
-    ensure(written.wait()?.succeeded, "a leads and may write")?;
+    // With the fence, a write fails unless its leader still leads.
+    nodes[0].txn().fenced(&leads).then(put("schedule", "by a")).commit().wait()?;
 
     // The process of the leader dies: its lease is no longer renewed.
     nodes.remove(0).close().wait()?;
@@ -55,8 +54,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     ensure(token > leads.token(), "a later leader has a greater token")?;
 
     // A late write of the old leader is refused.
-    let late = nodes[0].txn().when(held).then(put("schedule", "too late")).commit().wait()?;
-    ensure(!late.succeeded, "a no longer leads")?;
+    let late = nodes[0].txn().fenced(&leads).then(put("schedule", "too late")).commit().wait();
+    ensure(
+        matches!(late, Err(quorate::Error::Recipe(RequirementFailed { .. }))),
+        "a no longer leads",
+    )?;
 
     // After a leader resigns, the next one is elected at once.
     let resigned = Instant::now();

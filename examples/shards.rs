@@ -56,7 +56,7 @@ async fn work(db: Client, shard: Shard) {
     while !shard.is_revoked() {
         let step = add(format!("steps/{}", shard.number()), 1);
         // The fence refuses the write if the shard has moved without this process knowing.
-        match db.txn().when(shard.held()).then(step).commit().await {
+        match db.txn().fenced(&shard).then(step).commit().await {
             Ok(_) => {}
             // The process has ended, which here leaves its tasks behind.
             Err(quorate::Error::Stopped(_)) => return,

@@ -208,7 +208,8 @@ async fn audit(
         let worker = worker.await?;
         let stored = client.range(Range::key(worker.key())).await?;
         let applied = stored.kvs.first().map_or(0, |kv| kv.version);
-        let is_held = client.txn().when(worker.guard.held()).commit().await?.succeeded;
+        let is_held =
+            client.txn().when(worker.guard.held().as_condition()).commit().await?.succeeded;
         *puts_of_groups.entry(group(worker.number)).or_default() += applied;
         tally.puts += applied;
         tally.slowest = tally.slowest.max(worker.slowest);

@@ -148,7 +148,7 @@ fn drain(db: &Client) -> BenchResult<u64> {
     let work = || -> Result<(), Error> {
         let jobs = Jobs::<bytes::Bytes>::new(db, QUEUE);
         while let Some(job) = jobs.claim_within(Duration::from_secs(1)).wait()? {
-            job.acknowledging().then(add("sent", 1)).commit().wait()?;
+            _ = job.acknowledging().then(add("sent", 1)).commit().wait()?;
         }
         Ok(())
     };

@@ -135,16 +135,17 @@ async fn bare_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
         .txn()
         .then(put(result, format!("{random:040}")))
         .then(put(format!("bare/{stock}"), "-1"));
-    commit_order(txn, [order, reference], random).await
+    with_order(txn, [order, reference], random).commit().await.map(drop)
 }
 
 async fn checked_order(db: &Client, stock: u64, random: u64) -> Result<(), Error> {
     let keys = new_keys(random);
     let absent = keys.iter().map(|key| version(key.clone()).equals(0));
-    let txn = absent.fold(db.txn(), Txn::when);
+    let txn = db.txn().when_all(absent);
     let [result, order, reference] = keys;
     let txn = txn.then(put_with_ttl(result, format!("{random:040}"), KEPT_FOR));
-    commit_order(txn.then(add(format!("bare/{stock}"), -1)), [order, reference], random).await
+    let txn = with_order(txn.then(add(format!("bare/{stock}"), -1)), [order, reference], random);
+    txn.commit().await.map(drop)
 }
 
 /// Returns the keys that no other order may have: those of its result, its value and its reference.
@@ -152,8 +153,8 @@ fn new_keys(id: u64) -> [String; 3] {
     [format!("bare/kept/result/{id}"), format!("bare/o/{id}"), format!("bare/referer/{id}/")]
 }
 
-/// Adds the value, its two index entries and the job to a transaction, and commits it.
-async fn commit_order(txn: Txn, [key, reference]: [String; 2], random: u64) -> Result<(), Error> {
+/// Adds the value, its two index entries and the job to a transaction.
+fn with_order<Kind>(txn: Txn<Kind>, [key, reference]: [String; 2], random: u64) -> Txn<Kind> {
     let id = random.to_string();
     let customer = random % 9_973;
     let order = format!(r#"{{"customer":"{customer}","reference":"{id}","note":"{random:0200}"}}"#);
@@ -165,7 +166,7 @@ async fn commit_order(txn: Txn, [key, reference]: [String; 2], random: u64) -> R
         put(payload, id),
         put(ready, "000000"),
     ];
-    puts.into_iter().fold(txn, Txn::then).commit().await.map(drop)
+    puts.into_iter().fold(txn, Txn::then)
 }
 
 async fn bare_job(db: &Client, random: u64) -> Result<(), Error> {

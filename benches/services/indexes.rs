@@ -40,7 +40,8 @@ pub(crate) async fn build(clients: &[Client], count: u64) -> Outcome {
             "puts a second: {built:.0}; beside a build {:.0} %, which has visited {visited:?}",
             100.0 * building / built
         );
-        rows(db, count, "b")?.drop_index("b").await?;
+        let without = db.typed::<Row>(format!("{count}/b/")).indexed(format!("{count}/by/"))?;
+        without.drop_index("b").await?;
     }
     Ok(())
 }

@@ -301,6 +301,12 @@ groups:
         annotations:
           summary: "Two values have the same term in a unique index."
           description: "Change or delete one of them with `quorate put` or `quorate delete`; `quorate status ADDRESS` names it."
+      - alert: QuorateIndexDiffers
+        expr: quorate_problem{problem="index_differs"} == 1
+        for: 1m
+        annotations:
+          summary: "An index was built with another function, so its queries and unique checks fail."
+          description: "Deploy the index under a new name; or call `reindex` of its collection once all processes have the new function."
       - alert: QuorateBadValues
         expr: quorate_problem{problem="bad_values"} == 1
         for: 1m

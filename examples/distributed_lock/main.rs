@@ -9,6 +9,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use quorate::hub::Hub;
+use quorate::recipes::RecipeError::RequirementFailed;
 use quorate::recipes::{Guard, Mutex, Session};
 use quorate::{Cluster, Config, Node, put};
 
@@ -48,13 +49,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let refused = refused.err().ok_or("the printer accepted a page of a")?;
     println!("the printer rejects a: {refused}");
 
-    // Data in the store is protected by a condition of the transaction instead.
+    // Data in the store is protected by a fence of the transaction instead.
     hub.heal();
-    let late = nodes[0].txn().when(held_by_a.held()).then(put("printed", "2 pages")).commit();
-    check(!late.wait()?.succeeded, "the store rejects a")?;
+    let late = nodes[0].txn().fenced(&held_by_a).then(put("printed", "2 pages")).commit();
+    let is_rejected = matches!(late.wait(), Err(quorate::Error::Recipe(RequirementFailed { .. })));
+    check(is_rejected, "the store rejects a")?;
     println!("the store rejects a");
-    let write = nodes[1].txn().when(held_by_b.held()).then(put("printed", "1 page")).commit();
-    check(write.wait()?.succeeded, "b may write")?;
+    nodes[1].txn().fenced(&held_by_b).then(put("printed", "1 page")).commit().wait()?;
 
     held_by_b.unlock().wait()?;
     let third = Session::start(&nodes[2], Duration::from_secs(5)).wait()?;

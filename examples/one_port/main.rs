@@ -142,10 +142,7 @@ async fn work(db: Client, booked: mpsc::Sender<()>) -> Result<(), Failure> {
         let amount: u64 = str::from_utf8(&orders.take().await?)?.parse()?;
         let guard = ledger.lock().await?;
         let total = read_total(&db).await? + amount;
-        let write = db.txn().when(guard.held()).then(put("total", total.to_string()));
-        if !write.commit().await?.succeeded {
-            return Err("the lock was lost".into());
-        }
+        db.txn().fenced(&guard).then(put("total", total.to_string())).commit().await?;
         guard.unlock().await?;
         booked.send(()).await?;
     }

@@ -86,7 +86,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(settings::http_address()).await?;
     let replica = Replica::start(settings::config()?, settings::replicas()?)?;
     let db = replica.client().namespaced("shop/");
-    let orders = db.typed::<Order>("orders/").keep_unknown_fields().indexed("orders-by/")?;
+    let orders = db.typed::<Order>("orders/").indexed("orders-by/")?;
     let orders = orders.sorted_index("customer", |order| order.customer.clone());
     let orders = orders.sorted_unique("reference", |order| order.reference.clone());
     let shipping = Jobs::json(&db, "shipping");
@@ -194,15 +194,20 @@ async fn ship(shop: &Shop, job: &Job<String>) -> Result<(), Box<dyn Error + Send
         posting.await?;
     }
     let shipped = add(format!("shipped/{}", order.item), order.quantity.get().into());
-    job.acknowledging().then(shipped).commit().await?;
+    // After a lost claim this stores nothing, and the next attempt counts the order.
+    _ = job.acknowledging().then(shipped).commit().await?;
     Ok(())
 }
 
 async fn write_report(db: &Client, tick: &Tick) -> Result<(), quorate::Error> {
     let sold: i64 = db.typed::<i64>("sold/").list().await?.iter().map(|item| item.value).sum();
     let report = json!({ "time": tick.time(), "sold": sold });
-    tick.completing().then(db.typed("reports/").putting("last", &report)?).commit().await?;
-    Ok(())
+    let reports = db.typed("reports/");
+    let storing = db.transact(async |tx| {
+        tx.complete(tick);
+        tx.put(&reports, "last", &report).await
+    });
+    storing.await.map(drop)
 }
 
 async fn read_report(State(shop): State<Shop>) -> Reply {

@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! . tests/common/build.sh
-//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-11
+//! cargo run -p quorate-tests --example write_golden -- tests/golden/format-12
 //! ```
 //!
 //! Remove the former files of that format first.
@@ -261,7 +261,7 @@ fn write_tail(node: &Node) -> Outcome {
 /// Writes a restore, limits, a position and a time mark that only the log will have.
 fn write_history_tail(node: &Node) -> Outcome {
     let deletion = node.history("key/1").newest_first().next().ok_or("no change")??;
-    node.restore("key/1", deletion.revision - 1).wait()?;
+    node.restore(Keys::prefix("key/1"), deletion.revision - 1).wait()?;
     node.set_limits("leased/", PrefixLimits::default().keys(3)).wait()?;
     deliver_one(node)?;
     wait_for_time_marks(node)

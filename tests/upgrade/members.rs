@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::replicas::eventually;
 use crate::service::Version::{self, Holding, Last, Older, Present};
 use crate::service::{Shop, TIMEOUT};
-use crate::{Outcome, ports};
+use crate::{Outcome, ports, values};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -63,6 +63,7 @@ pub(crate) fn roll() -> Outcome {
             assert_eq!(cluster.shop(slot).order(name)?, [number; 2]);
         }
         check_later_commands_wait(&cluster)?;
+        values::check_beside_last(&cluster.present(0)?.with_timeout(TIMEOUT), &cluster.last(2)?)?;
         cluster.replace(2, Holding)?;
         check_backup_opens_with_last(&cluster)?;
         for version in [Last, Present] {
@@ -72,6 +73,7 @@ pub(crate) fn roll() -> Outcome {
         for (name, number) in [("old", 1), ("new", 2), ("newest", 3)] {
             assert_eq!(cluster.shop(1).order(name)?, [number; 2]);
         }
+        assert!(values::refuses_to_end_an_expiry(&cluster.present(0)?.with_timeout(TIMEOUT))?);
         Ok(())
     })
 }
@@ -208,6 +210,13 @@ impl Cluster {
         let node = self.nodes[slot].lock().unwrap();
         let node = node.as_ref().expect("the member runs");
         with_any!(node, |node| Box::new(node.with_timeout(TIMEOUT)))
+    }
+
+    fn last(&self, slot: usize) -> Outcome<v0_1_4::Client> {
+        match &*self.nodes[slot].lock().unwrap() {
+            Some(Node::Last(node)) => Ok(node.with_timeout(TIMEOUT)),
+            _ => Err("the member does not run the last release".into()),
+        }
     }
 
     fn present(&self, slot: usize) -> Outcome<Operator> {

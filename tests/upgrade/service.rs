@@ -111,16 +111,26 @@ impl Version {
 mod older {
     use v0_1_3 as quorate;
     include!("service/calls.rs");
+    include!("service/former_fence.rs");
     include!("service/older_names.rs");
 }
 
 mod last {
     use v0_1_4 as quorate;
     include!("service/calls.rs");
+    include!("service/former_fence.rs");
 }
 
 mod present {
+    use quorate::recipes::{Guard, RecipeError};
     include!("service/calls.rs");
+
+    fn passes_fence(db: &Client, guard: &Guard) -> Outcome<bool> {
+        match db.txn().fenced(guard).then(put("fenced", "")).commit().wait() {
+            Err(Error::Recipe(RecipeError::RequirementFailed { .. })) => Ok(false),
+            other => Ok(other.map(|_| true)?),
+        }
+    }
 }
 
 /// Longer than any step takes, even on a busy machine.

@@ -5,6 +5,7 @@ mod members;
 mod ports;
 mod replicas;
 mod service;
+mod values;
 mod without_volumes;
 
 use std::error::Error;

@@ -21,7 +21,7 @@ pub(crate) trait Interceptor: Clone + Send + Sync + 'static {
     /// Returns a client that shares nothing but the backend with `db`, as that of another process.
     fn before(&self, db: &Client) -> Client {
         let backend = InterceptedBackend(db.backend().clone(), self.clone());
-        Client::over(Arc::new(backend), db.runtime(), db.timeout())
+        db.apart(Arc::new(backend))
     }
 }
 

@@ -6,6 +6,7 @@
 mod caches;
 mod deliveries;
 mod expiry;
+mod fences;
 mod indexes;
 mod jobs;
 mod keys;
@@ -21,6 +22,7 @@ mod staged_member;
 mod staged_writes;
 mod tenants;
 mod transactions;
+mod values;
 mod waiters;
 
 use std::future::poll_fn;
@@ -84,6 +86,9 @@ workloads! {
     queues: take, outnumber, take_restored, lose_responses, meet, meet_again, meet_narrowly,
         close_again, look_at_once;
     tenants: restrict, limit, count_calls, work_at_the_limit, go_back, revisit, confine;
+    fences: write_late, nest_names;
+    values: guess, revert_an_expiry, mix_tenants, count_a_login, duplicate_during_a_build,
+        change_a_function;
 }
 
 /// Returns the workloads of a turn. Three turns in a row have all, each time in other company.

@@ -28,6 +28,8 @@
 //! - `format-11` and its further folders, by version 0.1.4: the same at cluster version 8. The
 //!   second chain of each archive also leads on from the first one, and ends with a seal.
 //!   `format-11-steps` has jobs with steps, sleeps and a result.
+//! - `format-12` and its further folders, by version 0.2.0: the same at cluster version 9, whose
+//!   ticks have the time of day. The tests ignore the time since then, unless they say otherwise.
 //! - `format-9-results` and `format-10-absent`, by version 0.1.4 while it held an earlier cluster
 //!   version. The first has version 6, and results of idempotency keys that only its log has. The
 //!   second has version 7, and two of three members.
@@ -151,6 +153,20 @@ fn check_services(format: u32) -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     Ok(())
+}
+
+#[test]
+fn the_time_since_a_folder_was_written_counts_from_format_12_on() {
+    for format in 12..=STATE_FORMAT {
+        let folder = copy_of(&format!("format-{format}-services"));
+        let node = Node::open(Config::new(folder.path()).named("golden")).expect("opens");
+        for db in services::PARTS.map(|part| node.namespaced(part)) {
+            assert!(
+                db.get("brief").wait().unwrap().is_none()
+                    && db.get("sum").wait().unwrap().is_some()
+            );
+        }
+    }
 }
 
 #[test]

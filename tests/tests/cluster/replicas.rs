@@ -66,15 +66,7 @@ fn locks_watches_and_restrictions_outlast_changes_of_role() {
     for (version, (voters, roles)) in (1..).zip([(4, [4, 0, 0]), (3, [3, 0, 1]), (4, [4, 0, 0])]) {
         fleet.replica(0).set_voters(voters).unwrap().wait().unwrap();
         fleet.await_roles(roles);
-        assert!(
-            db.txn()
-                .when(guard.held())
-                .then(quorate::put("k", "v"))
-                .commit()
-                .wait()
-                .unwrap()
-                .succeeded
-        );
+        db.txn().fenced(&guard).then(quorate::put("k", "v")).commit().wait().unwrap();
         assert_eq!(watcher.next().unwrap().unwrap().events[0].kv.version, version);
         assert!(reader.put("k", "v").wait().unwrap_err().is_permission_denied());
     }

@@ -235,13 +235,13 @@ fn a_reopened_node_goes_on_with_the_clock() {
     node.txn().then(put_with_ttl("hold", "", HOUR)).commit().wait().unwrap();
     clock.advance(MINUTE * 40).wait().unwrap();
     node.close().wait().unwrap();
-    clock.advance(DAY).wait().unwrap();
+    clock.advance(MINUTE * 10).wait().unwrap();
 
     let node = Node::open(config).unwrap();
-    assert!(node.time_of_day().wait().unwrap() >= midnight() + DAY + MINUTE * 40);
-    clock.advance(MINUTE * 10).wait().unwrap();
+    assert!(node.time_of_day().wait().unwrap() >= midnight() + MINUTE * 50);
+    clock.advance(MINUTE * 5).wait().unwrap();
     assert!(exists(&node, "hold"));
-    clock.advance(MINUTE * 10).wait().unwrap();
+    clock.advance(MINUTE * 6).wait().unwrap();
     assert!(!exists(&node, "hold"));
 }
 

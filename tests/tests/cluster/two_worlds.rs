@@ -16,7 +16,7 @@ fn bank() -> Sim {
             for account in 0..ACCOUNTS {
                 let key = account_key(account);
                 let open = db.txn().when(create_revision(key.clone()).equals(0));
-                open.then(put(key, format!("{MONEY}"))).commit().wait()?;
+                _ = open.then(put(key, format!("{MONEY}"))).commit().wait()?;
             }
             Ok(())
         })
@@ -59,7 +59,8 @@ fn transfer(me: &Actor) -> Result<(), ActorError> {
     if from == to {
         return Ok(());
     }
-    db.txn()
+    _ = db
+        .txn()
         .when(mod_revision(from.clone()).equals(giver.mod_revision))
         .when(mod_revision(to.clone()).equals(taker.mod_revision))
         .then(put(from, format!("{}", amount(&giver.value) - moved)))

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::TryStreamExt as _;
+use quorate::recipes::RecipeError;
 use quorate::recipes::{Job, Jobs, Mutex, Session};
 use quorate::{Client, IdempotencyKey, Range, Replica, Watch, add, put};
 use quorate_testkit::service::{Env, ServiceResult};
@@ -94,10 +95,13 @@ async fn number_invoice(State(Depot { env, bug, db, .. }): State<Depot>) -> Repl
     let guard = Mutex::new(&session, "lock").lock_timeout(secs(5)).await?;
     let guard = guard.ok_or(Failure::Unavailable)?;
     let next = number(&db, Range::key("invoices")).await?.0 + 1;
-    let txn = if bug == Bug::MissingFence { db.txn() } else { db.txn().when(guard.held()) };
-    if !txn.then(put("invoices", next.to_string())).commit().await?.succeeded {
-        warn!(next, "the fence has refused a write");
-        return Err(Failure::Unavailable);
+    let txn = if bug == Bug::MissingFence { db.txn() } else { db.txn().fenced(&guard) };
+    match txn.then(put("invoices", next.to_string())).commit().await {
+        Err(quorate::Error::Recipe(RecipeError::RequirementFailed { .. })) => {
+            warn!(next, "the fence has refused a write");
+            return Err(Failure::Unavailable);
+        }
+        written => drop(written?),
     }
     if bug == Bug::LockAcrossCall {
         call_carrier(env, &format!("invoices/set/{next}")).await;

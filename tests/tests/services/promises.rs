@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::Instant;
 
+use quorate::Prefix;
 use quorate::auth::Access;
 use quorate::error::KvError;
 use quorate::history::{At, Keys};
@@ -41,7 +42,11 @@ async fn fill(db: &Client) {
 #[test]
 fn a_restore_neither_removes_a_result_nor_brings_one_back() {
     check(async |db| {
-        for caller in [db.clone(), db.namespaced("a/"), db.restricted_to("s", Access::ReadWrite)] {
+        for caller in [
+            db.clone(),
+            db.namespaced("a/"),
+            db.restricted_to(Prefix::partial("s"), Access::ReadWrite),
+        ] {
             let before = db.revision_at(At::Now).await?;
             let key = IdempotencyKey::new("payment").kept_for(secs(5));
             let pay = || caller.txn().then(add("sum", 1)).run_once(key.clone());
@@ -197,7 +202,7 @@ fn a_job_is_dead_after_ten_attempts() {
         while let Some(job) = jobs.claim_within(secs(5)).await? {
             job.fail("").await?;
         }
-        assert_eq!(jobs.dead("", 0).await?[0].attempts, 10);
+        assert_eq!(jobs.dead("", 1000).await?[0].attempts, 10);
         Ok(())
     });
 }
@@ -255,7 +260,7 @@ fn a_worker_watches_at_the_member_of_its_zone() {
         sleep(secs(10)).await;
         let connector = Connector::new(["replicas:2380"], ClientCredentials::insecure());
         let worker = connector.zone(env.name()).connect().await?;
-        worker.set_limits(env.name(), PrefixLimits::default().watches(1)).await?;
+        worker.set_limits(Prefix::partial(env.name()), PrefixLimits::default().watches(1)).await?;
         sleep(secs(20)).await;
         let _watcher = worker.watch(Watch::prefix(env.name())).await?;
         // Each member counts its own watches.

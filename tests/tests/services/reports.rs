@@ -87,7 +87,8 @@ fn a_key_comes_with_its_refused_and_repeated_writes_and_with_its_watches() {
             txn.then(put("other", "y".repeat(400))).run_once("order-1").await?;
         }
         watcher.next().await.transpose()?;
-        db.txn()
+        _ = db
+            .txn()
             .when(version("stock/apples").equals(0))
             .then(put("stock/apples", "9"))
             .commit()

@@ -10,6 +10,7 @@ mod steps;
 use std::cell::{Cell, RefCell};
 use std::future::pending;
 
+use quorate::Prefix;
 use quorate::limits::PrefixLimits;
 use quorate::recipes::{JobOptions, JobState, Jobs, WorkFault};
 use quorate::{Client, Error, Range, put};
@@ -205,7 +206,7 @@ fn the_age_of_a_waiting_job_and_an_ended_runner_are_reported() {
 #[test]
 fn more_refused_jobs_than_the_handlers_can_repeat_starve_no_other() {
     check(async |db| {
-        db.set_limits("1", PrefixLimits::default().keys(0)).await?;
+        db.set_limits(Prefix::partial("1"), PrefixLimits::default().keys(0)).await?;
         let jobs = Jobs::<u64>::json(&db, "jobs");
         let mut ids = Vec::new();
         for number in 0..40 {
@@ -236,7 +237,7 @@ fn more_refused_jobs_than_the_handlers_can_repeat_starve_no_other() {
 #[test]
 fn a_refusal_after_which_the_handler_goes_on_excuses_no_failure() {
     check(async |db| {
-        db.set_limits("cache", PrefixLimits::default().keys(0)).await?;
+        db.set_limits(Prefix::partial("cache"), PrefixLimits::default().keys(0)).await?;
         let jobs = Jobs::<u64>::json(&db, "jobs").attempts_max(1);
         let id = jobs.enqueue(&0).await?;
         let work = jobs.runner().run(async |_| {

@@ -66,10 +66,7 @@ impl Shop for Client {
     fn hold(&self, lock: &str) -> Outcome<Box<dyn Fn() -> Outcome<bool>>> {
         let session = Session::start(self, Duration::from_mins(1)).wait()?;
         let guard = Mutex::new(&session, lock.to_owned()).lock().wait()?;
-        Ok(Box::new(move || {
-            let write = session.client().txn().when(guard.held()).then(put("fenced", ""));
-            Ok(write.commit().wait()?.succeeded)
-        }))
+        Ok(Box::new(move || passes_fence(session.client(), &guard)))
     }
 
     fn order(&self, name: &str) -> Outcome<[i64; 2]> {

@@ -138,6 +138,9 @@ pub const SURFACE: &[Covered] = &[
 /// Public calls that runs do not make.
 pub const EXEMPT: &[Exempt] = &[
     exempt("client::over", "creates a client, as the simulator does for actors"),
+    exempt("client::apart", "creates a client, as the workloads do for their stages"),
+    exempt("computed::describe_expiry", "a text for the program; used by the workload `values`"),
+    exempt("prefix::ends_within_name", "inspects a text"),
     exempt("watch::next_revision", "position of a planned watcher; used by actors in watch_actors"),
     exempt("watch::next_timeout", "a wait for the same request; used by actors in watch_actors"),
     exempt("watch::events", "the same responses one by one; used by actors in watch_actors"),

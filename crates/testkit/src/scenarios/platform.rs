@@ -10,6 +10,7 @@ mod handles;
 mod host;
 mod invariants;
 mod ledger;
+mod nights;
 mod on_call;
 mod pods;
 mod processes;
@@ -55,12 +56,13 @@ pub fn episode_for(bug: crate::mutants::Mutant) -> Option<usize> {
     use crate::mutants::Mutant::{
         M161, M163, M411, M412, M413, M414, M415, M416, M417, M418, M419, M420, M421, M422, M470,
         M471, M472, M473, M474, M475, M476, M477, M493, M494, M495, M496, M497, M498, M499, M500,
-        M501, M502, M503, M504, M505, M506, M518, M519,
+        M501, M502, M503, M504, M505, M506, M518, M519, M522,
     };
     episode(match bug {
         M161 | M163 => "lose disks early",
         M411 | M416 => "scale",
         M518 | M519 => "skip a release",
+        M522 => "stop for the night",
         M412 => "lose a zone",
         M413 => "cut a link",
         M414 => "damage a volume",

@@ -54,7 +54,7 @@ pub(crate) struct ProcessState {
     /// How far its clocks have gone ahead within the present step.
     lead: Duration,
     /// How far its time of day is ahead.
-    pub(super) clock_offset_ms: i64,
+    pub(crate) clock_offset_ms: i64,
     pub(crate) random: Stream,
 }
 

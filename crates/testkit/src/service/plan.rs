@@ -136,6 +136,7 @@ pub(crate) enum Episode {
     MixFaults,
     LoseDisksEarly,
     SkipARelease,
+    StopForTheNight,
     DeployWithoutVolumes,
     RecoverWithoutVolumes,
     FillTheStore,

@@ -41,7 +41,7 @@ impl Counter {
             let guard = Mutex::new(&session, "lock").lock().wait()?;
             let next = read(&db)? + 1;
             me.sleep(self.work);
-            let write = if self.is_fenced { db.txn().when(guard.held()) } else { db.txn() };
+            let write = db.txn().when_all(self.is_fenced.then(|| guard.held().as_condition()));
             if write.then(put("count", next.to_string())).commit().wait()?.succeeded {
                 me.note("counted", next);
             }

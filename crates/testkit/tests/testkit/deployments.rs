@@ -33,8 +33,9 @@ fn pipelines() -> ServiceSim {
 }
 
 /// Closes its replica before the next record of the time is due.
-async fn short_run(env: Env) -> ServiceResult {
-    let replica = Replica::start(env.replica_config(), env.replicas().voters(1))?;
+async fn short_run(env: Env, version: u32) -> ServiceResult {
+    let config = env.replica_config().hold_cluster_version(version);
+    let replica = Replica::start(config, env.replicas().voters(1))?;
     let db = replica.client().with_timeout(secs(60));
     let ttl = secs(100);
     let served = env.shared(|served: &mut Duration| *served);
@@ -55,8 +56,9 @@ async fn short_run(env: Env) -> ServiceResult {
     Ok(())
 }
 
-fn short_runs(faults: Faults) -> ServiceSim {
-    let sim = Sim::new("runs").replicas(1, short_run).faults(faults);
+fn short_runs(faults: Faults, version: u32) -> ServiceSim {
+    let sim =
+        Sim::new("runs").replicas(1, async move |env| short_run(env, version).await).faults(faults);
     sim.run_for(secs(200)).seeds(0..3).must_reach("expired")
 }
 
@@ -67,8 +69,11 @@ fn pipelined_writes_keep_their_order_when_a_replica_becomes_a_member() {
 
 #[test]
 fn times_to_live_go_on_over_short_runs() {
-    short_runs(Faults::none()).run();
-    short_runs(Faults::none().with(FaultClass::SlowDisks, Level::High)).run();
+    // Only the later version counts the time between the runs.
+    for version in [8, quorate::COMMANDS_VERSION] {
+        short_runs(Faults::none(), version).run();
+        short_runs(Faults::none().with(FaultClass::SlowDisks, Level::High), version).run();
+    }
 }
 
 #[cfg(feature = "mutants")]
@@ -81,5 +86,5 @@ fn the_seeded_bugs_of_both_are_found() {
         assert!(finding.violation.detail.contains(text), "{finding}");
     };
     check(Mutant::M455, pipelines, "overtaken");
-    check(Mutant::M456, || short_runs(Faults::none()), "stands still");
+    check(Mutant::M456, || short_runs(Faults::none(), 8), "stands still");
 }

@@ -164,6 +164,11 @@ fn an_update_that_skips_a_release_harms_nothing() {
 }
 
 #[test]
+fn a_night_counts_for_times_to_live() {
+    check_episode("stop for the night", 0..20);
+}
+
+#[test]
 fn deployments_without_volumes_lose_nothing() {
     check_episode("deploy without volumes", 0..200);
 }

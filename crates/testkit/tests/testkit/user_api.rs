@@ -1,6 +1,7 @@
 //! Tests of the testkit's API for users: simulations of their own code, live runs, and manual
 //! control.
 
+use quorate::history::Keys;
 use quorate_kv_api::CommandResponse;
 use quorate_testkit::calls::{Query, Request, Response};
 use std::time::Duration;
@@ -45,10 +46,8 @@ fn work(me: &Actor, bug: bool) -> Result<(), ActorError> {
         let jobs = db.range(Range::prefix("job/")).wait()?.kvs;
         let Some(job) = jobs.into_iter().find(|job| job.value == "new") else { return Ok(()) };
         me.sleep(millis(me.random(0..100)));
-        let mut done = db.txn();
-        if !bug {
-            done = done.when(mod_revision(job.key.clone()).equals(job.mod_revision));
-        }
+        let is_unchanged = mod_revision(job.key.clone()).equals(job.mod_revision);
+        let done = db.txn().when_all((!bug).then_some(is_unchanged));
         if done.then(put(job.key.clone(), "done")).commit().wait()?.succeeded {
             me.note("done", String::from_utf8_lossy(&job.key));
         }
@@ -222,7 +221,7 @@ fn counters_and_numbered_keys_are_checked_without_false_alarms() {
             let key = db.put_next("n/", "first").wait()?;
             db.get(key.clone()).wait()?;
             db.put(key, "second").wait()?;
-            db.restore("n", before).wait()?;
+            db.restore(Keys::prefix("n"), before).wait()?;
         }
         Ok(())
     });

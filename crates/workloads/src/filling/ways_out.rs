@@ -42,7 +42,12 @@ async fn delete_items(db: &Client, tick: &Tick) -> Tried {
     }
     let session = Session::start(db, secs(5)).await?;
     let guard = Mutex::new(&session, "locks/cleanup").lock().await?;
-    let done = tick.completing().when(guard.held()).then(delete_prefix(ITEMS)).commit().await?;
+    let done = tick
+        .completing()
+        .when(guard.held().as_condition())
+        .then(delete_prefix(ITEMS))
+        .commit()
+        .await?;
     turn(|it| it.has_made_room |= done.succeeded);
     session.close().await
 }

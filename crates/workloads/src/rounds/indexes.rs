@@ -108,7 +108,7 @@ pub(super) async fn reindex(me: &Caller) -> Tried {
     let txn = me.own.txn().then(plain.deleting(TERMS[1]));
     names
         .iter()
-        .try_fold(txn, |txn, name| Tried::Ok(txn.then(plain.putting(name, &row(name))?)))?
+        .try_fold(txn, |txn, name| Tried::Ok(txn.then(plain.overwriting(name, &row(name))?)))?
         .commit()
         .await?;
     rows(&me.own)?.reindex().await?;
@@ -190,7 +190,7 @@ async fn compare(db: &Client) -> Tried {
         query = page.next.clone();
         pages.push(page);
     }
-    let all = rows.page(PageQuery::first(0).revision(pages[0].revision)).await?.entries;
+    let all = rows.page(PageQuery::all().revision(pages[0].revision)).await?.entries;
     let mut expected = Vec::from_iter(&all);
     expected.retain(|it| RangeBounds::<str>::contains(&names, it.name.as_str()));
     expected.retain(|it| term.is_none_or(|term| it.value.0 == term));

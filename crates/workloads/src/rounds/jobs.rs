@@ -15,6 +15,7 @@ use tokio::time::sleep;
 pub(super) use self::fates::{lose_a_claim, undo_a_job};
 pub(super) use self::states::visit_states;
 pub(super) use self::steps::{roll_versions, step_late};
+use super::fences::holds;
 use super::keeps_waiting;
 use super::runners::beside;
 use crate::caller::{
@@ -65,8 +66,11 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
             act_late(me, &former, job.as_ref()).await?;
         }
         let Some(job) = job else {
-            let dead =
-                (jobs.dead("", 0).await?.len(), jobs.counts().await?.dead, jobs.revive(&id).await?);
+            let dead = (
+                jobs.dead("", 1000).await?.len(),
+                jobs.counts().await?.dead,
+                jobs.revive(&id).await?,
+            );
             me.expect(dead == (1, 1, true), "a dead job is listed, and can be revived", dead);
             (due, attempt) = (now(), 1);
             continue;
@@ -120,7 +124,7 @@ async fn act_late(me: &Caller, job: &Job<i64>, next: Option<&Job<i64>>) -> Tried
         5 => is_refused(job.bury("late").await, is_lost)?,
         6 => is_refused(acknowledge(&me.own, job).await, is_lost)?,
         7 => !job.acknowledging().commit().await?.succeeded,
-        _ => !me.own.txn().when(job.held()).commit().await?.succeeded,
+        _ => !holds(&me.own, job.held()).await?,
     };
     ensure(
         is_fenced && next.is_none_or(|it| it.token() > job.token()),
@@ -157,11 +161,7 @@ pub(super) async fn work(me: &Caller) -> Tried {
         let is_due = job.attempt() == attempts.borrow()[number] && !done.borrow()[number];
         me.expect(is_due, "a worker counts failures, and acknowledges success", job);
         sleep(secs(pick(&[0, 0, 4, 7]))).await;
-        me.expect(
-            me.own.txn().when(job.held()).commit().await?.succeeded,
-            "a worker extends its claim",
-            job,
-        );
+        me.expect(holds(&me.own, job.held()).await?, "a worker extends its claim", job);
         match random(0..5) {
             0 if job.attempt() < 3 => return Err(Error::NoLeader),
             1 if job.attempt() < 3 => std::panic::resume_unwind(Box::new("a bug of the handler")),
@@ -185,7 +185,7 @@ pub(super) async fn work(me: &Caller) -> Tried {
         let is_drained =
             async || jobs.counts().await.map(|it| it.ready + it.claimed + it.delayed == 0);
         me.until(secs(60), "workers finish all jobs", is_drained).await?;
-        let dead = jobs.dead("", 0).await?;
+        let dead = jobs.dead("", 1000).await?;
         me.expect(
             *done.borrow() == [true; 3] && dead.len() == 1,
             "a job stays until it is acknowledged",

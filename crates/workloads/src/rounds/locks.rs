@@ -10,6 +10,7 @@ use quorate::{Client, Error, Range, range};
 use tokio::time::{sleep, timeout};
 use tokio::{join, try_join};
 
+use super::fences::holds;
 use super::{drop_in_outage, keeps_waiting};
 use crate::caller::{
     AT_ONCE, Caller, SLACK, Tried, is_refused, linger, perhaps_dropped, some_time, tolerate,
@@ -96,8 +97,13 @@ async fn hold(me: &Caller, session: &Session, kind: &str) -> Tried {
         it.0.clone()
     });
     for _ in 0..2 {
-        let found =
-            me.db.txn().when(guard.held()).then(range(Range::prefix(prefix))).commit().await?;
+        let found = me
+            .db
+            .txn()
+            .when(guard.held().as_condition())
+            .then(range(Range::prefix(prefix)))
+            .commit()
+            .await?;
         let tokens = BTreeSet::from_iter(found.kvs(0).iter().map(|it| it.create_revision));
         let shares: u32 = tokens.iter().filter_map(|token| holders.get(token)).sum();
         ensure(shares <= 100, "a lock has no more holders than it allows", (kind, found.kvs(0)));
@@ -137,7 +143,7 @@ pub(super) async fn act_late(me: &Caller) -> Tried {
     else {
         return Ok(());
     };
-    let passes = me.own.txn().when(old.held()).commit().await?.succeeded;
+    let passes = holds(&me.own, old.held()).await?;
     ensure(!passes && new.token() > old.token(), "a former holder is fenced", (&old, &new));
     old.unlock().await?;
     me.expect(!new.check_lost().await?, "a lock is not lost without a cause", &new);
@@ -154,7 +160,7 @@ pub(super) async fn lock_again(me: &Caller) -> Tried {
     let old = lock(&twin).await?;
     me.own.delete(old.key().to_owned()).await?;
     let new = lock(&session).await?;
-    let passes = db.txn().when(old.held()).commit().await?.succeeded;
+    let passes = holds(&db, old.held()).await?;
     ensure(!passes, "a former holder is fenced", &old);
     me.expect(old.check_lost().await?, "a holder learns of its loss", &old);
     old.unlock().await?;
@@ -186,7 +192,7 @@ pub(super) async fn wait_in_vain(me: &Caller) -> Tried {
         sleep(SLACK).await;
         let keys = me.own.list(Range::all()).await?;
         let key = keys.into_iter().find(|it| it.lease == waiter.lease()).ok_or(Error::TimedOut)?;
-        depose(me, &waiter, &String::from_utf8_lossy(&key.key)).await?;
+        drop(depose(me, &waiter, &String::from_utf8_lossy(&key.key)).await?);
         backend.cut(millis(pick(&[0, 500])));
         let _failed = guard.unlock().await;
         Ok(())
@@ -268,7 +274,7 @@ pub(super) async fn elect(me: &Caller) -> Tried {
     me.within(AT_ONCE, "a holder learns of its loss", old.lost()).await?;
     let new =
         me.within(AT_ONCE, "a free lock is granted", election.campaign(&second, "new")).await?;
-    let passes = me.own.txn().when(old.held()).commit().await?.succeeded;
+    let passes = holds(&me.own, old.held()).await?;
     ensure(!passes, "a former holder is fenced", &old);
     me.expect(old.check_lost().await?, "a holder learns of its loss", &old);
     let is_fenced = is_refused(old.proclaim("late").await, |it| {

@@ -117,7 +117,7 @@ pub(super) async fn close_again(me: &Caller) -> Tried {
     let session = Session::start(&me.own, secs(10)).await?;
     let closed = [barrier.hold().await?, barrier.hold_with(&session).await?];
     session.close().await?;
-    let is_open = barrier.wait_timeout(AT_ONCE).await?;
+    let is_open = barrier.wait_timeout(AT_ONCE).await?.is_open;
     ensure(closed == [true, false] && !is_open, "a closed barrier stays as it is", closed);
     let mut waiting = barrier.wait();
     keeps_waiting(me, &mut waiting).await?;
@@ -130,7 +130,7 @@ pub(super) async fn close_again(me: &Caller) -> Tried {
 
 /// Looks without waiting for what another client has just written, perhaps through another member.
 pub(super) async fn look_at_once(me: &Caller) -> Tried {
-    let name = unique().to_string();
+    let name = format!("{}/", unique());
     let own = LaggingMember::wrap(&me.db.namespaced(name.clone()));
     // A new client knows no address but the name.
     let resolves = || !platform().is_dns_down();
@@ -154,7 +154,7 @@ pub(super) async fn look_at_once(me: &Caller) -> Tried {
         Mutex::new(&rival, "mutex").lock().await?.unlock().await?;
         let guard = Mutex::new(&session, "mutex").try_lock().await?;
         Barrier::new(&other, "barrier").hold().await?;
-        let is_open = Barrier::new(&own, "barrier").wait_timeout(AT_ONCE).await?;
+        let is_open = Barrier::new(&own, "barrier").wait_timeout(AT_ONCE).await?.is_open;
         Barrier::new(&other, "barrier").release().await?;
         let found = [job.is_some(), item.is_some(), leader.is_some(), guard.is_some(), !is_open];
         me.expect(found == [true; 5], "a recipe sees every acknowledged write", found);

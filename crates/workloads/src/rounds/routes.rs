@@ -119,7 +119,7 @@ pub(super) async fn fail_over(me: &Caller) -> Tried {
             Ok(())
         };
         let forbidden =
-            db.restricted_to("a", Access::Read).restricted_to("", Access::Read).get("k0");
+            db.restricted_to("a/", Access::Read).restricted_to("", Access::Read).get("k0");
         let calls = async {
             try_join!(
                 db.range(pick(&[&Range::key("k0").local(), &Range::key("k0").at_least(1)]).clone()),

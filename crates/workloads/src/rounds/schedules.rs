@@ -51,7 +51,7 @@ pub(super) async fn step_by_step(me: &Caller) -> Tried {
         match random(0..5) {
             0 => continue,
             // The claim ends as it does while its process is paused.
-            1 => _ = me.own.delete(tick.held().key).await?,
+            1 => _ = me.own.delete(tick.held().key().to_vec()).await?,
             step => {
                 let rival = if step == 2 {
                     timeout(secs(7), schedule.next()).await.ok().transpose()?

@@ -9,6 +9,7 @@ use quorate_kv_api::KvError;
 use tokio::time::sleep;
 use tokio::try_join;
 
+use super::fences::{holds, is_fence_lost};
 use super::staged_writes::{WriteStage, soon};
 use super::{keeps_waiting, number_in};
 use crate::caller::{AT_ONCE, Caller, SLACK, Tried, is_refused, linger, tolerate, unique};
@@ -31,7 +32,7 @@ async fn spread(me: &Caller, replicas: &[&Shards], limit: Duration) -> Tried<Vec
 }
 
 async fn is_held(db: &Client, shard: &Shard) -> Tried<bool> {
-    let is_held = db.txn().when(shard.held()).commit().await?.succeeded;
+    let is_held = holds(db, shard.held()).await?;
     ensure(is_held || shard.is_revoked(), "a shard is revoked before it moves", shard);
     Ok(is_held)
 }
@@ -98,14 +99,15 @@ pub(super) async fn hand_over(me: &Caller) -> Tried {
         let is_blind = third.all_owned().is_empty() && third.owner_of("key").is_none();
         me.expect(is_blind, "a replica without a lease knows no owners", third.owner_of("key"));
     } else if let Some(shard) = third.all_owned().pop()
-        && let Some(key) = me.own.get(shard.held().key).await?
+        && let Some(key) = me.own.get(shard.held().key().to_vec()).await?
     {
         if chance(40) {
             me.own.lease_revoke(key.lease).await?;
         } else {
             let replica = format!("shards/replicas/{:x}", key.lease);
             let removed = if chance(50) || key.lease < 0 { key.key } else { replica.into() };
-            me.own.txn().when(shard.held()).then(delete(removed)).commit().await?;
+            let removal = me.own.txn().fenced(&shard).then(delete(removed));
+            is_refused(removal.commit().await, is_fence_lost)?;
         }
         me.within(secs(1), "a replica learns of each shard", shard.revoked()).await?;
     }
@@ -150,7 +152,8 @@ pub(super) async fn contend(me: &Caller) -> Tried {
         linger().await;
         let Some(shard) = shard else { continue };
         let key = format!("tokens/{}", shard.number());
-        let txn = me.db.txn().when(shard.held()).then(range(Range::key(key.clone())));
+        let txn =
+            me.db.txn().when(shard.held().as_condition()).then(range(Range::key(key.clone())));
         if let Some(done) = tolerate(txn.then(put(key, shard.token().to_string())).commit()).await {
             ensure(number_in(done.kv(0)) <= shard.token(), "a former owner is fenced", &shard);
             ensure(

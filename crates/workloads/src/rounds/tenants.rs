@@ -4,6 +4,7 @@ mod repairs;
 
 use std::future::poll_fn;
 
+use quorate::Prefix;
 use quorate::auth::{Access, Permission};
 use quorate::history::Keys;
 use quorate::recipes::{Barrier, Job, Jobs, Mutex, Session};
@@ -98,7 +99,7 @@ pub(super) async fn confine(me: &Caller) -> Tried {
     let db = outer.namespaced("hidden/");
     let lease = db.lease(secs(600)).await?.id();
     let mut watcher = db.watch(Watch::all().prev_kv()).await?;
-    db.set_limits("k", PrefixLimits::default()).await?;
+    db.set_limits(Prefix::partial("k"), PrefixLimits::default()).await?;
     let puts =
         ["hidden.", "hidden/k1", "hidden/k2", "hidden0long"].map(|it| put(it, "1").lease(lease));
     puts.into_iter().fold(outer.txn(), |txn, it| txn.then(it)).commit().await?;
@@ -134,7 +135,7 @@ pub(super) async fn work_at_the_limit(me: &Caller) -> Tried {
     });
     let has_ended = async || jobs.counts().await.map(|it| it.ready + it.claimed + it.delayed == 0);
     beside(working, me.until(secs(20), "workers finish all jobs", has_ended)).await?;
-    let dead = jobs.dead("", 0).await?;
+    let dead = jobs.dead("", 1000).await?;
     me.expect(dead.is_empty(), "a refusal by a limit costs a job no attempt", dead);
     me.own.remove_limits("a/").await.map(drop)
 }

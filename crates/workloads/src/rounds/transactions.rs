@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate::Prefix;
 use quorate::auth::Access;
 use quorate::recipes::RecipeError;
 use quorate::{Client, Error, IdempotencyKey, Range, add, create_revision, delete, put};
@@ -341,7 +342,8 @@ pub(super) async fn repeat(me: &Caller) -> Tried {
     let has_failed = is_refused(failed, |it| matches!(it, Error::Refused(KvError::EmptyKey)))?;
     let both = [call(db, "p/", one, Some(1)).await?, call(db, "p/", same, Some(2)).await?];
     ensure(has_failed && both[0] == both[1], "a repetition gets the first result", both);
-    let [left, right] = ["a", "b"].map(|it| db.restricted_to(it, Access::ReadWrite));
+    let [left, right] =
+        ["a", "b"].map(|it| db.restricted_to(Prefix::partial(it), Access::ReadWrite));
     for (db, prefix, own) in [(db, "q/", 3), (&left, "p/", 4), (&right, "p/", 5)] {
         let value = call(db, prefix, one, Some(own)).await?.value;
         ensure(value == own, "callers and prefixes have their own results", (own, value));

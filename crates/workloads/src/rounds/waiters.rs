@@ -89,7 +89,7 @@ pub(super) async fn time_out(me: &Caller) -> Tried {
         in_vain(me, wait, DoubleBarrier::new(&waiter, "double", 2).enter_timeout(wait)),
         in_vain(me, wait, Queue::new(&db, "queue").take_timeout(wait)),
         in_vain(me, wait, PriorityQueue::new(&db, "sorted").take_timeout(wait)),
-        in_vain(me, wait, async { Ok(barrier.wait_timeout(wait).await?.then_some(())) }),
+        in_vain(me, wait, async { Ok(barrier.wait_timeout(wait).await?.is_open.then_some(())) }),
         keeps_waiting(me, guard.lost()),
     )?;
     let left = db.lease_time_to_live(waiter.lease(), true).await?.keys;

@@ -24,7 +24,7 @@ pub(crate) fn start(folder: &Path, address: &str, archive: Archive) -> Result<Re
     let config = Config::new(folder).named("shop-0").at(address).engine(Engine::Checkpoint);
     let replicas = Replicas::list([address]).name("shop").voters(1).without_volumes();
     Replica::start(
-        config.request_timeout(long).over_tcp(Security::Insecure),
+        config.ignore_downtime().request_timeout(long).over_tcp(Security::Insecure),
         replicas.grace_period(long).archive(archive),
     )
 }

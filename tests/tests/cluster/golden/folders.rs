@@ -7,7 +7,7 @@ use quorate::hub::Hub;
 use quorate::{Cluster, Config};
 
 pub(crate) fn one_member(folder: &Path) -> Vec<Config> {
-    vec![Config::new(folder).named("golden")]
+    vec![Config::new(folder).named("golden").ignore_downtime()]
 }
 
 pub(crate) fn three_members(folder: &Path) -> Vec<Config> {
@@ -15,6 +15,7 @@ pub(crate) fn three_members(folder: &Path) -> Vec<Config> {
     let config = |name: &str| {
         let cluster = Cluster::of_names("golden", ["a", "b", "c"]);
         let config = Config::new(folder.join(name)).named(name).cluster(cluster).in_process(&hub);
+        let config = config.ignore_downtime();
         config.client_urls([format!("http://{name}.example:2379")])
     };
     ["a", "b", "c"].map(config).into()

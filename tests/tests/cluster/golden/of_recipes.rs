@@ -32,7 +32,8 @@ fn a_build_goes_on_from_its_cursor() {
         db.remove_limits(NUMBER_ENTRIES).wait()?;
         // The task of the index remembers the refusal until its next step.
         eventually(|| numbers.ready().wait(), Result::is_ok)?;
-        let first = visits.lock().unwrap().iter().min().cloned();
+        // The comparison of the function with the entries reads the first 48 values.
+        let first = visits.lock().unwrap().iter().filter(|it| it.as_str() >= "048").min().cloned();
         assert_eq!(first, Some(STEP_COUNT.to_string()), "the first value that was visited");
         assert_eq!(keys(db, NUMBER_ENTRIES)?.len() as u64, NUMBER_COUNT);
         for text in ["000".to_owned(), (NUMBER_COUNT - 1).to_string()] {
@@ -106,7 +107,9 @@ pub(super) fn check_indexes(db: &Client) -> Result<(), Error> {
     eventually(marks, |marks| marks.as_ref().is_ok_and(|marks| marks.len() == 1))?;
     assert_eq!(records()?, stored, "a build has begun");
     let visited = visits.lock().expect("no holder panics").clone();
-    assert!(!visited.iter().any(|mail| mail.starts_with("carol")), "all values were read");
+    // The comparison of the function with the entries reads each of so few values once.
+    let count = visited.iter().filter(|mail| mail.starts_with("carol")).count();
+    assert_eq!(count, 1, "a query has read all values");
     mails.drop_index("forgotten").wait()?;
     assert_eq!((records()?.len(), marks()?.len()), (3, 0));
     Ok(())

@@ -17,7 +17,7 @@ pub(crate) fn start(
     replicas: Replicas,
 ) -> Result<Replica, OpenError> {
     let name = format!("shop-{pod}");
-    let config = Config::new(folder.join(&name)).named(name).at(address);
+    let config = Config::new(folder.join(&name)).named(name).at(address).ignore_downtime();
     let config = config.engine(Engine::Checkpoint).request_timeout(Duration::from_secs(90));
     let config = config.over_tcp(Security::Insecure).remote_clients(RemoteClients::insecure());
     Replica::start(config, replicas.standbys(0).credentials(ClientCredentials::insecure()))

@@ -125,7 +125,7 @@ async fn jobs(trial: &Trial) -> Tried {
     let work = jobs.runner().run(async |job| {
         assert_eq!(job.attempt(), 1, "the claim was not renewed");
         trial.roles_change().await;
-        trial.db.txn().when(job.held()).then(add("done", 1)).commit().await.map(drop)
+        trial.db.txn().fenced(job).then(add("done", 1)).commit().await.map(drop)
     });
     let mut done = trial.db.watch(Watch::key("done")).await?.stream();
     tokio::select! {

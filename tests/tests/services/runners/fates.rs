@@ -39,7 +39,7 @@ fn check_crashes(attempts_max: u32, crash_ms: u64, work_ms: u64) {
     let sim = sim.run_for(secs(2_000)).check_end(async |env| {
         let attempts = env.shared(|attempts: &mut Vec<u32>| attempts.clone());
         assert!(attempts.len() == 15 && attempts.iter().all(|count| *count <= 3), "{attempts:?}");
-        let dead = Jobs::new(&env.connect().await?, "jobs").dead("", 0).await?;
+        let dead = Jobs::new(&env.connect().await?, "jobs").dead("", 1000).await?;
         assert!(matches!(&dead[..], [job] if job.payload == "7" && job.reason.is_empty()));
         Ok(())
     });
@@ -101,7 +101,7 @@ fn a_job_that_dies_of_a_lower_maximum_keeps_its_error() {
         jobs.claim().await?.fail("the carrier is down").await?;
         assert!(jobs.clone().attempts_max(1).claim_within(secs(5)).await?.is_none());
         assert_eq!(state(&jobs, &id).await, Some((JobState::Dead, 1)));
-        assert_eq!(jobs.dead("", 0).await?[0].reason, "the carrier is down");
+        assert_eq!(jobs.dead("", 1000).await?[0].reason, "the carrier is down");
         Ok(())
     });
 }

@@ -238,8 +238,8 @@ fn each_attempt_gets_the_same_result_and_the_id_of_a_child() {
         let (jobs, mut job) = claimed(&db).await?;
         let children = Jobs::<u64>::json(&db, "children");
         for _ in 0..2 {
-            let nested = job.step("nested", async |_| Ok::<_, Error>(Some(None::<u8>))).await?;
-            assert_eq!(nested, None, "JSON has one null");
+            let nested = job.step("nested", async |_| Ok::<_, Error>(Some(None::<u8>))).await;
+            assert!(matches!(nested, Err(Error::Malformed { .. })), "JSON has one null");
             let options = JobOptions::default();
             let child = job
                 .transact_step("child", async |tx| tx.enqueue_with(&children, &0, &options).await);

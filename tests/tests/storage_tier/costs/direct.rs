@@ -45,7 +45,7 @@ impl DirectBackend {
             previous_ms: clock.time_ms,
             time_ms: clock.time_ms + 100,
             serial_last: clock.serial_last,
-            grace_ms: 0,
+            ..TickRequest::default()
         });
     }
 }

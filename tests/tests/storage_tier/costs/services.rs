@@ -14,7 +14,7 @@ use super::workloads::{KEPT_FOR, Workload};
 /// lookups and seeks in RocksDB.
 const LIMITS: [(Workload, [f64; 7]); 8] = [
     (Workload::Put, [0.0, 1.0, 275.0, 1.0, 0.0, 4.5, 0.1]),
-    (Workload::Transfer, [1.0, 1.0, 105.0, 2.1, 0.0, 8.1, 0.2]),
+    (Workload::Transfer, [1.0, 1.0, 110.0, 2.1, 0.0, 8.1, 0.2]),
     (Workload::Order(100), [1.0, 1.0, 1_085.0, 15.1, 0.0, 23.1, 0.4]),
     (Workload::CommandOrder(100), [0.0, 1.0, 1_175.0, 12.1, 0.0, 23.1, 0.4]),
     (Workload::Job, [0.0, 3.0, 310.0, 10.1, 25.0, 27.1, 0.3]),

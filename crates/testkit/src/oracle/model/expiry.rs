@@ -12,6 +12,7 @@ use super::{Model, header};
 pub(super) struct ModelTimers {
     pub(super) time_ms: u64,
     pub(super) serial_last: u64,
+    downtime_ms: u64,
     /// The timers of all versions, by key and mod revision. Only those of current ones run.
     pub(super) of_versions: BTreeMap<(Bytes, i64), ModelTimer>,
     /// The timers that have ended their keys, with the log index of that.
@@ -26,6 +27,8 @@ pub(crate) struct ModelTimer {
     pub(super) is_job: bool,
     serial: u64,
     deadline_ms: Option<u64>,
+    /// The downtime of the clock when the deadline was set.
+    downtime_ms: u64,
     is_spared: bool,
     pub(super) is_postponed: bool,
     pub(super) claimant: u32,
@@ -51,6 +54,7 @@ impl Model {
             is_job,
             serial,
             deadline_ms: None,
+            downtime_ms: 0,
             is_spared: false,
             is_postponed: false,
             claimant: 0,
@@ -67,6 +71,8 @@ impl Model {
             return;
         }
         self.timers.time_ms = tick.time_ms;
+        self.timers.downtime_ms += tick.downtime_ms;
+        let downtime_ms = self.timers.downtime_ms;
         let running = self.keys().filter_map(|kv| Some((self.timer_of(kv)?, kv.clone())));
         let mut running: Vec<_> = running.collect();
         running.sort_by_key(|(timer, _)| (timer.deadline_ms, timer.serial));
@@ -76,7 +82,9 @@ impl Model {
             let deadline_ms = Some(tick.time_ms + timer.ttl_ms + 1);
             if timer.serial <= tick.serial_last {
                 let version = (kv.key.clone(), kv.mod_revision);
-                self.timers.of_versions.insert(version, ModelTimer { deadline_ms, ..*timer });
+                self.timers
+                    .of_versions
+                    .insert(version, ModelTimer { deadline_ms, downtime_ms, ..*timer });
             }
         }
         let due = started.iter().filter(|(timer, _)| timer.deadline_ms <= Some(tick.time_ms));
@@ -84,7 +92,14 @@ impl Model {
             let is_job_claim = timer.is_job && jobs::split(&kv.key, "taken/").is_some();
             let is_tick_claim =
                 !timer.is_job && kv.key.ends_with(b"/claim") && kv.value == bookkeeping::marked("");
-            if tick.grace_ms > 0 && !timer.is_spared && (is_job_claim || is_tick_claim) {
+            let is_claim = is_job_claim || is_tick_claim;
+            if is_claim && timer.downtime_ms < downtime_ms {
+                let deadline_ms = timer.deadline_ms.map(|it| it + downtime_ms - timer.downtime_ms);
+                let moved = ModelTimer { deadline_ms, downtime_ms, ..*timer };
+                self.timers.of_versions.insert((kv.key.clone(), kv.mod_revision), moved);
+                continue;
+            }
+            if is_claim && tick.grace_ms > 0 && !timer.is_spared {
                 let deadline_ms = Some(tick.time_ms + tick.grace_ms);
                 let spared = ModelTimer { deadline_ms, is_spared: true, ..*timer };
                 self.timers.of_versions.insert((kv.key.clone(), kv.mod_revision), spared);

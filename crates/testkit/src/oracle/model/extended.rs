@@ -214,6 +214,10 @@ impl Model {
             put.value = key_at_revision(&put.value, revision);
         }
         let old = self.versions.get(&put.key, self.revision).cloned();
+        let expires = |old: &KeyValue| old.lease != 0 || self.timer_of(old).is_some();
+        if options.unless_expiring && old.as_ref().is_some_and(expires) {
+            return Err(KvError::WouldEndExpiry { key: put.key.to_vec() });
+        }
         if let Some(addition) = options.addition {
             put.value = sum(addition, &put.key, old.as_ref())?.to_string().into();
         }

@@ -39,6 +39,7 @@ impl Model {
                 caller: caller.clone(),
                 tag: None,
                 full: proposal.full,
+                proposed_ms: proposal.proposed_ms,
             };
             results.push(match self.execute(&single, id).result {
                 Ok(CommandResponse::Extended(response)) => {

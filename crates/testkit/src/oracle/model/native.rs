@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::{
     Caller, Command, CommandResponse, GuardedRestoreRequest, HoldRequest, KeyValue, KvError,
     LimitKind, PrefixLimits, PutRequest, Restored, SetLimitsRequest, TimeMark,
@@ -53,6 +54,9 @@ impl Model {
             | Command::MarkTime(_)
             | Command::SetLimits(_)
             | Command::HoldHistory(_) => SINCE,
+            Command::Group(group) if group.requests().any(guards_expiry) => DOWNTIME_SINCE,
+            Command::Extended(request) if guards_expiry(request) => DOWNTIME_SINCE,
+            Command::Tick(tick) if tick.time_of_day_ms + tick.downtime_ms > 0 => DOWNTIME_SINCE,
             Command::Group(group)
                 if group
                     .requests()
@@ -209,11 +213,16 @@ impl Model {
         all.filter(|(_, before, after)| self.differs(before, after)).collect()
     }
 
-    /// Returns whether two versions differ in their value, their lease, or in whether they expire.
+    /// Returns whether two versions differ in their value, their lease or their time to live.
     pub(super) fn differs(&self, one: &Option<KeyValue>, other: &Option<KeyValue>) -> bool {
-        let compares_expiry = self.cluster().version >= EXPIRY_SINCE;
         let content = |kv: &KeyValue| {
-            (kv.value.clone(), kv.lease, compares_expiry && self.timer_of(kv).is_some())
+            let ttl_ms = self.timer_of(kv).map_or(0, |timer| timer.ttl_ms);
+            let compared = match self.cluster().version {
+                ..EXPIRY_SINCE => 0,
+                EXPIRY_SINCE => ttl_ms.min(1),
+                _ => ttl_ms,
+            };
+            (kv.value.clone(), kv.lease, compared)
         };
         one.as_ref().map(content) != other.as_ref().map(content)
     }
@@ -278,6 +287,12 @@ const GUARDED_SINCE: u32 = 6;
 
 /// The cluster version from which a key with an equal value may differ in its expiry.
 const EXPIRY_SINCE: u32 = 8;
+/// Ticks have times of day, and a put can refuse to end an expiry.
+const DOWNTIME_SINCE: u32 = 9;
 
 /// The cluster version from which commands stamp the items of a queue, and find the first one.
 const TAKES_SINCE: u32 = 8;
+
+fn guards_expiry(request: &ExtendedRequest) -> bool {
+    request.options.iter().any(|put| put.unless_expiring)
+}

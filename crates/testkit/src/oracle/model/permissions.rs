@@ -6,10 +6,11 @@ use quorate_kv_api::Access::{Read, ReadWrite, Write};
 use quorate_kv_api::delivery::{self, DeliveryStep};
 use quorate_kv_api::extended::ExtendedRequest;
 use quorate_kv_api::{
-    Access, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Command, CommandResponse,
-    Constraint, GuardedRestoreRequest, KeySpan, KeyValue, KvError, OpRequest, Permission, Query,
-    ViewQuery, prefix_end,
+    Access, AuthAction, AuthChange, AuthError, AuthInfo, AuthQuery, Caller, Command,
+    CommandResponse, Constraint, DeleteRangeRequest, GuardedRestoreRequest, KeySpan, KeyValue,
+    KvError, OpRequest, Permission, Query, ViewQuery, prefix_end,
 };
+use quorate_types::since;
 
 use super::users::Users;
 use super::{Model, Moment, Moments, header};
@@ -58,7 +59,7 @@ impl Model {
         self.judge(caller, at, |judge| match query {
             ViewQuery::History(query) => judge.span(&query.span),
             ViewQuery::Diff(query) => judge.span(&query.span),
-            ViewQuery::Delivery(key) => judge.range(Read, key, b""),
+            ViewQuery::Delivery(key) | ViewQuery::Ttl(key) => judge.range(Read, key, b""),
             ViewQuery::Usage { prefix, .. } => {
                 judge.range(Read, prefix.max(&Bytes::from("\0")), &prefix_end(prefix))
             }
@@ -73,7 +74,14 @@ impl Model {
         }
         change.steps.iter().try_for_each(|step| users.step(step))?;
         self.users.set(self.next_moment(), users);
-        Ok(header(self.revision).into())
+        for step in &change.steps {
+            let is_deletion = step.action() == AuthAction::DeleteUser;
+            if is_deletion && self.cluster().version >= since::DELETED_RESULTS {
+                let name = step.user.replace('%', "%25").replace(',', "%2C").replace('/', "%2F");
+                self.delete_range(&DeleteRangeRequest::prefix(format!("!quorate/results/{name}/")));
+            }
+        }
+        Ok(header(self.present()).into())
     }
 
     /// Serves a question about users and roles by the state at a moment.

@@ -339,6 +339,15 @@ pub const TABLE: &[Row] = &[
     recipe(Mutant::M517, M, "", "client/src/client/typed/index/writing.rs", Platform),
     recipe(Mutant::M518, M, "", "mvcc/src/expiry/records.rs", Platform),
     recipe(Mutant::M519, S, "", "client/src/client/base/version_gate.rs", Platform),
+    recipe(Mutant::M520, M, "", "mvcc/src/apply/extended.rs", Platform),
+    recipe(Mutant::M521, M, "", "mvcc/src/history/differences.rs", Platform),
+    recipe(Mutant::M522, M, "", "quorate/src/member/maintenance/downtime/counter.rs", Platform),
+    recipe(Mutant::M523, M, "", "client/src/client/keys/origin.rs", Platform),
+    recipe(Mutant::M524, M, "", "client/src/client/keys/txn/fences.rs", Platform),
+    recipe(Mutant::M525, M, "", "client/src/client/locks/queue_scope.rs", Platform),
+    recipe(Mutant::M526, M, "", "client/src/client/typed/storing.rs", Platform),
+    recipe(Mutant::M527, M, "", "client/src/client/typed/index/comparison.rs", Platform),
+    recipe(Mutant::M528, M, "", "client/src/client/typed/index/writing.rs", Platform),
 ];
 
 /// Bugs that no [`Scenario`] can reach, and the tests that find them instead.

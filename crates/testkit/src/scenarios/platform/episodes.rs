@@ -80,6 +80,7 @@ episodes! {
     // They have fixed members, and so replace the whole run.
     LoseDisksEarly * 0: Loss, async {};
     SkipARelease * 0: Loss, async {};
+    StopForTheNight * 0: Loss, async {};
     // They have a platform of their own.
     DeployWithoutVolumes * 0: Loss, async {};
     RecoverWithoutVolumes * 0: Loss, async {};

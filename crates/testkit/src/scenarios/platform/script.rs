@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::conditions::{self, CALM_SINCE, Harm, IS_COMPACTED, IS_WORKING, READY_UNTIL};
 use super::episodes::{EPISODES, deal_load};
 use super::ledger::{self, ledger};
+use super::nights;
 use super::roles::{self, reaches};
 use super::rooms::{self, RoomShape};
 use super::shape::{PlatformShape, SHAPE, WORKLOADS_EVERY, draw_count};
@@ -97,6 +98,9 @@ impl Script for Deployments {
             Some(FaultAction::Episode { name: Episode::SkipARelease, .. }) => {
                 Box::pin(skipped_release::play())
             }
+            Some(FaultAction::Episode { name: Episode::StopForTheNight, .. }) => {
+                Box::pin(nights::play())
+            }
             Some(FaultAction::Episode {
                 name: Episode::DeployWithoutVolumes | Episode::RecoverWithoutVolumes,
                 ..
@@ -110,12 +114,15 @@ impl Deployments {
     fn episodes(&self, seed: u64) -> Vec<Episode> {
         use Episode::{
             DeployWithoutVolumes, DisturbTheStart, FillTheStore, LoseDisksEarly,
-            RecoverWithoutVolumes, RunForHours, SkipARelease,
+            RecoverWithoutVolumes, RunForHours, SkipARelease, StopForTheNight,
         };
         let has_workloads = PlatformShape::of(seed).has_workloads();
         let fits = |it: &Episode| !has_workloads || it.harm() < Harm::Loss;
         let choices = match self.0.map(|only| only.episode) {
-            Some(only @ (DisturbTheStart | LoseDisksEarly | RunForHours | SkipARelease)) => {
+            Some(
+                only @ (DisturbTheStart | LoseDisksEarly | RunForHours | SkipARelease
+                | StopForTheNight),
+            ) => {
                 return vec![only];
             }
             Some(only @ (DeployWithoutVolumes | RecoverWithoutVolumes)) => return vec![only; 2],
@@ -129,6 +136,7 @@ impl Deployments {
                 return vec![FillTheStore; FILLING_COUNT as usize];
             }
             None if seed % 32 == 15 => return vec![SkipARelease],
+            None if seed % 64 == 31 => return vec![StopForTheNight],
             None if seed % 8 == 7 => return vec![LoseDisksEarly],
             None if seed % 400 == 100 => return vec![RunForHours],
             None => {

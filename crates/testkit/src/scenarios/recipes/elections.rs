@@ -65,8 +65,11 @@ fn lead(me: &Actor, session: &Session, leads: &Leadership) -> Result<(), ActorEr
             }
             other => forgive_failure(session, other)?,
         }
-        let txn =
-            session.client().txn().when(leads.held()).then(put(WORK, me.number().to_string()));
+        let txn = session
+            .client()
+            .txn()
+            .when(leads.held().as_condition())
+            .then(put(WORK, me.number().to_string()));
         let Some(done) = forgive(session, txn.commit().wait())? else { continue };
         let revision = done.header.revision;
         if done.succeeded {

@@ -44,8 +44,12 @@ fn count(me: &Actor, db: &Client) -> Result<(), ActorError> {
     counts.put("note", &0).wait()?;
     let before = counts.get("count").wait()?;
     let unchanged = before.as_ref().map_or(counts.absent("count"), |it| counts.unchanged(it));
-    let next = before.map_or(1, |entry| entry.value + 1);
-    let txn = db.txn().when(unchanged).then(counts.putting("count", &next)?);
+    let next = before.as_ref().map_or(1, |entry| entry.value + 1);
+    let write = match &before {
+        Some(entry) => counts.putting(entry, &next)?,
+        None => counts.overwriting("count", &next)?.into(),
+    };
+    let txn = db.txn().when(unchanged).then(write);
     let done = txn.then(counts.deleting("note")).commit().wait()?;
     if !done.succeeded {
         return Ok(counts.delete("note").wait().map(drop)?);

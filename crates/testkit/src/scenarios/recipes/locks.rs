@@ -1,6 +1,7 @@
 //! Actors that contend for a lock.
 
-use quorate::api::{Compare, RequestOp, TxnResponse};
+use quorate::api::Condition;
+use quorate::api::{RequestOp, TxnResponse};
 use quorate::recipes::{Mutex, Session};
 use quorate::{Client, Error, Range, put};
 
@@ -51,7 +52,7 @@ pub(super) fn contend(me: &Actor, write: WriteMode) -> Result<(), ActorError> {
             let Some(guard) = locked else { continue };
             me.note("session", format!("{} {}", session.lease(), guard.token()));
             let holder = Holder { me, session: &session, token: guard.token() };
-            let done = holder.hold(&guard.held(), write);
+            let done = holder.hold(&guard.held().as_condition(), write);
             forgive_trouble(done)?;
             match me.random(0..3) {
                 0 => drop(guard),
@@ -85,7 +86,7 @@ struct Holder<'a> {
 }
 
 impl Holder<'_> {
-    fn hold(&self, held: &Compare, write: WriteMode) -> Result<(), ActorError> {
+    fn hold(&self, held: &Condition, write: WriteMode) -> Result<(), ActorError> {
         let me = self.me;
         if !self.note("acquired") {
             return Ok(());
@@ -114,7 +115,7 @@ impl Holder<'_> {
     }
 
     /// Increments the counter.
-    fn count(&self, held: &Compare, write: WriteMode) -> Result<(), ActorError> {
+    fn count(&self, held: &Condition, write: WriteMode) -> Result<(), ActorError> {
         let me = self.me;
         let db = self.session.client();
         let next = value(db)? + 1;
@@ -149,7 +150,7 @@ impl Holder<'_> {
     /// Ends the session of a waiter. If the lock is still held after that, the other actor was
     /// waiting then. If this is delayed, the other actor may hold the lock by the time its session
     /// ends.
-    fn evict(&self, held: &Compare) -> Result<(), ActorError> {
+    fn evict(&self, held: &Condition) -> Result<(), ActorError> {
         if self.session.is_lost() {
             // Another actor may hold it by now.
             return Ok(());
@@ -171,13 +172,13 @@ impl Holder<'_> {
     }
 }
 
-fn commit(db: &Client, held: &Compare, op: Option<RequestOp>) -> Result<TxnResponse, Error> {
+fn commit(db: &Client, held: &Condition, op: Option<RequestOp>) -> Result<TxnResponse, Error> {
     let txn = db.txn().when(held.clone());
     let txn = match op {
         Some(op) => txn.then(op),
         None => txn,
     };
-    txn.commit().wait()
+    Ok(txn.commit().wait()?.into_inner())
 }
 
 fn commit_plainly(db: &Client, next: u64) -> Result<TxnResponse, Error> {

@@ -1,5 +1,6 @@
 //! Actors with all kinds of callers, while their users and roles change.
 
+use quorate::Prefix;
 use quorate::api::{
     AlarmType, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest,
 };
@@ -77,7 +78,9 @@ fn administer(me: &Actor) -> Result<(), Error> {
 fn caller(me: &Actor) -> Result<Client, Error> {
     let db = me.db();
     let user = pick(me, NAMES);
-    let restrict = |db: Client| db.restricted_to(pick(me, ["", "a", "b"]), pick(me, ACCESSES));
+    let restrict = |db: Client| {
+        db.restricted_to(Prefix::partial(pick(me, ["", "a", "b"])), pick(me, ACCESSES))
+    };
     let client = match me.random(0..10) {
         0..3 => return Ok(db.as_user(user)),
         3 => return Ok(restrict(db)),

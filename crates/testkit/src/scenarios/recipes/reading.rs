@@ -1,7 +1,7 @@
 //! Actors that read and write under a read-write lock.
 
 use bytes::Bytes;
-use quorate::api::Compare;
+use quorate::api::Condition;
 use quorate::recipes::{RwLock, Session};
 use quorate::{Client, Error, put};
 
@@ -55,7 +55,7 @@ fn write(me: &Actor) -> Result<(), ActorError> {
             };
             let Some(Some(guard)) = forgive(&session, locked)? else { continue };
             for key in KEYS {
-                let written = set(&session, &guard.held(), key, guard.token());
+                let written = set(&session, &guard.held().as_condition(), key, guard.token());
                 let Some(written) = forgive(&session, written)? else { break };
                 ensure!(written || session.is_lost(), "the loss of {guard:?} was not reported");
                 me.sleep(millis(me.random(0..200)));
@@ -72,7 +72,7 @@ fn both(db: &Client) -> Result<[Option<Bytes>; 2], Error> {
     Ok([value(first)?, value(second)?])
 }
 
-fn set(session: &Session, held: &Compare, key: &'static str, to: i64) -> Result<bool, Error> {
+fn set(session: &Session, held: &Condition, key: &'static str, to: i64) -> Result<bool, Error> {
     let txn = session.client().txn().when(held.clone()).then(put(key, to.to_string()));
     Ok(txn.commit().wait()?.succeeded)
 }

@@ -1,5 +1,6 @@
 //! Actors that share the permits of a semaphore.
 
+use quorate::recipes::RecipeError;
 use quorate::recipes::{Semaphore, Session};
 use quorate::{Error, Range, Txn, delete, put};
 
@@ -37,7 +38,7 @@ fn pass(me: &Actor, session: &Session) -> Result<bool, ActorError> {
     };
     let db = session.client();
     let key = format!("{HOLDING}{}", guard.token());
-    let enter = db.txn().when(guard.held()).then(put(key.clone(), "").lease(session.lease()));
+    let enter = db.txn().fenced(&guard).then(put(key.clone(), "").lease(session.lease()));
     if !commit(me, session, enter)? {
         return Ok(false);
     }
@@ -61,8 +62,8 @@ fn pass(me: &Actor, session: &Session) -> Result<bool, ActorError> {
 /// that key and permit are deleted together.
 fn commit(me: &Actor, session: &Session, txn: Txn) -> Result<bool, ActorError> {
     let error = match txn.commit().wait() {
-        Ok(done) if done.succeeded => return Ok(true),
-        Ok(_) => {
+        Ok(_) => return Ok(true),
+        Err(quorate::Error::Recipe(RecipeError::RequirementFailed { .. })) => {
             ensure!(session.is_lost(), "the loss of a permit was not reported");
             return Ok(false);
         }

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use bytes::Bytes;
+use quorate::put_keeping_expiry;
 use quorate::recipes::{
     Assignment, AsyncTransaction, EnqueuedJob, Job, JobCounts, JobOptions, Jobs, RateLimit,
     Schedule, ShardRoute,
@@ -96,6 +97,17 @@ fn change_indexes(db: &Client) -> Outcome {
     values.put_with_ttl("c", &4, secs(600)).wait()?;
     plain.put_with_ttl("d", &4, secs(600)).wait()?;
     values.drop_index("rest").wait()?;
+    let keeping = db.transact(async |tx| {
+        tx.put_keeping_expiry(&plain, "d", &4).await?;
+        tx.put_permanent(&values, "c", &4).await
+    });
+    keeping.wait()?;
+    let kept = db
+        .txn()
+        .when_all([plain.absent("none")])
+        .then(put_keeping_expiry("values/d", "4"))
+        .commit();
+    ensure!(kept.wait()?.succeeded, "a value has come from nowhere");
     values.ready().wait()?;
     let page = values.find_range("it", 4.., PageQuery::first(2).skip_malformed()).wait()?;
     ensure!(page.entries.len() == 2 && page.cursor().is_none(), "the range has {page:?}");
@@ -114,7 +126,7 @@ fn work(me: &Actor, db: &Client) -> Outcome {
     let delayed = JobOptions::default().delay(millis(100));
     db.transact(async |tx| tx.enqueue_with(&jobs, &2, &delayed).await).wait()?;
     let worker = jobs.runner().run(async |job: &Job<i64>| {
-        db.txn().when(job.held()).then(add("begun", 1)).commit().await?;
+        db.txn().fenced(job).then(add("begun", 1)).commit().await?;
         job.acknowledging().then(add("sum", *job.payload())).commit().await.map(drop)
     });
     until(me, worker, async || Ok(jobs.counts().await? == JobCounts::default()))?;
@@ -175,7 +187,10 @@ fn tick(me: &Actor, db: &Client) -> Outcome {
     let first = schedule.next().wait()?;
     ensure!(first.time() <= db.time_of_day().wait()?, "{first:?} is early");
     first.complete().wait()?;
-    ensure!(!db.txn().when(first.held()).commit().wait()?.succeeded, "{first:?} is still claimed");
+    ensure!(
+        !db.txn().when(first.held().as_condition()).commit().wait()?.succeeded,
+        "{first:?} is still claimed"
+    );
     let task = schedule.runner().run(async |tick| {
         let is_later = tick.time() > first.time() && tick.token() > first.token();
         let counted = db.transact(async |tx| {
@@ -199,7 +214,7 @@ fn own(_: &Actor, db: &Client) -> Outcome {
     drop(route);
     let left = shards.leave();
     shard.revoked().wait()?;
-    let held = shard.held();
+    let held = shard.held().as_condition();
     drop(shard);
     left.wait()?;
     until_gone(db, "one/")?;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::Prefix;
 use quorate::history::{At, Keys};
 use quorate::limits::PrefixLimits;
 use quorate::members::{MemberChange, NewMember};
@@ -167,7 +168,7 @@ impl TimedCaller<'_> {
         let restored = self.call("a restore", 2, |db| db.restore(keys(), before).wait())?;
         self.call("an undo", 2, |db| db.undo(keys(), restored.revision).commit().wait())?;
         let limits = PrefixLimits::default().keys(10);
-        self.call("a limit", 1, |db| db.set_limits(key(), limits).wait())?;
+        self.call("a limit", 1, |db| db.set_limits(Prefix::partial(key()), limits).wait())?;
         self.call("a usage", 1, |db| db.usage(key()).wait())?;
         self.call("a hash", 1, |db| db.hash(0).wait()).map(drop)
     }

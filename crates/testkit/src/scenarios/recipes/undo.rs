@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use quorate::Prefix;
 use quorate::auth::{Access, Permission};
 use quorate::error::KvError;
 use quorate::history::{At, Change, Keys, Revisions};
@@ -53,7 +54,7 @@ fn handle(me: &Actor) -> Client {
     let db = match me.random(0..8) {
         0 | 1 => me.db().as_user("all"),
         2 | 3 => me.db().as_user("tenant"),
-        4 => me.db().restricted_to("n/a", pick(me, [Access::Read, Access::Write])),
+        4 => me.db().restricted_to(Prefix::partial("n/a"), pick(me, [Access::Read, Access::Write])),
         _ => me.db(),
     };
     if me.random(0..2) == 0 { db.namespaced("n/") } else { db }
@@ -90,8 +91,10 @@ pub(super) fn limit<const N: usize>(me: &Actor, prefixes: [&'static str; N]) -> 
     let limits = PrefixLimits::default();
     let result = match me.random(0..8) {
         0 | 1 => db.remove_limits(prefix).wait(),
-        2 => db.set_limits(prefix, limits.keys(pick(me, [3, 10, 200]))).wait(),
-        3 => db.set_limits(prefix, limits.bytes(pick(me, [40, 300, 5_000]))).wait(),
+        2 => db.set_limits(Prefix::partial(prefix), limits.keys(pick(me, [3, 10, 200]))).wait(),
+        3 => {
+            db.set_limits(Prefix::partial(prefix), limits.bytes(pick(me, [40, 300, 5_000]))).wait()
+        }
         4 | 5 => db.usage(prefix).wait().map(drop),
         _ => db.list_usage(prefix).wait().map(drop),
     };

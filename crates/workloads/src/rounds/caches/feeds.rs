@@ -57,12 +57,12 @@ impl FeedView {
 
 /// Changes some values, and one beside them. Returns the revision.
 async fn change(db: &Client, values: &Typed<i64>, count: usize) -> Tried<i64> {
-    let mut txn = db.txn().then(values.putting("in/last", &unique())?);
-    txn = txn.then(values.putting("out", &0)?);
+    let mut txn = db.txn().then(values.overwriting("in/last", &unique())?);
+    txn = txn.then(values.overwriting("out", &0)?);
     for name in (0..count).filter(|_| chance(65)).map(|number| format!("in/{number}")) {
         txn = match chance(35) {
             true => txn.then(values.deleting(&name)),
-            false => txn.then(values.putting(&name, &unique())?),
+            false => txn.then(values.overwriting(&name, &unique())?),
         };
     }
     Ok(txn.commit().await?.header.revision)
@@ -85,7 +85,7 @@ pub(in super::super) async fn feed(me: &Caller) -> Tried {
         member.enter(pick(&[Serving, Serving, Compacted(revision)]));
         let promise = "a feed outlasts outages and compactions";
         let reached = me.within(secs(3), promise, view.reach(revision)).await?;
-        let due = values.page(PageQuery::first(0).prefix("in/").revision(reached)).await?.entries;
+        let due = values.page(PageQuery::all().prefix("in/").revision(reached)).await?.entries;
         let is_equal = view.values.values().eq(&due);
         ensure(is_equal, "a feed equals the store at its revision", (&view.values, due));
     }

@@ -43,7 +43,7 @@ pub(in super::super) async fn insert_once(me: &Caller) -> Tried {
         }
     }
     for group in &TERMS[..3] {
-        let found = indexed.find("group", group, PageQuery::first(0)).await?.entries;
+        let found = indexed.find("group", group, PageQuery::all()).await?.entries;
         let expected = model.rows.iter().filter(|(_, row)| row.0 == *group).map(|it| *it.0);
         let is_listed = expected.eq(found.iter().map(|it| it.name.as_str()));
         ensure(is_listed, "an inserted value is in its indexes", (group, &found, &model));
@@ -68,7 +68,7 @@ async fn insert(me: &Caller, model: &mut InsertModel, key: &str) -> Tried {
         let txn = txn.then(add("count", 1)).then_enqueue(&jobs, &key.to_owned())?;
         let txn = txn.or_else(Range::key("count"));
         Tried::Ok(
-            new.iter().fold(txn, |txn: Txn, (name, row)| txn.then_insert(&indexed, name, row)),
+            new.iter().fold(txn, |txn: Txn<_>, (name, row)| txn.then_insert(&indexed, name, row)),
         )
     };
     let expected = is_wanted.then(|| obstacle(model, &new)).flatten();

@@ -82,7 +82,7 @@ impl ArticleSearch {
             };
         }
         let mut found = Vec::new();
-        let mut next = Some(self.query(pick(&[0, 1, 1, 2])));
+        let mut next = Some(self.query(pick(&[u32::MAX, 1, 1, 2])));
         while let Some(query) = next.filter(|_| found.len() <= TERMS.len()) {
             let page = match &self.terms {
                 ArticleTerms::Code(index, code) => tx.find_page(&all, index, code, query).await?,
@@ -154,7 +154,8 @@ pub(in super::super) async fn follow_model(me: &Caller) -> Tried {
         }
         search.check(&found, &before, "the pages of a query have its values at one revision");
         if chance(10) {
-            let dropped = articles(&me.own)?.drop_index(pick(&["code", "size"])).await;
+            let without = me.own.typed::<Article>("all/").indexed("by/")?;
+            let dropped = without.drop_index(pick(&["code", "size"])).await;
             is_refused(dropped, super::is_invalid)?;
         }
     }
@@ -268,7 +269,7 @@ pub(in super::super) async fn build(me: &Caller) -> Tried {
                 let found = db.transact(async |tx| tx.find_range(&all, "n", first..).await).await?;
                 found.value.into_iter().filter_map(|it| it.1).collect()
             } else {
-                let page = all.find_range("n", first.., PageQuery::first(0)).await?;
+                let page = all.find_range("n", first.., PageQuery::all()).await?;
                 page.entries.into_iter().filter_map(|it| it.value).collect()
             };
             ensure(found == due, COMPLETE, (way, found, &due));

@@ -70,7 +70,7 @@ pub(in super::super) async fn change_form(me: &Caller) -> Tried {
     let status = new.index_status().await?;
     me.expect(one || other || status.len() == 1, "a dropped index is gone", &status);
     let is_copy_refused = is_refused(new.put("copy", &changed).await, is_taken)?;
-    let found = new.find("code", "changed", PageQuery::first(0)).await?.entries;
+    let found = new.find("code", "changed", PageQuery::all()).await?.entries;
     let is_kept = is_copy_refused && found.iter().map(|it| &it.name).eq([name]);
     ensure(is_kept, "a handle never drops the form that it declares", (&found, &status));
     let entries = me.own.list(Range::prefix("by/code/")).await?;

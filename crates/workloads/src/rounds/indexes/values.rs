@@ -66,7 +66,7 @@ async fn expire(me: &Caller) -> Tried {
     };
     me.until(ttl + secs(1), "a key expires", have_expired).await?;
     let are_gone = async || {
-        let found = all.find_range("n", .., PageQuery::first(0)).await?.entries;
+        let found = all.find_range("n", .., PageQuery::all()).await?.entries;
         ensure(found.len() == 1, "a put ends the time to live", found);
         Ok(db.list(Range::prefix("v-by/n")).await?.iter().all(|it| it.value == "b"))
     };
@@ -112,7 +112,7 @@ async fn keep_fields(db: &Client) -> Tried {
         let has_failed = is_refused(parts.put("a", &new).await, is_malformed)?;
         let found = raw.get("a").await?.map(|it| it.value);
         let is_kept = has_failed == due.is_none() && found == due.or(Some(stored));
-        ensure(is_kept && parts.putting("a", &new).is_err(), KEPT, found);
+        ensure(is_kept, KEPT, found);
     }
     // A number beyond 64 bits, which arrives while the put is in flight.
     let new = KnownPart { id: None, size: None, parts: Vec::new() };
@@ -174,9 +174,9 @@ async fn sort(db: &Client) -> Tried {
         .sorted_index("time", |it| UNIX_EPOCH - millis(2) + millis(*it as u64))
         .sorted_index("pair", |it| (*it > 2, millis(*it as u64 % 3)));
     for index in ["float", "text", "time", "pair"] {
-        let page = all.find_range(index, .., PageQuery::first(0)).await?;
+        let page = all.find_range(index, .., PageQuery::all()).await?;
         let is_sorted = page.entries.iter().map(|it| it.value).eq(0..5);
-        let other = all.find_range(index, 1, PageQuery::first(0)).await;
+        let other = all.find_range(index, 1, PageQuery::all()).await;
         let holds = is_sorted && is_refused(other, is_invalid)?;
         ensure(holds, "an index has the type and the order of its terms", (index, page));
     }

@@ -141,14 +141,14 @@ async fn query<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
             me.db.transact(async |tx| tx.find_range(users, V::INDEX, range.clone()).await).await?;
         (found, revision) = (read.value, read.revision);
     }
-    let mut next = (revision == 0).then(|| PageQuery::first(pick(&[1, 3, 0])));
+    let mut next = (revision == 0).then(|| PageQuery::first(pick(&[1, 3, u32::MAX])));
     while let Some(query) = next {
         let page = users.find_range(V::INDEX, range.clone(), query).await?;
         found.extend(page.entries.into_iter().map(|it| (it.name, it.value)));
         (next, revision) = (page.next, page.revision);
     }
     let first = |user: &V| user.terms().into_iter().find(|it| range.contains(it));
-    let all = users.page(PageQuery::first(0).revision(revision)).await?.entries;
+    let all = users.page(PageQuery::all().revision(revision)).await?.entries;
     let mut expected = Vec::from_iter(
         all.into_iter().map(|it| (it.name, it.value)).filter(|it| first(&it.1).is_some()),
     );
@@ -189,7 +189,7 @@ pub(in super::super) async fn audit(me: &Caller) -> Tried {
     users.drop_index(NewUser::INDEX).await?;
     me.until(secs(10), "an index catches up, and keeps no other keys", async || {
         users.ready().await?;
-        let all = users.page(PageQuery::first(0)).await?;
+        let all = users.page(PageQuery::all()).await?;
         let keys = me.db.list(Range::prefix("users-by/").revision(all.revision)).await?;
         let terms: usize = all.entries.iter().map(|it| it.value.terms().len()).sum();
         Ok(keys.len() == terms + usize::from(!all.entries.is_empty()))

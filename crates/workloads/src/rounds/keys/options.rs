@@ -23,7 +23,8 @@ pub(in super::super) async fn scan(me: &Caller) -> Tried {
     let db = &me.own;
     let old = fill(db, pick(&[11, 30, 31, 45])).await?;
     for _ in 0..5 {
-        let range = Range::prefix("k").limit(pick(&[0, 0, 0, 3, 10, 11, 30, 31, 99]));
+        let range = Range::prefix("k");
+        let range = if chance(33) { range } else { range.limit(pick(&[3, 10, 11, 30, 31, 99])) };
         let range = range.revision(pick(&[0, old]));
         let range = range.sort(SortTarget::Key, pick(&[SortOrder::None, SortOrder::Descend]));
         let range = match random(0..6) {

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
+use quorate::Prefix;
 use quorate::auth::Access;
 use quorate::backend::dispatch::{Dispatcher, LinkFailure, LinkId};
 use quorate::{ByteSize, Client, ClientCredentials, Connector, Error, Range, Watch};
@@ -90,7 +91,7 @@ async fn break_once(me: &Caller, dispatcher: &Dispatcher, db: &Client, near: &Cl
     let lease = db.lease(secs(30)).await?.id();
     let seen = db.put("first", "").await?.header.revision;
     let mut writes = Vec::from_iter((0..pick(&[1, 3, 3, 40])).map(write));
-    let confined = db.restricted_to("other", Access::ReadWrite);
+    let confined = db.restricted_to(Prefix::partial("other"), Access::ReadWrite);
     let forbidden = (confined.put("forbidden", ""), confined.get(Range::key("first").local()));
     let others = (db.range(Range::key("first").local()), db.lease_keep_alive(lease), db.status());
     sleep(millis(1) + up_to(millis(pick(&[0, 20])))).await;

@@ -8,8 +8,10 @@ use quorate::recipes::{Assignment, Delivery, Job, JobOptions, Jobs, MissedTicks,
 use quorate::{Client, Error, Event, add};
 
 use super::{FOR_LONG, all_of, beside};
+use crate::caller::is_refused;
 use crate::caller::{Caller, SLACK, Tried, unique};
 use crate::platform::{millis, now, pick, secs};
+use crate::rounds::fences::is_fence_lost;
 use crate::rounds::number_in;
 use crate::unreliable::UnreliableBackend;
 
@@ -117,7 +119,8 @@ impl WorkRelay {
                 let shards = assignment.join(is_first.to_string()).await?;
                 while let Some(shard) = shards.next().await? {
                     handle(number_in(db.get("count").await?.as_ref())).await?;
-                    db.txn().when(shard.held()).then(add("count", 1)).commit().await?;
+                    let step = db.txn().fenced(&shard).then(add("count", 1));
+                    is_refused(step.commit().await, is_fence_lost)?;
                 }
                 Ok(())
             }

@@ -267,7 +267,7 @@ fn knowing(success: Vec<RequestOp>, options: Vec<PutOptions>, indexes: Vec<KeptI
 fn tick(model: &Model) -> Command {
     let previous_ms = model.timers.time_ms;
     let serial_last = model.timers.serial_last;
-    TickRequest { previous_ms, time_ms: previous_ms + 50, serial_last, grace_ms: 0 }.into()
+    TickRequest { previous_ms, time_ms: previous_ms + 50, serial_last, ..Default::default() }.into()
 }
 
 fn delete_any_key(model: &Model, stream: &mut Stream) -> Command {

@@ -40,11 +40,11 @@ fn take_part(me: &Actor) -> Outcome {
         let shard = shards.all_owned().pop();
         let tick = schedule(&db).missed(MissedTicks::RunAll).next().wait_timeout(millis(700));
         if let Some(tick) = tick.transpose()?.filter(|_| me.random(0..6) > 0) {
-            tick.completing().commit().wait()?;
+            _ = tick.completing().commit().wait()?;
         }
         if let Some(shard) = shard {
             let write = put(format!("s/fenced/{}", shard.number()), shard.token().to_string());
-            db.txn().when(shard.held()).then(write).commit().wait()?;
+            _ = db.txn().when(shard.held().as_condition()).then(write).commit().wait()?;
         }
     }
     if me.random(0..2) == 0 { Ok(shards.leave().wait()?) } else { Ok(()) }

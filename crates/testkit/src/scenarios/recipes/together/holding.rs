@@ -54,7 +54,12 @@ fn restore_two_entries(db: &Client) -> Outcome {
     second.unlock().wait()?;
     db.restore(Keys::prefix(format!("{PAIR}/")).including_leased(), both).wait()?;
     if let (Ok(Some(first)), Ok(Some(second))) = (one.try_lock().wait(), other.try_lock().wait()) {
-        let both = db.txn().when(first.held()).when(second.held()).commit().wait()?;
+        let both = db
+            .txn()
+            .when(first.held().as_condition())
+            .when(second.held().as_condition())
+            .commit()
+            .wait()?;
         ensure!(!both.succeeded, "{first:?} and {second:?} hold one lock");
     }
     Ok(())
@@ -70,7 +75,7 @@ fn break_in(me: &Actor) -> Outcome {
     let Some(KeyValue { key, create_revision: token, lease, .. }) = chosen else { return Ok(()) };
     me.note("evicts", format!("{name} {token}"));
     let txn = db.txn().when(create_revision(key.clone()).equals(*token)).then(delete(key.clone()));
-    txn.then(put(eviction_mark(*lease), "").lease(*lease)).commit().wait()?;
+    _ = txn.then(put(eviction_mark(*lease), "").lease(*lease)).commit().wait()?;
     Ok(())
 }
 

@@ -72,7 +72,7 @@ async fn serve(me: &Actor, db: &Client) -> Outcome {
         Ok::<_, Error>((page.values, count))
     });
     let served = serving.await?;
-    let before = guests.page(PageQuery::first(0).revision(served.revision - 1)).await?.entries;
+    let before = guests.page(PageQuery::all().revision(served.revision - 1)).await?.entries;
     let mut due = Vec::from_iter(before.into_iter().map(|entry| (entry.name, entry.value)));
     if way == 0 {
         due.sort_by_key(|(_, priority)| *priority);
@@ -103,7 +103,7 @@ async fn follow(me: &Actor, db: &Client) -> Outcome {
             FeedUpdate::Reached { .. } => {}
         }
     };
-    let due = guests.page(PageQuery::first(0).prefix(prefix).revision(reached)).await?.entries;
+    let due = guests.page(PageQuery::all().prefix(prefix).revision(reached)).await?.entries;
     ensure!(view.values().eq(&due), "a feed has {view:?} instead of {due:?}");
     Ok(())
 }

@@ -92,8 +92,8 @@ async fn rename(me: &Actor, db: &Client) -> Outcome {
             other => drop(other?),
         },
     }
-    let found = names.find("it", &value.to_string(), PageQuery::first(0)).await?;
-    let mut all = names.page(PageQuery::first(0).revision(found.revision)).await?.entries;
+    let found = names.find("it", &value.to_string(), PageQuery::all()).await?;
+    let mut all = names.page(PageQuery::all().revision(found.revision)).await?.entries;
     all.retain(|entry| entry.value == value);
     ensure!(all == found.entries, "the index has {found:?} instead of {all:?}");
     Ok(())

@@ -112,7 +112,7 @@ fn trial(me: &Actor) -> Outcome {
     let db = tenant::user(me.db());
     let jobs = queue(&db).claim_ttl(secs(3));
     within(me, secs(15), "all jobs are done", || {
-        for dead in jobs.dead("", 0).wait()? {
+        for dead in jobs.dead("", 1000).wait()? {
             jobs.revive(&dead.id).wait()?;
         }
         while let Some(job) = jobs.claim_within(millis(0)).wait()? {
