@@ -48,6 +48,7 @@ pub use crate::client::base::malformed::Malformed;
 use crate::client::base::malformed::malformed;
 use crate::client::base::pending::Pending;
 use crate::client::keys::cached::Cached;
+use crate::client::keys::origin::KeyOrigin;
 use crate::client::keys::request::Range;
 use crate::client::keys::watch::Watch;
 use crate::client::locks::live_config::LiveConfig;
@@ -101,10 +102,10 @@ impl Client {
 ///
 /// # Unknown fields
 ///
-/// Another version of the application may store fields that `T` lacks. A put keeps them, at any
-/// depth, wherever the stored value is read anyway: in a transaction that has read it, with
-/// indexes, and in [`Self::putting`]. Once this process has met such a field in the collection, all
-/// its puts read first, and keep them too.
+/// Another version of the application may store fields that `T` lacks. With [`Json`], a put keeps
+/// them, at any depth, wherever the stored value is read anyway: in a transaction that has read it,
+/// with indexes, and in [`Self::putting`]. Once this process has met such a field in the
+/// collection, all its puts read first, and keep them too.
 ///
 /// Such a put fails with [`Error::Malformed`] if it changes an item of a list that has unknown
 /// fields and no `id`. To erase fields, remove them in [`Self::convert`], or use
@@ -129,6 +130,8 @@ pub struct Entry<T> {
     /// The value as it is stored; empty if it has nothing that `value` lacks.
     #[serde(skip)]
     stored: Bytes,
+    #[serde(skip)]
+    origin: KeyOrigin,
 }
 
 impl<T: PartialEq> PartialEq for Entry<T> {
@@ -159,7 +162,8 @@ impl<T, E> Typed<T, E> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn encoded<F: Encoding>(self, encoding: F) -> Typed<T, F> {
-        let Self { client, prefix, fields, .. } = self;
+        let Self { client, prefix, mut fields, .. } = self;
+        fields.is_json = F::IS_JSON;
         Typed { client, prefix, encoding, fields, values: PhantomData }
     }
 
@@ -229,12 +233,25 @@ impl<T: Serialize + DeserializeOwned, E: Encoding> Typed<T, E> {
     }
 
     fn store(&self, name: &str, value: &T, ttl: Option<Duration>) -> Pending<PutResponse> {
-        match (self.encode(name, value), ttl) {
-            (Err(error), _) => Pending::ready(Err(error)),
-            (Ok(put), _) if self.put_reads_first(&put.key) => self.field_keeper().put(put, ttl),
-            (Ok(put), Some(ttl)) => self.client.put_with_ttl(put.key, put.value, ttl),
-            (Ok(put), None) => self.client.put_with(put),
+        let put = match self.encode_checked(name, value) {
+            Ok(put) => put,
+            Err(error) => return Pending::ready(Err(error)),
+        };
+        match (self.reading_keeper(&put.key), ttl) {
+            (Some(keeper), _) => keeper.put(put, ttl),
+            (None, Some(ttl)) => self.client.put_with_ttl(put.key, put.value, ttl),
+            (None, None) => self.client.put_with(put),
         }
+    }
+
+    /// Encodes a value for a put that derives no terms from it, and so would not decode it.
+    fn encode_checked(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
+        let put = self.encode(name, value)?;
+        if put.value.len() <= CHECKED_SIZE_MAX {
+            let read_back = self.encoding.decode::<T>(&put.value);
+            read_back.map_err(|cause| malformed(put.key.clone(), 0, cause))?;
+        }
+        Ok(put)
     }
 
     fn encode(&self, name: &str, value: &T) -> Result<PutRequest, Error> {
@@ -274,7 +291,7 @@ impl<T: DeserializeOwned + 'static, E: Encoding> Typed<T, E> {
             let key = kv.key.clone();
             let entry = reader.read(kv)?;
             if !entry.stored.is_empty() {
-                FieldRules::note_unjudged(&reader.client, &key, &entry.stored);
+                reader.fields.note_unjudged(&reader.client, &key, &entry.stored);
             }
             Ok(Some(entry))
         })
@@ -390,7 +407,8 @@ impl<E: Encoding> ValueDecoder<E> {
     ) -> Result<(T, FieldUse), Malformed> {
         let converted = self.fields.converted(stored)?;
         if !E::IS_JSON {
-            return Ok((self.encoding.decode(&converted)?, FieldUse::Unsure));
+            let used = if self.fields.keeps_unknown() { FieldUse::Unsure } else { FieldUse::Whole };
+            return Ok((self.encoding.decode(&converted)?, used));
         }
         let (value, used) = watching::decode(&converted)?;
         self.fields.note_use(&self.client, used);
@@ -406,10 +424,10 @@ impl<E: Encoding> ValueDecoder<E> {
         let revision = kv.mod_revision;
         let name = self.name(&kv.key, revision)?;
         match self.decode_watching(&kv.value) {
-            Ok((value, FieldUse::Whole)) => {
-                Ok(Entry { name, value, revision, stored: Bytes::new() })
+            Ok((value, used)) => {
+                let stored = if used == FieldUse::Whole { Bytes::new() } else { kv.value };
+                Ok(Entry { name, value, revision, stored, origin: KeyOrigin::of(&self.client) })
             }
-            Ok((value, _)) => Ok(Entry { name, value, revision, stored: kv.value }),
             Err(cause) => {
                 let error = malformed(kv.key, revision, cause);
                 self.client.note_bad_value(&error);
@@ -438,3 +456,7 @@ impl<T, E> std::fmt::Debug for Typed<T, E> {
         f.debug_struct("Typed").field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
+
+/// A type that cannot read what it writes shows that with small values, too. Decoding a larger one
+/// would slow its put down.
+const CHECKED_SIZE_MAX: usize = 4 << 10;

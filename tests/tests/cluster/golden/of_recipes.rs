@@ -32,9 +32,10 @@ fn a_build_goes_on_from_its_cursor() {
         db.remove_limits(NUMBER_ENTRIES).wait()?;
         // The task of the index remembers the refusal until its next step.
         eventually(|| numbers.ready().wait(), Result::is_ok)?;
-        // The comparison of the function with the entries reads the first 48 values.
-        let first = visits.lock().unwrap().iter().filter(|it| it.as_str() >= "048").min().cloned();
-        assert_eq!(first, Some(STEP_COUNT.to_string()), "the first value that was visited");
+        // The comparison of the function with the entries reads 48 values at each end.
+        let visited = visits.lock().unwrap().clone();
+        let again = visited.iter().find(|it| ("048".."212").contains(&it.as_str()));
+        assert_eq!(again, None, "a value before the cursor was visited");
         assert_eq!(keys(db, NUMBER_ENTRIES)?.len() as u64, NUMBER_COUNT);
         for text in ["000".to_owned(), (NUMBER_COUNT - 1).to_string()] {
             assert_eq!(numbers.find_one("text", &text).wait()?.map(|entry| entry.name), Some(text));

@@ -32,6 +32,8 @@ pub(super) struct FieldRules {
     conversions: Vec<Arc<Conversion>>,
     /// Whether each put reads the stored value, also before unknown fields were met.
     reads_always: bool,
+    /// Another encoding may wrap a value in a way that would look like unknown fields.
+    pub(super) is_json: bool,
 }
 
 /// Carries the unknown fields of a collection's values through their puts.
@@ -40,6 +42,8 @@ pub(super) struct FieldKeeper {
     client: Client,
     rules: FieldRules,
     round_trip: RoundTrip,
+    /// Whether the put reads only because of other values, and so must not fail over this one.
+    is_lenient: bool,
 }
 
 type Conversion = dyn Fn(&mut Value) + Send + Sync;
@@ -85,23 +89,35 @@ impl<T: Serialize + DeserializeOwned, E> Typed<T, E> {
             client: self.client.clone(),
             rules: self.fields.clone(),
             round_trip: round_trip::<T>,
+            is_lenient: false,
         }
     }
 
-    /// Returns whether a plain put of a key must read the stored value.
-    pub(super) fn put_reads_first(&self, key: &Bytes) -> bool {
-        self.fields.judge_last_read(&self.client, key, round_trip::<T>);
-        self.fields.reads_first(&self.client)
+    /// Returns the keeper of a plain put of a key, if that must read the stored value.
+    pub(super) fn reading_keeper(&self, key: &Bytes) -> Option<FieldKeeper> {
+        let was_read = self.fields.judge_last_read(&self.client, key, round_trip::<T>);
+        let is_lenient = !was_read && !self.fields.reads_always;
+        let reads_first = self.fields.reads_first(&self.client);
+        reads_first.then(|| FieldKeeper { is_lenient, ..self.field_keeper() })
     }
 }
 
-fn round_trip<T: Serialize + DeserializeOwned>(json: &[u8]) -> serde_json::Result<Vec<u8>> {
-    serde_json::to_vec(&serde_json::from_slice::<T>(json)?)
+fn round_trip<T>(json: &[u8]) -> serde_json::Result<(Vec<u8>, FieldUse)>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let (value, used) = watching::decode::<T>(json)?;
+    Ok((serde_json::to_vec(&value)?, used))
 }
 
 impl FieldRules {
     pub(super) fn new(collection: CollectionId) -> Self {
-        Self { collection, conversions: Vec::new(), reads_always: false }
+        Self { collection, conversions: Vec::new(), reads_always: false, is_json: true }
+    }
+
+    /// Returns whether puts keep unknown fields at all.
+    pub(super) fn keeps_unknown(&self) -> bool {
+        self.is_json || self.reads_always
     }
 
     /// Returns whether the puts of the collection read the stored value.
@@ -117,17 +133,18 @@ impl FieldRules {
     }
 
     /// Notes a value that a get has returned, and of which its type may have left something out.
-    pub(super) fn note_unjudged(client: &Client, key: &Bytes, stored: &Bytes) {
-        FieldNotes::of(client).note_unjudged(key, stored);
+    pub(super) fn note_unjudged(&self, client: &Client, key: &Bytes, stored: &Bytes) {
+        FieldNotes::of(client).note_unjudged(self.collection, key, stored);
     }
 
-    fn judge_last_read(&self, client: &Client, key: &Bytes, round_trip: RoundTrip) {
+    /// Looks for unknown fields in such a value. Returns whether there was one.
+    fn judge_last_read(&self, client: &Client, key: &Bytes, round_trip: RoundTrip) -> bool {
         let notes = FieldNotes::of(client);
-        if let Some(stored) = notes.take_unjudged(key)
-            && self.converted(&stored).is_ok_and(|it| merge::has_unknown(&it, round_trip))
-        {
+        let Some(stored) = notes.take_unjudged(self.collection, key) else { return false };
+        if self.converted(&stored).is_ok_and(|it| merge::has_unknown(&it, round_trip)) {
             notes.note_unknown(self.collection);
         }
+        true
     }
 
     pub(super) fn converted<'a>(&self, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
@@ -152,10 +169,10 @@ impl FieldRules {
 }
 
 impl FieldKeeper {
-    /// Returns whether a put must read the stored value, although nothing else needs it.
-    pub(super) fn reads_first(&self, key: &Bytes) -> bool {
-        self.rules.judge_last_read(&self.client, key, self.round_trip);
-        self.rules.reads_first(&self.client)
+    /// Returns the keeper of a put that must read the stored value, although nothing else needs it.
+    pub(super) fn if_reading(self, key: &Bytes) -> Option<Self> {
+        let is_lenient = !self.rules.judge_last_read(&self.client, key, self.round_trip);
+        self.rules.reads_first(&self.client).then_some(Self { is_lenient, ..self })
     }
 
     /// Returns whether the application has asked for that.
@@ -184,16 +201,23 @@ impl FieldKeeper {
         revision: i64,
         put: &PutRequest,
     ) -> Result<Bytes, Error> {
+        if !self.rules.keeps_unknown() {
+            return Ok(put.value.clone());
+        }
         let refusal = |cause| malformed(put.key.clone(), revision, cause);
         let decoded = self.rules.converted(stored).and_then(|it| Ok(((self.round_trip)(&it)?, it)));
         let (known, stored) = match decoded {
-            Ok(both) => both,
+            Ok(((_, FieldUse::Whole), _)) => return Ok(put.value.clone()),
+            Ok(((known, _), stored)) => (known, stored),
             Err(cause) if self.rules.reads_always => return Err(refusal(cause)),
             // It has nothing that could be kept, and a put is the way to repair it.
             Err(_) => return Ok(put.value.clone()),
         };
-        let merged =
-            merge::merged(&stored, &known, &put.value, self.round_trip).map_err(refusal)?;
+        let merged = match merge::merged(&stored, &known, &put.value, self.round_trip) {
+            Ok(merged) => merged,
+            Err(lossy) if self.is_lenient => lossy.best,
+            Err(lossy) => return Err(refusal(fault(lossy.reason))),
+        };
         let Some(merged) = merged else { return Ok(put.value.clone()) };
         FieldNotes::of(&self.client).note_unknown(self.rules.collection);
         Ok(merged)

@@ -60,7 +60,8 @@ impl<T, E> Typed<T, E> {
 
     /// Returns a comparison: the value was neither put nor deleted since `entry` was read.
     pub fn unchanged(&self, entry: &Entry<T>) -> Condition {
-        Condition::of(&self.client, mod_revision(self.key(&entry.name)).equals(entry.revision))
+        let compare = mod_revision(self.key(&entry.name)).equals(entry.revision);
+        Condition { compare, origin: entry.origin.clone() }
     }
 
     /// Returns a comparison: there is no value called `name`.
@@ -97,9 +98,14 @@ impl<T: Serialize + DeserializeOwned, E: Encoding> Typed<T, E> {
     ///
     /// # Errors
     ///
-    /// [`Error::Malformed`] if the value cannot be encoded, or would lose unknown fields.
+    /// [`Error::Malformed`] if the value cannot be encoded, or would lose unknown fields, and
+    /// [`OtherNamespace`](crate::recipes::RecipeError::OtherNamespace) for the entry of another
+    /// one.
     pub fn putting(&self, entry: &Entry<T>, value: &T) -> Result<TxnOp, Error> {
-        let mut put = self.encode(&entry.name, value)?;
+        if let Some(fault) = entry.origin.fault_in(&self.client) {
+            return Err(fault.into());
+        }
+        let mut put = self.encode_checked(&entry.name, value)?;
         if !entry.stored.is_empty() {
             put.value = self.field_keeper().merged(&entry.stored, entry.revision, &put)?;
         }
@@ -125,6 +131,6 @@ impl<T: Serialize + DeserializeOwned, E: Encoding> Typed<T, E> {
     /// [`Error::Malformed`] with revision 0 if the value cannot be encoded.
     pub fn overwriting(&self, name: &str, value: &T) -> Result<Overwrite, Error> {
         let origin = KeyOrigin::of(&self.client);
-        Ok(Overwrite { put: self.encode(name, value)?, ttl: None, origin })
+        Ok(Overwrite { put: self.encode_checked(name, value)?, ttl: None, origin })
     }
 }

@@ -79,9 +79,7 @@ impl AsyncTransaction {
         if is_known || collection.index_count() > 0 || keeper.reads_always() {
             return keeper.merged_in(self, put).await;
         }
-        if !keeper.reads_first(&put.key) {
-            return Ok(put.value.clone());
-        }
+        let Some(keeper) = keeper.if_reading(&put.key) else { return Ok(put.value.clone()) };
         match keeper.merged_in(self, put).await {
             // The put must not fail only because another value has unknown fields.
             Err(error) if error.is_permission_denied() => Ok(put.value.clone()),

@@ -3,10 +3,12 @@
 #![cfg(feature = "serde")]
 
 use std::assert_matches;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use quorate::recipes::Jobs;
-use quorate::typed::PageQuery;
+use quorate::recipes::{Jobs, RecipeError};
+use quorate::typed::{Encoding, Malformed, PageQuery};
 use quorate::{Error, Node};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -133,4 +135,125 @@ fn the_text_of_an_error_has_no_stored_value() -> Outcome {
         );
     }
     Ok(())
+}
+
+/// Reads a stored value in a transaction, changes it, and returns what is stored then.
+fn updated<T>(stored: Value, change: fn(&mut T)) -> Result<Option<Value>, Error>
+where
+    T: Serialize + DeserializeOwned + Send + Sync + 'static,
+{
+    let node = open();
+    node.typed("users/").put("1", &stored).wait()?;
+    let users = node.typed::<T>("users/");
+    let updating = node.transact(async |tx| {
+        let Some(mut user) = tx.get(&users, "1").await? else { return Ok(()) };
+        change(&mut user);
+        tx.put(&users, "1", &user).await
+    });
+    updating.wait()?;
+    self::stored(&node, "1")
+}
+
+#[test]
+fn a_field_that_is_read_and_not_written_is_not_unknown() -> Outcome {
+    #[derive(Serialize, Deserialize)]
+    struct Account {
+        cents: u32,
+        #[serde(default, skip_serializing)]
+        euros: u32,
+    }
+    let convert = |it: &mut Account| it.cents += 100 * it.euros;
+    assert_eq!(updated(json!({"cents": 0, "euros": 5}), convert)?, Some(json!({"cents": 500})));
+    let found = updated(json!({"cents": 0, "euros": 5, "x": 1}), convert)?;
+    assert_eq!(found, Some(json!({"cents": 500, "x": 1})));
+    Ok(())
+}
+
+#[test]
+fn a_type_that_writes_other_bytes_each_time_keeps_unknown_fields() -> Outcome {
+    static NONCE: AtomicU32 = AtomicU32::new(1);
+    #[derive(Serialize, Deserialize)]
+    struct Sealed {
+        #[serde(serialize_with = "fresh")]
+        nonce: u32,
+    }
+    fn fresh<S: serde::Serializer>(_: &u32, out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_u32(NONCE.fetch_add(1, Ordering::Relaxed))
+    }
+    let found = updated(json!({"nonce": 0, "x": 1}), |_: &mut Sealed| {})?;
+    assert_eq!(found.ok_or("it was put")?["x"], 1);
+    Ok(())
+}
+
+#[test]
+fn items_without_ids_never_get_the_fields_of_their_neighbours() -> Outcome {
+    let list = json!([{"logins": 1}, {"logins": 2, "x": 1}]);
+    let count = |all: &mut Vec<OldUser>| all.iter_mut().for_each(|it| it.logins += 1);
+    assert_matches!(updated(list.clone(), count), Err(Error::Malformed { .. }));
+    // A put that has not read its value does not begin to fail.
+    let node = open();
+    for name in ["1", "2"] {
+        node.typed("users/").put(name, &list).wait()?;
+    }
+    let lists = node.typed::<Vec<OldUser>>("users/");
+    lists.get("2").wait()?;
+    let changed = vec![OldUser { logins: 7 }];
+    lists.put("1", &changed).wait()?;
+    assert_matches!(lists.put("2", &changed).wait(), Err(Error::Malformed { .. }));
+    Ok(())
+}
+
+#[test]
+fn the_wrapper_of_another_encoding_is_no_unknown_field() -> Outcome {
+    #[derive(Clone)]
+    struct Wrapped;
+    impl Encoding for Wrapped {
+        fn encode<T: Serialize>(&self, value: &T) -> Result<Vec<u8>, Malformed> {
+            Ok(serde_json::to_vec(&json!({ "data": value }))?)
+        }
+
+        fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Malformed> {
+            Ok(T::deserialize(&serde_json::from_slice::<Value>(bytes)?["data"])?)
+        }
+    }
+    #[derive(Serialize, Deserialize, Default)]
+    #[serde(default)]
+    struct Roles {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        admin: Option<bool>,
+    }
+    let node = open();
+    let roles = node.typed::<Roles>("users/").encoded(Wrapped);
+    roles.put("1", &Roles { admin: Some(true) }).wait()?;
+    let removing = node.transact(async |tx| {
+        tx.get(&roles, "1").await?;
+        tx.put(&roles, "1", &Roles::default()).await
+    });
+    removing.wait()?;
+    assert_eq!(stored(&node, "1")?, Some(json!({"data": {}})));
+    Ok(())
+}
+
+#[test]
+fn an_entry_belongs_to_its_namespace() -> Outcome {
+    let node = with_blocked_users()?;
+    let entry = node.typed::<OldUser>("users/").get("1").wait()?.ok_or("it was put")?;
+    let tenant = node.namespaced("tenant/");
+    let users = tenant.typed::<OldUser>("users/");
+    let compared = tenant.txn().when(users.unchanged(&entry)).commit().wait();
+    for result in [users.putting(&entry, &COUNTED).map(drop), compared.map(drop)] {
+        assert_matches!(result, Err(Error::Recipe(RecipeError::OtherNamespace)));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_value_that_its_type_cannot_read_is_refused() {
+    #[derive(Serialize, Deserialize)]
+    struct Tags {
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        all: Vec<u8>,
+    }
+    let refused = open().typed("v/").put("1", &Tags { all: Vec::new() }).wait();
+    assert_matches!(refused, Err(Error::Malformed { .. }));
 }

@@ -123,7 +123,8 @@ async fn write<V: AppVersion>(me: &Caller, users: &Indexed<V>) -> Tried {
         match kind {
             0 => tx.delete(users, name).await,
             1 => tx.put_with_ttl(users, name, &user, some_time()).await,
-            _ => tx.put(users, name, &user).await,
+            2 | 3 => tx.put_keeping_expiry(users, name, &user).await,
+            _ => tx.put_permanent(users, name, &user).await,
         }
     });
     is_refused(written.await, |it| matches!(it, Error::Recipe(RecipeError::NotUnique { .. })))

@@ -9,18 +9,24 @@ use std::mem::take;
 use bytes::Bytes;
 
 use super::likeness::{NodePair, agree, has_more, id_of, is_text, pairs, unordered};
+use super::watching::FieldUse;
 use crate::client::base::json::JsonNode::{self, Array, Object, Scalar};
-use crate::client::base::malformed::fault;
-use crate::client::typed::Malformed;
 
 /// Decodes a value as the type of the application, and encodes it again.
-pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<Vec<u8>>;
+pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<(Vec<u8>, FieldUse)>;
 
 type JsonFields<'n> = BTreeMap<String, JsonNode<'n>>;
 
+/// A merge that would lose unknown fields.
+pub(super) struct LossyMerge {
+    pub(super) reason: &'static str,
+    /// The new value with those that can be kept, if that is known.
+    pub(super) best: Option<Bytes>,
+}
+
 /// Returns whether a stored value has anything that a put of its decoded form would erase.
 pub(super) fn has_unknown(stored: &[u8], round_trip: RoundTrip) -> bool {
-    let Ok(known) = round_trip(stored) else { return false };
+    let Ok((known, _)) = round_trip(stored) else { return false };
     !matches!(merged(stored, &known, &known, round_trip), Ok(None))
 }
 
@@ -30,56 +36,61 @@ pub(super) fn merged(
     known: &[u8],
     new: &[u8],
     round_trip: RoundTrip,
-) -> Result<Option<Bytes>, Malformed> {
+) -> Result<Option<Bytes>, LossyMerge> {
     if known == stored {
         return Ok(None);
     }
-    // Another encoding may write something that is no JSON.
-    let (Ok(stored), Ok(parsed)) = (JsonNode::parse(stored), JsonNode::parse(new)) else {
+    let [Ok(stored), Ok(known), Ok(parsed)] = [stored, known, new].map(JsonNode::parse) else {
         return Ok(None);
     };
-    let old = (&stored, &JsonNode::parse(known)?);
+    let old = (&stored, &known);
     if unordered(old.0) == unordered(old.1) {
         return Ok(None);
     }
     let sorted = |json: &[u8]| Some(unordered(&JsonNode::parse(json).ok()?).to_json());
-    let meaning = |json: &[u8]| sorted(&round_trip(json).ok()?);
+    let read_back = |json: &[u8]| sorted(&round_trip(json).ok()?.0);
+    // A type that encrypts its fields writes other bytes each time.
+    let is_stable = read_back(new) == read_back(new);
+    let meaning = |json: &[u8]| read_back(json).map(|it| if is_stable { it } else { Vec::new() });
     let meant = meaning(new);
     let mut merger = FieldMerger::default();
     // The first run finds the changed texts and the removed parts.
     merger.run(old, &parsed);
     let is_faithful = meant == sorted(new);
     if merger.changed.len() > TRIED_MAX {
-        return Err(fault("too many of its texts change beside unknown fields"));
+        let reason = "too many of its texts change beside unknown fields";
+        return Err(LossyMerge { reason, best: None });
     }
     for field in take(&mut merger.changed).into_iter().filter(|_| is_faithful) {
         let reverted = FieldMerger { reverted: Some(field.clone()), ..FieldMerger::default() }
             .run(old, &parsed);
         merger.tags.extend((meaning(&reverted) != sorted(&reverted)).then_some(field));
     }
-    let mut best = merger.run(old, &parsed);
-    if meaning(&best) != meant {
-        // The type reads some of these fields after all, for example under an alias.
+    if meaning(&merger.probe(old, &parsed)) != meant {
+        // The type reads some of these fields after all: under an alias, or without writing them.
         let found = take(&mut merger.found);
         merger.left_out.clone_from(&found);
         for field in found.iter().filter(|_| found.len() <= TRIED_MAX) {
             merger.left_out.remove(field);
-            if meaning(&merger.run(old, &parsed)) != meant {
+            if meaning(&merger.probe(old, &parsed)) != meant {
                 merger.left_out.insert(field.clone());
             }
         }
-        best = merger.run(old, &parsed);
-        if found.len() > TRIED_MAX || meaning(&best) != meant {
-            return Err(fault("its unknown fields cannot be separated from those with an alias"));
+        if found.len() > TRIED_MAX {
+            return Err(LossyMerge { reason: INSEPARABLE, best: None });
         }
     }
-    if merger.is_unsure {
-        return Err(fault(
-            "an item of a list would lose unknown fields; give each an `id`, or use `overwriting`",
-        ));
+    let best = merger.run(old, &parsed);
+    if meaning(&best) != meant {
+        return Err(LossyMerge { reason: INSEPARABLE, best: None });
     }
-    Ok((best != parsed.to_json()).then(|| best.into()))
+    let best = (best != parsed.to_json()).then(|| best.into());
+    if merger.is_unsure { Err(LossyMerge { reason: WITHOUT_IDS, best }) } else { Ok(best) }
 }
+
+const INSEPARABLE: &str = "its unknown fields cannot be separated from those with an alias";
+const WITHOUT_IDS: &str =
+    "an item of a list would lose unknown fields; give each an `id`, or use `overwriting`";
 
 /// A field of all objects with the same known fields: the checksum of their names, and its own.
 type FieldKind = (u32, String);
@@ -98,6 +109,8 @@ struct FieldMerger<'n> {
     removed: BTreeMap<(u32, JsonNode<'n>), Option<NodePair<'n>>>,
     /// Whether the items of a list cannot be recognized.
     is_unsure: bool,
+    /// Whether the run puts something that no type accepts in place of each unknown field.
+    is_probing: bool,
 }
 
 impl<'n> FieldMerger<'n> {
@@ -106,6 +119,14 @@ impl<'n> FieldMerger<'n> {
         self.is_unsure = false;
         self.merge(old, &mut new, &FieldKind::default());
         new.to_json()
+    }
+
+    /// Returns a value that the type reads differently if it reads any of the carried fields.
+    fn probe(&mut self, old: NodePair<'n>, new: &JsonNode<'n>) -> Vec<u8> {
+        self.is_probing = true;
+        let probed = self.run(old, new);
+        self.is_probing = false;
+        probed
     }
 
     fn merge(&mut self, old: NodePair<'n>, new: &mut JsonNode<'n>, field: &FieldKind) {
@@ -169,7 +190,13 @@ impl<'n> FieldMerger<'n> {
             match (known.get(name), new.get_mut(name)) {
                 (known, Some(new)) => self.merge((value, known.unwrap_or(&NO_FIELDS)), new, &field),
                 (Some(known), None) => self.note_removed((value, known)),
-                (None, None) if self.carries(&field) => _ = new.insert(name.clone(), value.clone()),
+                (None, None) if self.carries(&field) => {
+                    let misfit = || JsonNode::parse(br#"[{},0,""]"#).expect("it is JSON");
+                    new.insert(
+                        name.clone(),
+                        if self.is_probing { misfit() } else { value.clone() },
+                    );
+                }
                 (None, None) => {
                     let renamed = known
                         .iter()
@@ -199,6 +226,10 @@ impl<'n> FieldMerger<'n> {
         };
         let mut is_unsure = paired.is_none();
         let mut former = paired.unwrap_or_default();
+        // Its neighbour may have changed into what it was, and would then pass for it.
+        let has_left_its_position = former.iter().enumerate().any(|(position, old)| {
+            has_more(*old) && id_of(old.1).is_none() && new.get(position) != Some(old.1)
+        });
         let mut others = Vec::from_iter(new);
         let identities: [fn(&JsonNode<'n>) -> Option<JsonNode<'n>>; 3] =
             [|it| Some(it.clone()), |it| Some(unordered(it)), |it| id_of(it)];
@@ -228,8 +259,9 @@ impl<'n> FieldMerger<'n> {
                 .any(|(key, old)| alike[key].iter().take(TRIED_MAX).any(|it| differ(*it, *old)));
             former.extend(alike.into_values().flatten());
         }
-        is_unsure |=
-            !others.is_empty() && former.iter().any(|it| has_more(*it) && id_of(it.1).is_none());
+        let is_at_risk =
+            |it: &NodePair<'_>| has_left_its_position || (has_more(*it) && id_of(it.1).is_none());
+        is_unsure |= !others.is_empty() && former.iter().any(is_at_risk);
         former.into_iter().for_each(|old| self.note_removed(old));
         others.into_iter().for_each(|item| self.merge_moved(item, field));
         self.is_unsure |= is_unsure;

@@ -18,10 +18,14 @@ pub(super) struct FieldNotes {
     collections: Mutex<BTreeSet<CollectionId>>,
     /// The last keys and values that a get could not judge, by a checksum of the key. A get cannot
     /// encode, so the put that follows it does.
-    unjudged: Box<[Mutex<Option<KeyAndValue>>]>,
+    unjudged: Box<[Mutex<Option<UnjudgedValue>>]>,
 }
 
-type KeyAndValue = (Bytes, Bytes);
+struct UnjudgedValue {
+    collection: CollectionId,
+    key: Bytes,
+    stored: Bytes,
+}
 
 impl CollectionId {
     pub(in crate::client::typed) fn new(client: &Client, prefix: &str, type_name: &str) -> Self {
@@ -59,18 +63,22 @@ impl FieldNotes {
         collections.len() == COLLECTIONS_MAX || collections.contains(&collection)
     }
 
-    pub(super) fn note_unjudged(&self, key: &Bytes, stored: &Bytes) {
-        if key.len() + stored.len() <= UNJUDGED_SIZE_MAX {
-            let _replaced = self.slot(key).lock().replace((key.clone(), stored.clone()));
+    pub(super) fn note_unjudged(&self, collection: CollectionId, key: &Bytes, stored: &Bytes) {
+        // Beside the put of so large a value, a read costs little.
+        if key.len() + stored.len() > UNJUDGED_SIZE_MAX {
+            return self.note_unknown(collection);
         }
+        let value = UnjudgedValue { collection, key: key.clone(), stored: stored.clone() };
+        let _replaced = self.slot(collection, key).lock().replace(value);
     }
 
-    pub(super) fn take_unjudged(&self, key: &Bytes) -> Option<Bytes> {
-        Some(self.slot(key).lock().take_if(|(noted, _)| noted == key)?.1)
+    pub(super) fn take_unjudged(&self, collection: CollectionId, key: &Bytes) -> Option<Bytes> {
+        let mut slot = self.slot(collection, key).lock();
+        Some(slot.take_if(|it| it.collection == collection && it.key == key)?.stored)
     }
 
-    fn slot(&self, key: &[u8]) -> &Mutex<Option<(Bytes, Bytes)>> {
-        &self.unjudged[crc32c::crc32c(key) as usize % UNJUDGED_COUNT]
+    fn slot(&self, collection: CollectionId, key: &[u8]) -> &Mutex<Option<UnjudgedValue>> {
+        &self.unjudged[crc32c::crc32c_append(collection.0, key) as usize % UNJUDGED_COUNT]
     }
 }
 
