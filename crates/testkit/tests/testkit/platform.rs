@@ -11,7 +11,7 @@ use crate::sampling;
 
 /// A seed for which the episode "set a quorum back" counts the exemption "old copies have removed a
 /// member".
-const SEED_OF_KEPT_FORK: u64 = 489;
+const SEED_OF_KEPT_FORK: u64 = 299;
 
 fn check(seed: u64, episode: Option<&str>) -> Report {
     let only = episode.map(|name| platform::episode(name).expect("the episode exists"));

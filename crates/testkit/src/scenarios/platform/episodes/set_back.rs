@@ -64,6 +64,10 @@ pub(super) async fn set_quorum_back() {
     if is_unobserved {
         pause(secs(pick(&[6, 9, 60]))).await;
         links::LINKS.with_borrow_mut(|it| it.contacts_cut_until = now() + secs(pick(&[0, 1])));
+        if SHAPE.get().seed % LATE_VOTERS_EVERY == LATE_VOTERS_EVERY - 1 {
+            wanted().filter(|pod| !voters.contains(pod)).for_each(pods::start);
+            sleep(secs(20)).await;
+        }
         wanted().for_each(pods::start);
     }
     sleep(secs(12)).await;
@@ -187,6 +191,9 @@ async fn wipe_old_side(pod: usize, is_given_up: impl Fn(&u64) -> bool) {
         before.contains(it) && is_given_up(it)
     });
 }
+
+/// In one of so many seeds, the old copies have time to replace the voters with the newer data.
+const LATE_VOTERS_EVERY: u64 = 100;
 
 const NOT_SERVED: &str = "old copies do not serve while they know of newer data";
 const GOES_ON: &str = "one side of a fork goes on once the data of the other are gone";
