@@ -95,6 +95,8 @@ pub struct Client {
     local: Arc<base::local::LocalState>,
     /// The prefix that the backend adds to all keys.
     namespace: Option<Arc<[u8]>>,
+    /// Whether it sends the requests of a write for which later ones wait.
+    has_turn: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -115,6 +117,7 @@ impl Client {
             confirmed: Arc::default(),
             local: Arc::default(),
             namespace: None,
+            has_turn: false,
         }
     }
 

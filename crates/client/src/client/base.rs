@@ -29,3 +29,4 @@ pub(crate) mod time_of_day;
 pub(crate) mod version_gate;
 pub(crate) mod wait_line;
 pub mod work_report;
+pub(crate) mod write_order;

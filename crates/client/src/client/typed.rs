@@ -31,7 +31,6 @@ pub use collection::Collection;
 pub use encoding::{Encoding, Json};
 pub use feed::{Feed, FeedUpdate};
 use fields::watching::{self, FieldUse};
-use fields::writing::delete_in_order;
 use fields::{CollectionId, FieldRules};
 pub use indexed::Indexed;
 pub use operations::Overwrite;
@@ -190,9 +189,6 @@ impl<T, E> Typed<T, E> {
     ///
     /// The [errors of every request](crate::Client#errors).
     pub fn delete(&self, name: &str) -> Pending<bool> {
-        if self.fields.reads_first(&self.client) {
-            return delete_in_order(&self.client, self.key(name).into());
-        }
         self.client.delete(self.key(name)).then(|deleted| Ok(deleted.deleted > 0))
     }
 }

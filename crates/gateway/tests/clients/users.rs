@@ -31,7 +31,7 @@ pub(crate) fn enable(node: &Client) {
         auth.add_role(name).wait().expect(DONE);
         auth.grant_role(name, name).wait().expect(DONE);
     }
-    auth.grant("app", Permission::prefix("app", Access::ReadWrite)).wait().expect(DONE);
+    auth.grant_partial("app", Permission::prefix("app", Access::ReadWrite)).wait().expect(DONE);
     auth.enable().wait().expect(DONE);
 }
 

@@ -403,6 +403,7 @@ impl Node {
         }
         let Some(ending) = self.owner.end(flushes) else { return };
         if may_wait {
+            self.wait_for_unsent_writes(self.timeout());
             LastCommands::propose(self.member()).wait(self.member());
         }
         self.member().driver.halt();

@@ -10,12 +10,14 @@ use prost::Message as _;
 
 use crate::client::Client;
 use crate::client::base::version_gate::VersionGate;
+use crate::client::base::write_order::WriteOrder;
 
 /// The state of all handles that are derived from one.
 #[derive(Default)]
 pub(crate) struct LocalState {
     pub(crate) owner: quorate_runtime::threads::HandleOwner,
     pub(crate) gate: VersionGate,
+    pub(crate) order: WriteOrder,
     first: PartList,
 }
 

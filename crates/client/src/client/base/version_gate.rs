@@ -68,7 +68,7 @@ impl Client {
     }
 
     /// Proposes a valid command as soon as the cluster has the version for it.
-    pub(crate) fn submit(&self, command: Command) -> Pending<Response> {
+    pub(super) fn submit_with_version(&self, command: Command) -> Pending<Response> {
         if self.local.gate.is_open.load(Ordering::Acquire) || command.passes_version_gate() {
             return forks::submit(&*self.backend, command, self.timeout);
         }
@@ -248,8 +248,8 @@ fn old_member(client: &Client) -> Pending<Option<KvError>> {
 }
 
 /// A member takes as many requests by default.
-const HELD_COUNT_MAX: usize = 65_536;
-const HELD_SIZE_MAX: usize = 64 << 20;
+pub(super) const HELD_COUNT_MAX: usize = 65_536;
+pub(super) const HELD_SIZE_MAX: usize = 64 << 20;
 
 /// The pauses between two looks at the version. A new cluster has it within milliseconds.
 const PAUSE_FIRST: Duration = Duration::from_millis(1);

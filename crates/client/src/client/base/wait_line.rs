@@ -36,6 +36,11 @@ impl WaitLine {
         ticket
     }
 
+    /// Returns whether both are the same line.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn join(&self) -> LineTicket {
         let mut waiters = self.0.lock();
         let ticket = waiters.draw_ticket();

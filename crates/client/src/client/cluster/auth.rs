@@ -2,6 +2,7 @@
 
 pub(crate) mod password;
 
+use quorate_kv_api::prefix_end;
 use quorate_kv_api::{
     Access, Api, AuthAction, AuthChange, AuthInfo, AuthQuery, AuthStep, Constraint, Permission,
     Query, Response, ResponseHeader,
@@ -13,6 +14,7 @@ use self::password::PasswordHash;
 use crate::client::Client;
 use crate::client::base::pending::Pending;
 use crate::client::keys::prefix::Prefix;
+use crate::client::keys::prefix::ambiguous;
 use crate::client::keys::request::Range;
 
 impl Client {
@@ -291,9 +293,25 @@ impl Auth {
     ///
     /// # Errors
     ///
+    /// [`Error::Recipe`] for a prefix that ends in a letter or a digit, and the errors of
+    /// [`Self::grant_partial`].
+    pub fn grant(&self, role: &str, permission: Permission) -> Pending<()> {
+        let is_prefix = permission.range_end == prefix_end(&permission.key);
+        if is_prefix && Prefix::ends_within_name(&permission.key) {
+            let remedy = "end it with a separator, or call `grant_partial`";
+            return Pending::ready(Err(ambiguous(&permission.key, remedy)));
+        }
+        self.grant_partial(role, permission)
+    }
+
+    /// Grants a permission whose prefix may end within a name. That for `tenants/1` also covers the
+    /// keys of `tenants/12`.
+    ///
+    /// # Errors
+    ///
     /// [`AuthError::RoleNotFound`], [`AuthError::InvalidPermission`], and the [errors of all
     /// calls](Self#errors).
-    pub fn grant(&self, role: &str, permission: Permission) -> Pending<()> {
+    pub fn grant_partial(&self, role: &str, permission: Permission) -> Pending<()> {
         self.step(AuthStep::new(AuthAction::GrantPermission).role(role).permission(permission))
     }
 

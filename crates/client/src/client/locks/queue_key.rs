@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::client::base::error::Error;
 use crate::client::base::pending::Pending;
 use crate::client::keys::request::{Range, create_revision, delete, put, range};
+use crate::client::keys::txn::Txn;
 use crate::client::keys::watch::Watch;
 
 /// A key in such a queue. Its owner, a recipe or the gateway, decides when it is removed.
@@ -54,7 +55,7 @@ impl QueueKey {
     /// The [errors of every request](Client#errors).
     pub fn create(&self, value: Bytes, conditions: Vec<Compare>) -> Pending<TxnResponse> {
         let txn = self.client.txn().comparing(create_revision(self.key.clone()).equals(0));
-        let txn = conditions.into_iter().fold(txn, |txn, condition| txn.comparing(condition));
+        let txn = conditions.into_iter().fold(txn, Txn::comparing);
         txn.then(put(self.key.clone(), value).lease(self.lease))
             .or_else(range(Range::key(self.key.clone())))
             .commit()

@@ -96,8 +96,7 @@ impl AsyncTransaction {
         name: &str,
         value: &C::Value,
     ) -> Result<(), Error> {
-        let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, PutExpiry::Unstated).await
+        self.put_value(collection, name, value, PutExpiry::Unstated).await
     }
 
     /// Stores a value that is deleted after `ttl`, with its entries in the indexes.
@@ -112,8 +111,7 @@ impl AsyncTransaction {
         value: &C::Value,
         ttl: Duration,
     ) -> Result<(), Error> {
-        let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, PutExpiry::Ttl(ttl)).await
+        self.put_value(collection, name, value, PutExpiry::Ttl(ttl)).await
     }
 
     /// Stores a value that keeps its lease and its remaining time to live. A new value is
@@ -141,8 +139,7 @@ impl AsyncTransaction {
         name: &str,
         value: &C::Value,
     ) -> Result<(), Error> {
-        let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, PutExpiry::Kept).await
+        self.put_value(collection, name, value, PutExpiry::Kept).await
     }
 
     /// Stores a value, and ends its lease and its time to live.
@@ -156,8 +153,7 @@ impl AsyncTransaction {
         name: &str,
         value: &C::Value,
     ) -> Result<(), Error> {
-        let request = collection.values().encode(name, value)?;
-        self.store(&CollectionParts::of(collection), request, PutExpiry::Permanent).await
+        self.put_value(collection, name, value, PutExpiry::Permanent).await
     }
 
     /// Deletes a value, and its entries in the indexes.
@@ -168,6 +164,17 @@ impl AsyncTransaction {
     pub async fn delete<C: Collection>(&mut self, collection: &C, name: &str) -> Result<(), Error> {
         let key = collection.values().key(name).into();
         self.remove(&CollectionParts::of(collection), key).await
+    }
+
+    async fn put_value<C: Collection>(
+        &mut self,
+        collection: &C,
+        name: &str,
+        value: &C::Value,
+        expiry: PutExpiry,
+    ) -> Result<(), Error> {
+        let request = collection.values().encode(name, value)?;
+        self.store(&CollectionParts::of(collection), request, expiry).await
     }
 
     pub(super) fn as_read(&self, key: Bytes, value: Bytes) -> KeyValue {

@@ -4,7 +4,7 @@ mod likeness;
 mod merge;
 mod notes;
 pub(super) mod watching;
-pub(super) mod writing;
+mod writing;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -42,6 +42,7 @@ pub(super) struct FieldKeeper {
     client: Client,
     rules: FieldRules,
     round_trip: RoundTrip,
+    field_use: fn(&[u8]) -> serde_json::Result<FieldUse>,
     /// Whether the put reads only because of other values, and so must not fail over this one.
     is_lenient: bool,
 }
@@ -89,6 +90,7 @@ impl<T: Serialize + DeserializeOwned, E> Typed<T, E> {
             client: self.client.clone(),
             rules: self.fields.clone(),
             round_trip: round_trip::<T>,
+            field_use: |json| Ok(watching::decode::<T>(json)?.1),
             is_lenient: false,
         }
     }
@@ -102,12 +104,8 @@ impl<T: Serialize + DeserializeOwned, E> Typed<T, E> {
     }
 }
 
-fn round_trip<T>(json: &[u8]) -> serde_json::Result<(Vec<u8>, FieldUse)>
-where
-    T: Serialize + DeserializeOwned,
-{
-    let (value, used) = watching::decode::<T>(json)?;
-    Ok((serde_json::to_vec(&value)?, used))
+fn round_trip<T: Serialize + DeserializeOwned>(json: &[u8]) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&watching::decode::<T>(json)?.0)
 }
 
 impl FieldRules {
@@ -121,7 +119,7 @@ impl FieldRules {
     }
 
     /// Returns whether the puts of the collection read the stored value.
-    pub(super) fn reads_first(&self, client: &Client) -> bool {
+    fn reads_first(&self, client: &Client) -> bool {
         self.reads_always || FieldNotes::of(client).has_unknown(self.collection)
     }
 
@@ -205,10 +203,15 @@ impl FieldKeeper {
             return Ok(put.value.clone());
         }
         let refusal = |cause| malformed(put.key.clone(), revision, cause);
-        let decoded = self.rules.converted(stored).and_then(|it| Ok(((self.round_trip)(&it)?, it)));
+        let decoded = self.rules.converted(stored).and_then(|stored| {
+            if (self.field_use)(&stored)? == FieldUse::Whole {
+                return Ok(None);
+            }
+            Ok(Some(((self.round_trip)(&stored)?, stored)))
+        });
         let (known, stored) = match decoded {
-            Ok(((_, FieldUse::Whole), _)) => return Ok(put.value.clone()),
-            Ok(((known, _), stored)) => (known, stored),
+            Ok(None) => return Ok(put.value.clone()),
+            Ok(Some(both)) => both,
             Err(cause) if self.rules.reads_always => return Err(refusal(cause)),
             // It has nothing that could be kept, and a put is the way to repair it.
             Err(_) => return Ok(put.value.clone()),
@@ -226,7 +229,7 @@ impl FieldKeeper {
     /// Refuses a value that a later put would have to refuse as undecodable.
     pub(super) fn check_new(&self, put: &PutRequest) -> Result<(), Error> {
         if self.rules.reads_always {
-            let checked = (self.round_trip)(&put.value);
+            let checked = (self.field_use)(&put.value);
             checked.map_err(|cause| malformed(put.key.clone(), 0, cause.into()))?;
         }
         Ok(())

@@ -16,7 +16,7 @@ fn user(node: &Node, name: &str, prefix: &'static str, access: Access) -> Client
     auth.add_role(name).wait().expect(RESPONDS);
     auth.add_user(name, None).wait().expect(RESPONDS);
     auth.grant_role(name, name).wait().expect(RESPONDS);
-    auth.grant(name, Permission::prefix(prefix, access)).wait().expect(RESPONDS);
+    auth.grant_partial(name, Permission::prefix(prefix, access)).wait().expect(RESPONDS);
     node.as_user(name)
 }
 

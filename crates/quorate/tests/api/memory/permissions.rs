@@ -19,7 +19,7 @@ fn user(node: &Client, name: &str, permissions: &[Permission]) -> Client {
     for (number, permission) in permissions.iter().enumerate() {
         let role = format!("{name}{number}");
         auth.add_role(&role).wait().expect(RESPONDS);
-        auth.grant(&role, permission.clone()).wait().expect(RESPONDS);
+        auth.grant_partial(&role, permission.clone()).wait().expect(RESPONDS);
         auth.grant_role(name, &role).wait().expect(RESPONDS);
     }
     node.as_user(name)
@@ -264,4 +264,15 @@ fn slow_reader_of_the_audit_learns_what_it_missed() {
     }
     drop(node);
     assert_eq!((audit.next(), audit.count()), (Some(Err(Missed(25))), 15));
+}
+
+#[test]
+fn a_role_gets_a_prefix_that_ends_within_a_name_only_on_request() {
+    let node = open();
+    let auth = node.auth();
+    auth.add_role("r").wait().expect(RESPONDS);
+    let refused = auth.grant("r", Permission::prefix("tenants/1", Read)).wait().unwrap_err();
+    assert!(refused.to_string().contains("grant_partial"), "{refused}");
+    auth.grant("r", Permission::key("tenants/1", Read)).wait().expect(RESPONDS);
+    auth.grant_partial("r", Permission::prefix("tenants/1", Read)).wait().expect(RESPONDS);
 }

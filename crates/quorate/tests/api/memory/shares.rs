@@ -156,7 +156,7 @@ fn a_restricted_caller_gets_only_as_many_indexes_as_it_leaves() {
     auth.add_user("one", None).wait().unwrap();
     for (role, prefix) in [("all", "one/"), ("part", "one/1")] {
         auth.add_role(role).wait().unwrap();
-        auth.grant(role, Permission::prefix(prefix, Access::ReadWrite)).wait().unwrap();
+        auth.grant_partial(role, Permission::prefix(prefix, Access::ReadWrite)).wait().unwrap();
         auth.grant_role("one", role).wait().unwrap();
     }
     let user = node.as_user("one");

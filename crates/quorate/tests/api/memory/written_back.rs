@@ -4,10 +4,12 @@
 
 use std::assert_matches;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
+use quorate::hub::Hub;
 use quorate::recipes::{Jobs, RecipeError};
 use quorate::typed::{Encoding, Malformed, PageQuery};
-use quorate::{Error, Node};
+use quorate::{Cluster, Config, Error, MemoryData, Node};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -88,6 +90,63 @@ fn puts_keep_their_order_replace_undecodable_values_and_erase_on_request() -> Ou
         [stored(&node, "2")?, stored(&node, "3")?],
         [(); 2].map(|()| Some(json!({"logins": 2})))
     );
+    Ok(())
+}
+
+#[test]
+fn no_write_of_its_key_overtakes_a_put_that_reads_first() -> Outcome {
+    let node = open();
+    let tenant = node.namespaced("a/");
+    tenant.typed("users/").put("1", &json!({"logins": 1, "is_blocked": true})).wait()?;
+    let old = tenant.typed::<OldUser>("users/");
+    old.get("1").wait()?;
+    for form in 0..30 {
+        let _unawaited = old.put("2", &COUNTED);
+        let deletion = match form % 3 {
+            0 => tenant.txn().then(old.deleting("2")).commit(),
+            1 => node.txn().then(quorate::delete("a/users/2")).commit(),
+            _ => node.txn().then(quorate::delete_prefix("a/")).commit(),
+        };
+        // It must not overtake the deletion of a range either.
+        let last = tenant.put("users/3", "{}");
+        deletion.wait()?;
+        last.wait()?;
+        old.put("4", &COUNTED).wait()?;
+        assert!(old.get("2").wait()?.is_none(), "{form}");
+        assert!(tenant.get("users/3").wait()?.is_some(), "{form}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_member_that_ends_sends_the_puts_that_read_first() -> Outcome {
+    for is_dropped in [false, true] {
+        let data = MemoryData::new();
+        let node = Node::open(Config::in_memory(&data))?;
+        let users = node.typed::<OldUser>("users/").keep_unknown_fields();
+        users.put("0", &COUNTED).wait()?;
+        (0..20).for_each(|name| drop(users.put(&name.to_string(), &COUNTED)));
+        if is_dropped {
+            drop(node)
+        } else {
+            node.close().wait()?
+        }
+        let node = Node::open(Config::in_memory(&data))?;
+        assert_eq!(node.typed::<OldUser>("users/").list().wait()?.len(), 20);
+    }
+    Ok(())
+}
+
+#[test]
+fn puts_that_read_first_time_out_together() -> Outcome {
+    let alone = Config::in_memory(&MemoryData::new()).named("a").in_process(&Hub::new());
+    let node = Node::open(alone.cluster(Cluster::of_names("test", ["a", "b", "c"])))?;
+    let users = node.with_timeout(Duration::from_millis(200)).typed("users/").keep_unknown_fields();
+    // One after the other, they would take ten minutes.
+    let puts = Vec::from_iter((0..3_000).map(|_| users.put("1", &COUNTED)));
+    for put in puts {
+        assert_matches!(put.wait(), Err(Error::TimedOut));
+    }
     Ok(())
 }
 

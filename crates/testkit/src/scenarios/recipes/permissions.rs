@@ -40,7 +40,7 @@ fn set_up(db: &Client) -> Result<(), ActorError> {
     for (name, prefix) in NAMES.into_iter().zip(["", "a", "b", "c"]) {
         auth.add_user(name, Some(Secret::new(name).into())).wait()?;
         auth.add_role(name).wait()?;
-        auth.grant(name, Permission::prefix(prefix, Access::ReadWrite)).wait()?;
+        auth.grant_partial(name, Permission::prefix(prefix, Access::ReadWrite)).wait()?;
         auth.grant_role(name, name).wait()?;
     }
     Ok(auth.enable().wait()?)
@@ -69,7 +69,7 @@ fn administer(me: &Actor) -> Result<(), Error> {
         14..17 => auth.grant_role(user, role),
         17..19 => auth.revoke_role(user, role),
         19..22 => auth.revoke(role, auth.permissions_of(role).wait()?.pop().unwrap_or(permission)),
-        _ => auth.grant(role, permission),
+        _ => auth.grant_partial(role, permission),
     };
     change.wait()
 }

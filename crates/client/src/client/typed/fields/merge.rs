@@ -9,11 +9,10 @@ use std::mem::take;
 use bytes::Bytes;
 
 use super::likeness::{NodePair, agree, has_more, id_of, is_text, pairs, unordered};
-use super::watching::FieldUse;
 use crate::client::base::json::JsonNode::{self, Array, Object, Scalar};
 
 /// Decodes a value as the type of the application, and encodes it again.
-pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<(Vec<u8>, FieldUse)>;
+pub(super) type RoundTrip = fn(&[u8]) -> serde_json::Result<Vec<u8>>;
 
 type JsonFields<'n> = BTreeMap<String, JsonNode<'n>>;
 
@@ -26,7 +25,7 @@ pub(super) struct LossyMerge {
 
 /// Returns whether a stored value has anything that a put of its decoded form would erase.
 pub(super) fn has_unknown(stored: &[u8], round_trip: RoundTrip) -> bool {
-    let Ok((known, _)) = round_trip(stored) else { return false };
+    let Ok(known) = round_trip(stored) else { return false };
     !matches!(merged(stored, &known, &known, round_trip), Ok(None))
 }
 
@@ -48,7 +47,7 @@ pub(super) fn merged(
         return Ok(None);
     }
     let sorted = |json: &[u8]| Some(unordered(&JsonNode::parse(json).ok()?).to_json());
-    let read_back = |json: &[u8]| sorted(&round_trip(json).ok()?.0);
+    let read_back = |json: &[u8]| sorted(&round_trip(json).ok()?);
     // A type that encrypts its fields writes other bytes each time.
     let is_stable = read_back(new) == read_back(new);
     let meaning = |json: &[u8]| read_back(json).map(|it| if is_stable { it } else { Vec::new() });

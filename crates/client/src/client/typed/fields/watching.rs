@@ -5,6 +5,7 @@
 use std::cell::Cell;
 use std::fmt;
 
+use serde::de::value::StrDeserializer;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,
     VariantAccess, Visitor,
@@ -83,15 +84,25 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_unit
     }
 
-    // An enum may read an unknown variant as its `#[serde(other)]`.
+    // A struct with a flattened part is read as a map, whose other values are read as anything.
     forward! {
-        Whole: deserialize_option() deserialize_seq() deserialize_tuple(length: usize)
+        Whole: deserialize_option() deserialize_seq() deserialize_map()
+            deserialize_tuple(length: usize)
             deserialize_unit_struct(name: PartName) deserialize_newtype_struct(name: PartName)
             deserialize_tuple_struct(name: PartName, length: usize)
             deserialize_struct(name: PartName, fields: PartNames);
-        Unsure: deserialize_any() deserialize_map()
-            deserialize_enum(name: PartName, variants: PartNames);
+        Unsure: deserialize_any();
         Partial: deserialize_ignored_any();
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: PartName,
+        variants: PartNames,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        let visitor = WatchedEnum { role: self.wrap(visitor), variants };
+        self.inner.deserialize_enum(name, variants, visitor)
     }
 }
 
@@ -127,11 +138,6 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<V::Value, A::Error> {
         let fields = self.wrap(fields);
         self.inner.visit_map(fields)
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
-        let variant = self.wrap(variant);
-        self.inner.visit_enum(variant)
     }
 }
 
@@ -170,7 +176,27 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
     }
 }
 
-impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for Watched<'a, A> {
+/// The roles on the way to the name of a variant. An enum may read an unknown one as its
+/// `#[serde(other)]`.
+struct WatchedEnum<'a, X> {
+    role: Watched<'a, X>,
+    variants: PartNames,
+}
+
+impl<'de, V: Visitor<'de>> Visitor<'de> for WatchedEnum<'_, V> {
+    type Value = V::Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.role.expecting(f)
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, access: A) -> Result<V::Value, A::Error> {
+        let access = WatchedEnum { role: self.role.wrap(access), variants: self.variants };
+        self.role.inner.visit_enum(access)
+    }
+}
+
+impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for WatchedEnum<'a, A> {
     type Error = A::Error;
     type Variant = Watched<'a, A::Variant>;
 
@@ -178,8 +204,44 @@ impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for Watched<'a, A> {
     where
         S: DeserializeSeed<'de>,
     {
-        let (name, inner) = self.inner.variant_seed(seed)?;
-        Ok((name, Watched { inner, found: self.found }))
+        let seed = VariantName(WatchedEnum { role: self.role.wrap(seed), variants: self.variants });
+        let (name, inner) = self.role.inner.variant_seed(seed)?;
+        Ok((name, Watched { inner, found: self.role.found }))
+    }
+}
+
+struct VariantName<'a, S>(WatchedEnum<'a, S>);
+
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for VariantName<'_, S> {
+    type Value = S::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, name: D) -> Result<S::Value, D::Error> {
+        name.deserialize_identifier(self)
+    }
+}
+
+impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for VariantName<'_, S> {
+    type Value = S::Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("variant identifier")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<S::Value, E> {
+        let WatchedEnum { role, variants } = self.0;
+        if !variants.contains(&name) {
+            role.found.set(FieldUse::Partial);
+        }
+        role.inner.deserialize(StrDeserializer::new(name))
+    }
+}
+
+impl<'de, A: VariantAccess<'de>> EnumAccess<'de> for NamedVariant<'de, A> {
+    type Error = A::Error;
+    type Variant = A;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, A), A::Error> {
+        Ok((seed.deserialize(CowStrDeserializer::<A::Error>::new(self.name))?, self.content))
     }
 }
 
